@@ -25,7 +25,7 @@ from agent.adapters.task_tmpfs import TmpfsTaskFiles
 from agent.core.node_state import SavedNodeState
 from agent.core.task_to_container import LABEL, NodeFacts
 from agent.overlay.sync import OverlaySync
-from agent.ports.manager_api import ManagerClient
+from agent.ports.manager_api import LocalManagerClient
 from agent.ports.manager_process import ManagerLauncher
 from agent.ports.node_file import NodeFile
 from agent.swarm.certificates import NodeCertificates
@@ -52,7 +52,7 @@ def new_node(
     *,
     file: NodeFile,
     launcher: ManagerLauncher,
-    manager: ManagerClient,
+    manager: LocalManagerClient,
     clock: Clock,
     describe: Callable[[], Awaitable[NodeDescription]],
     engine: Engine,

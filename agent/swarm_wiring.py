@@ -16,7 +16,7 @@ from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_process import SubprocessLauncher
 from agent.adapters.manager_shortcut import ManagerShortcut
 from agent.adapters.node_file import DiskNodeFile
-from agent.core.addresses import HostNetwork
+from agent.core.addresses import HostInterfaces
 from agent.core.description import describe
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import manager_unavailable_error
@@ -93,16 +93,16 @@ def install_networks(swarm: SwarmWiring, app: FastAPI, engine: Engine) -> None:
 
 
 def install(swarm: SwarmWiring, app: FastAPI, engine: Engine) -> SwarmEnv:
-    """Add the swarm's routes to the application; return the environment of their verbs."""
+    """Add the swarm's routes to the application; return the environment of their operations."""
     settings = swarm.config.settings
     file = DiskNodeFile(settings.data_root / "swarm")
     launcher = SubprocessLauncher(swarm.socket, swarm.config.log_level, swarm.config.log_format)
     clock = SystemClock()
 
-    async def host_network() -> HostNetwork:
+    async def host_interfaces() -> HostInterfaces:
         networks = engine.containers.networks.store.all()
         subnets = [subnet.subnet for network in networks for subnet in network.subnets]
-        return HostNetwork(await list_interfaces(), subnets, swarm.config.default_advertise)
+        return HostInterfaces(await list_interfaces(), subnets, swarm.config.default_advertise)
 
     async def describe_node() -> NodeDescription:
         system = replace(engine.system, cluster=NoCluster())
@@ -136,7 +136,7 @@ def install(swarm: SwarmWiring, app: FastAPI, engine: Engine) -> SwarmEnv:
         file=file,
         manager=swarm.manager,
         clock=clock,
-        host_network=host_network,
+        host_interfaces=host_interfaces,
         source_towards=source_towards,
         describe=describe_node,
         new_node=new_node,

@@ -107,7 +107,7 @@ class CertificateFiles:
     def remove(self) -> None:
         """Delete the certificate, because the node has left its cluster.
 
-        Other files in the folder stay.
+        Other files in the directory stay.
         """
         for directory in (self._directory / _PREPARED, self._directory / _NEXT, self._directory):
             for name in _MODES:
@@ -123,9 +123,9 @@ class CertificateFiles:
 
     @contextmanager
     def _locked(self) -> Iterator[bool]:
-        """Lock the folder, and complete an interrupted replacement.
+        """Lock the directory, and complete an interrupted replacement.
 
-        Yields whether the folder exists.
+        Yields whether the directory exists.
         """
         try:
             descriptor = os.open(

@@ -22,8 +22,7 @@ class CertificateRejected(BadCertificate):
     def __init__(self, address: str) -> None:
         super().__init__(
             f"the manager at {address} does not accept this node's certificate: it has expired, "
-            "the node was removed, or the swarm got another root certificate while the node was "
-            "away"
+            "the node was removed, or the root certificate was rotated while the node was away"
         )
 
 

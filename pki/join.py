@@ -1,7 +1,7 @@
 """The certificate of a joining node, derived from the join token's secret.
 
 Managers accept only peers with a certificate, which a joining node does not have yet. So both sides
-derive a key from the secret (HKDF), and a certificate authority from the key. Managers trust this
+derive a key from the secret (HKDF), and a CA from the key. Managers trust this
 authority, and the node issues itself a certificate with it. A peer without a valid token fails in
 the handshake, and the secret itself is sent only to a manager whose root was checked. The
 certificate has no practical expiry: rotating the token revokes it, and a node's clock may be wrong.
@@ -29,7 +29,7 @@ _NOT_AFTER = datetime.datetime(9999, 12, 31, tzinfo=datetime.UTC)
 
 
 def derive_join_ca(token: JoinToken) -> x509.Certificate:
-    """Return the authority that managers trust while the token is valid."""
+    """Return the CA that managers trust while the token is valid."""
     return _ca_certificate(_derive_key(token))
 
 

@@ -28,7 +28,7 @@ _DER = 2  # ssl's own number for the form of a certificate's bytes
 async def fetch_root(address: str, token: JoinToken, timeout_s: float = 10) -> bytes:
     """Return the PEM root certificate of the cluster at host:port, checked against the token.
 
-    Errors:  ManagerUnreachable without an answer from a manager; FingerprintMismatch if no
+    Errors:  ManagerUnreachable without a response from a manager; FingerprintMismatch if no
              certificate matches the token; InvalidJoinToken if the managers refuse the token;
              BadCertificate if this machine's clock is outside the certificate's dates.
     """

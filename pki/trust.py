@@ -28,7 +28,7 @@ JOINING = Identity("", CertificateRole.JOIN, "")
 
 @dataclass(frozen=True, slots=True)
 class Trust:
-    """The roots, and the authorities of the join tokens (`pki.join`)."""
+    """The roots, and the CAs of the join tokens (`pki.join`)."""
 
     roots: tuple[x509.Certificate, ...]
     joins: tuple[x509.Certificate, ...] = ()
@@ -46,9 +46,9 @@ class Trust:
     ) -> Identity:
         """Return the certificate's identity; JOINING for one made from a token.
 
-        The subject counts only if a root signed the certificate, or an authority in the chain that
+        The subject counts only if a root signed the certificate, or a CA in the chain that
         a root signed (cross-signed during a rotation). The holder of a token could write any name.
-        Errors:  BadCertificate if neither a root nor a token's authority signed it.
+        Errors:  BadCertificate if neither a root nor a token's CA signed it.
         """
         if find_issuer(certificate, [*self.roots, *self._intermediates(chain)]) is not None:
             return identity_of(certificate)

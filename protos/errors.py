@@ -49,7 +49,7 @@ def translate_rpc_errors() -> Iterator[None]:
     """Convert errors of gRPC calls in the block to the SkepErrors that the manager raised.
 
     Other errors are converted by their code: Unavailable without a connection, Expired after the
-    caller's time-out. Cancellation is not converted.
+    caller's timeout. Cancellation is not converted.
     """
     try:
         yield

@@ -42,16 +42,16 @@ def from_wire(message: overlay_pb2.OverlayMessage) -> OverlayUpdate:
     )
 
 
-def place_to_wire(place: Place) -> overlay_pb2.AttachResponse:
+def attachment_to_wire(attachment: Place) -> overlay_pb2.AttachResponse:
     """Return the message of a container's attachment."""
     return overlay_pb2.AttachResponse(
-        network=_network_to_wire(place.network), addresses=place.addresses
+        network=_network_to_wire(attachment.network), addresses=attachment.addresses
     )
 
 
-def place_from_wire(answer: overlay_pb2.AttachResponse) -> Place:
+def attachment_from_wire(response: overlay_pb2.AttachResponse) -> Place:
     """Return a container's attachment. Errors: Unsupported when the managers are newer."""
-    return Place(_network_from_wire(answer.network), tuple(answer.addresses))
+    return Place(_network_from_wire(response.network), tuple(response.addresses))
 
 
 def report_to_wire(session_id: str, report: GatewayReport) -> overlay_pb2.ReportRequest:

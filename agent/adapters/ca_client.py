@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import grpc.aio
 
-from agent.ports.ca import IssuedCertificate
+from agent.ports.ca import CertificateResponse
 from pki.channels import Credentials, open_channel
 from pki.join_channel import open_join_channel
 from pki.tokens import JoinToken
@@ -16,11 +16,11 @@ _TIMEOUT_S = 15.0
 
 
 class GrpcCaClient:
-    """Fulfils `Authority`. Each request opens its own connection."""
+    """Implements `Authority`. Each request opens its own connection."""
 
     async def admit(
         self, address: str, token: JoinToken, request: bytes, availability: str
-    ) -> IssuedCertificate:
+    ) -> CertificateResponse:
         """Request a joining node's first certificate for a signing request."""
         message = IssueNodeCertificateRequest(
             signing_request=request, token=token.text(), availability=availability
@@ -30,7 +30,7 @@ class GrpcCaClient:
 
     async def issue(
         self, address: str, credentials: Credentials, request: bytes
-    ) -> IssuedCertificate:
+    ) -> CertificateResponse:
         """Request a renewed certificate for the node that has these credentials."""
         async with open_channel(address, credentials) as channel:
             return await _issue(channel, IssueNodeCertificateRequest(signing_request=request))
@@ -38,7 +38,7 @@ class GrpcCaClient:
 
 async def _issue(
     channel: grpc.aio.Channel, message: IssueNodeCertificateRequest
-) -> IssuedCertificate:
+) -> CertificateResponse:
     with translate_rpc_errors():
-        answer = await CAStub(channel).IssueNodeCertificate(message, timeout=_TIMEOUT_S)
-    return IssuedCertificate(answer.chain, answer.roots)
+        response = await CAStub(channel).IssueNodeCertificate(message, timeout=_TIMEOUT_S)
+    return CertificateResponse(response.chain, response.roots)

@@ -26,10 +26,10 @@ from agent.ports.dispatcher import (
     DispatcherClient,
     HeartbeatReply,
     LeaderRedirect,
+    LogSubscriptionMessage,
     PublishLogsMessage,
-    Registration,
     SessionMessage,
-    SubscriptionMessage,
+    SessionRequest,
 )
 from api.errors import SkepError, Unavailable
 from api.types.connections import ConnectionCounts
@@ -42,8 +42,8 @@ from pki.handshake_errors import diagnose_handshake
 from protos.connections import to_wire as connections_to_wire
 from protos.errors import translate_rpc_errors
 from protos.log_options import from_wire, positions_from_wire, positions_to_wire
+from protos.overlay import attachment_from_wire, report_to_wire
 from protos.overlay import from_wire as update_from_wire
-from protos.overlay import place_from_wire, report_to_wire
 from protos.skep.v1 import dispatcher_pb2 as wire
 from protos.skep.v1 import overlay_pb2 as overlay_wire
 from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
@@ -61,7 +61,7 @@ _AVAILABILITIES = {
 
 
 class GrpcDispatchers:
-    """Fulfils `Dispatchers`."""
+    """Implements `Dispatchers`."""
 
     def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
         """Return the dispatcher at host:port."""
@@ -71,7 +71,7 @@ class GrpcDispatchers:
 
 
 class _GrpcDispatcher:
-    """Fulfils `DispatcherClient` on its own channel."""
+    """Implements `DispatcherClient` on its own channel."""
 
     def __init__(
         self, channel: grpc.aio.Channel, diagnose: Callable[[], Awaitable[SkepError | None]]
@@ -81,7 +81,7 @@ class _GrpcDispatcher:
         self._stub = DispatcherStub(channel)
 
     async def session(
-        self, registration: Registration
+        self, registration: SessionRequest
     ) -> AsyncIterator[SessionMessage | LeaderRedirect]:
         """Register, and yield session messages.
 
@@ -112,8 +112,8 @@ class _GrpcDispatcher:
             session_id=session_id, connections=connections_to_wire(connections)
         )
         with _unary_call():
-            answer = await self._stub.Heartbeat(request, timeout=timeout_s)
-        return HeartbeatReply(answer.period_ms / 1000, tuple(answer.counted_services))
+            response = await self._stub.Heartbeat(request, timeout=timeout_s)
+        return HeartbeatReply(response.period_ms / 1000, tuple(response.counted_services))
 
     async def pause(self, session_id: str, timeout_s: float) -> None:
         """Announce that this agent stops and will return."""
@@ -163,8 +163,8 @@ class _GrpcDispatcher:
             session_id=session_id, limit_ms=round(limit_s * 1000), task_id=task_id
         )
         with _unary_call():
-            answer = await OverlayStub(self._channel).Settled(request, timeout=limit_s + 1)
-        return Settled(answer.settled, answer.draining)
+            response = await OverlayStub(self._channel).Settled(request, timeout=limit_s + 1)
+        return Settled(response.settled, response.draining)
 
     async def attach(
         self,
@@ -183,8 +183,8 @@ class _GrpcDispatcher:
             addresses=addresses,
         )
         with _unary_call():
-            answer = await OverlayStub(self._channel).Attach(request, timeout=_ATTACH_TIMEOUT_S)
-        return place_from_wire(answer)
+            response = await OverlayStub(self._channel).Attach(request, timeout=_ATTACH_TIMEOUT_S)
+        return attachment_from_wire(response)
 
     async def keep_attachments(
         self, session_id: str, attachments: Collection[tuple[str, str]]
@@ -218,13 +218,13 @@ class _GrpcDispatcher:
         with _unary_call():
             await self._stub.UpdateTaskStatus(request, timeout=_UPDATE_TIMEOUT_S)
 
-    async def listen_subscriptions(self, session_id: str) -> AsyncIterator[SubscriptionMessage]:
+    async def listen_subscriptions(self, session_id: str) -> AsyncIterator[LogSubscriptionMessage]:
         """Yield log subscriptions."""
         call = LogsStub(self._channel).Listen(LogsListenRequest(session_id=session_id))
         try:
             with translate_rpc_errors():
                 async for subscription in call:
-                    yield SubscriptionMessage(
+                    yield LogSubscriptionMessage(
                         subscription.reading_id,
                         from_wire(subscription.options),
                         tuple(subscription.task_ids),

@@ -19,7 +19,7 @@ class StaticAddressUnsupported(Unsupported):
 
 
 class ManagerAttachments:
-    """Fulfils the engine's `Attachments` through the node's session."""
+    """Implements the engine's `Attachments` through the node's session."""
 
     def __init__(self, overlays: OverlaySync) -> None:
         self._overlays = overlays

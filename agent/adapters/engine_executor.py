@@ -42,7 +42,7 @@ _PORT_POLL_S = 0.1
 
 
 class EngineExecutor:
-    """Fulfils `Executor`."""
+    """Implements `Executor`."""
 
     def __init__(self, env: ContainersEnv, overlay: OverlayState) -> None:
         self._env = env
@@ -134,12 +134,12 @@ class EngineExecutor:
 
     async def wait_exit(self, container_id: str) -> ExitStatus:
         """Wait until the container exits, and return its status."""
-        answer = await wait(self._env, container_id)()
-        if isinstance(answer.Error, msgspec.Struct):
-            return ExitStatus(answer.StatusCode, answer.Error.Message)
+        response = await wait(self._env, container_id)()
+        if isinstance(response.Error, msgspec.Struct):
+            return ExitStatus(response.StatusCode, response.Error.Message)
         record = self._env.store.find(container_id)
         was_oom_killed = record is not None and record.state.oom_killed
-        return ExitStatus(answer.StatusCode, "out of memory" if was_oom_killed else "")
+        return ExitStatus(response.StatusCode, "out of memory" if was_oom_killed else "")
 
     async def wait_drained(self, container_id: str) -> None:
         """Wait, briefly, until pending connections are accepted and short requests are done."""

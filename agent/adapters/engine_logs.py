@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 
-from agent.ports.task_logs import LogChunk
+from agent.ports.task_logs import ContainerLogChunk
 from api.types.logs import LogOptions
 from engine.containers.env import ContainersEnv
 from engine.containers.logs import check_readable, details_of, open_log
@@ -13,14 +13,14 @@ from engine.core.logs.log_renderer import LogQuery, LogRenderer
 
 
 class EngineLogs:
-    """Fulfils `TaskLogs`."""
+    """Implements `TaskLogs`."""
 
     def __init__(self, env: ContainersEnv) -> None:
         self._env = env
 
     async def read(
         self, container_id: str, options: LogOptions, context: str
-    ) -> AsyncIterator[LogChunk]:
+    ) -> AsyncIterator[ContainerLogChunk]:
         """Yield a container's log."""
         record = self._env.store.resolve(container_id)
         check_readable(self._env, record)
@@ -42,4 +42,4 @@ class EngineLogs:
         chunks = await open_log(self._env, record, query, follow=options.follow, renderer=renderer)
         async with aclosing(chunks):
             async for data in chunks:
-                yield LogChunk(data, renderer.position)
+                yield ContainerLogChunk(data, renderer.position)

@@ -26,7 +26,7 @@ _DRIVER = "overlay"
 
 
 class EngineOverlay:
-    """Fulfils `OverlayPlane`."""
+    """Implements `OverlayPlane`."""
 
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
@@ -81,7 +81,7 @@ class EngineOverlay:
         await age_flows(self._env)
 
     async def is_rekeying_due(self) -> bool:
-        """Tell whether this node's key has encrypted too many packets."""
+        """Return whether this node's key has encrypted too many packets."""
         return await is_rekeying_due(self._env)
 
     async def set_keys(self, keys: Sequence[OverlayKey]) -> None:

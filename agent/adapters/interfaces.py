@@ -1,4 +1,4 @@
-"""The machine's present network interfaces and addresses."""
+"""The machine's current network interfaces and addresses."""
 
 from __future__ import annotations
 

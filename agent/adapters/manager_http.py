@@ -24,7 +24,7 @@ _HOP_BY_HOP = frozenset(
 
 
 class ManagerHttp:
-    """Fulfils `ManagerApi`."""
+    """Implements `ManagerApi`."""
 
     def __init__(self, socket: Path) -> None:
         self._socket = socket
@@ -32,7 +32,7 @@ class ManagerHttp:
 
     @asynccontextmanager
     async def send(self, request: ManagerRequest) -> AsyncIterator[ResponseStream]:
-        """Send a request, and yield its answer."""
+        """Send a request, and yield its response."""
         connection = await self._acquire_or_connect()
         upload = None
         try:
@@ -95,7 +95,7 @@ def _has_succeeded(upload: asyncio.Future[None]) -> bool:
 
 
 class ManagerConnection(asyncio.Protocol):
-    """One connection, for one request and its answer at a time. Fulfils `ResponseStream`."""
+    """One connection, for one request and its response at a time. Implements `ResponseStream`."""
 
     def __init__(self) -> None:
         self._transport: asyncio.Transport | None = None
@@ -138,7 +138,7 @@ class ManagerConnection(asyncio.Protocol):
         self._writable.set()
 
     def data_received(self, data: bytes) -> None:
-        """Parse bytes of the answer."""
+        """Parse bytes of the response."""
         if self._parser is None:
             self.abort()  # unexpected data without a request
             return
@@ -178,7 +178,7 @@ class ManagerConnection(asyncio.Protocol):
         self._buffered_bytes += len(data)
 
     def on_message_complete(self) -> None:
-        """Record that the answer is complete."""
+        """Record that the response is complete."""
         self._is_complete = True
         self._parser = None
 
@@ -192,7 +192,7 @@ class ManagerConnection(asyncio.Protocol):
 
     @property
     def is_usable(self) -> bool:
-        """Whether the connection is open, and its last answer complete."""
+        """Whether the connection is open, and its last response complete."""
         is_idle = self._is_complete or (self._parser is None and not self._has_head)
         return is_idle and self._keep_alive and not self._lost and not self._chunks
 
@@ -228,7 +228,7 @@ class ManagerConnection(asyncio.Protocol):
             self._write(b"0\r\n\r\n")
 
     async def wait_for_head(self, upload: asyncio.Future[None] | None) -> None:
-        """Wait for the answer's head. Errors: ManagerGone; errors of the body's source."""
+        """Wait for the response's head. Errors: ManagerGone; errors of the body's source."""
         while not self._has_head:
             if self._lost:
                 raise ManagerGone

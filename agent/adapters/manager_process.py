@@ -36,7 +36,7 @@ class _StatusLine(msgspec.Struct):
 
 
 class SubprocessLauncher:
-    """Fulfils `Launcher`.
+    """Implements `Launcher`.
 
     When the daemon dies, for whatever reason, the kernel stops its manager, which would otherwise
     block the next one. setpriv requests this before the manager's program starts.
@@ -82,7 +82,7 @@ def _build_flags(arguments: ManagerArguments) -> list[str]:
 
 
 class _ManagerSubprocess:
-    """Fulfils `ManagerProcess`."""
+    """Implements `ManagerProcess`."""
 
     def __init__(self, process: Process) -> None:
         self._process = process

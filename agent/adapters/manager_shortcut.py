@@ -29,7 +29,7 @@ _ANY_LENGTH = re.compile(rb"\r\ncontent-length", re.IGNORECASE)
 
 
 class ManagerShortcut:
-    """Fulfils `Shortcut`. `prefixes` are the first path segments of the manager's endpoints."""
+    """Implements `Shortcut`. `prefixes` are the first path segments of the manager's endpoints."""
 
     def __init__(
         self, manager: ManagerHttp, is_available: Callable[[], bool], prefixes: Sequence[str]
@@ -93,7 +93,7 @@ class _Relay(asyncio.Protocol):
         self._transport.write(request)
 
     def data_received(self, data: bytes) -> None:
-        """Forward the data, and finish at the end of the answer."""
+        """Forward the data, and finish at the end of the response."""
         if self._asker is None:
             return
         try:
@@ -106,7 +106,7 @@ class _Relay(asyncio.Protocol):
             self._finish()
 
     def on_message_complete(self) -> None:
-        """Record that the parser has reached the answer's end."""
+        """Record that the parser has reached the response's end."""
         self._is_complete = True
         self._keep_alive = self._parser.should_keep_alive()
 
@@ -116,11 +116,11 @@ class _Relay(asyncio.Protocol):
         self._fail()
 
     def pause(self) -> None:
-        """Stop reading the answer."""
+        """Stop reading the response."""
         self._transport.pause_reading()
 
     def resume(self) -> None:
-        """Continue to read the answer."""
+        """Continue to read the response."""
         if self._asker is not None:
             self._transport.resume_reading()
 

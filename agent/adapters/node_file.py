@@ -44,7 +44,7 @@ _LOST_AND_FOUND = "lost+found"
 
 
 class DiskNodeFile:
-    """Fulfils `NodeFile`.
+    """Implements `NodeFile`.
 
     node.json marks the node as a member. It is written last and deleted first, so that a crash
     leaves no partial membership.

@@ -23,7 +23,7 @@ _SPARE_PAGES = 16
 
 
 class TmpfsTaskFiles:
-    """Fulfils `TaskFiles` below `<exec root>/tasks`. Owners are ids inside the containers."""
+    """Implements `TaskFiles` below `<exec root>/tasks`. Owners are ids inside the containers."""
 
     def __init__(self, root: Path, id_maps: IdMaps | None = None) -> None:
         self._root = root

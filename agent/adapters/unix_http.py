@@ -32,7 +32,7 @@ def send_request(
     headers: Mapping[str, str] = MappingProxyType({}),
     timeout_s: float = _TIMEOUT_S,
 ) -> Iterator[http.client.HTTPResponse]:
-    """Send a request and yield the answer, which must be read within the block.
+    """Send a request and yield the response, which must be read within the block.
 
     A mapping is sent as JSON, an iterator's bytes as they arrive.
     Errors:  Unavailable if nothing listens, ErrorResponse for a status of 400 or higher.
@@ -43,12 +43,12 @@ def send_request(
         try:
             all_headers = {"Content-Type": "application/json", **headers}
             connection.request(method, target, content, all_headers)
-            answer = connection.getresponse()
+            response = connection.getresponse()
         except OSError as error:
             raise Unavailable(f"cannot reach {path}: {error.strerror or error}") from error
-        if answer.status >= 400:
-            raise ErrorResponse(_error_message(answer.read(), answer.status), answer.status)
-        yield answer
+        if response.status >= 400:
+            raise ErrorResponse(_error_message(response.read(), response.status), response.status)
+        yield response
     finally:
         connection.close()
 

@@ -12,7 +12,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the flags."""
     add_host_flag(parser, "the daemon's or a manager's")
     cluster_command.add_backup_arguments(parser)
-    parser.set_defaults(verb="backup")
+    parser.set_defaults(subcommand="backup")
 
 
 def run(parsed: argparse.Namespace) -> int:

@@ -28,10 +28,10 @@ _CHUNK_BYTES = 1 << 20
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the verbs."""
+    """Add the subcommands."""
     common = argparse.ArgumentParser(add_help=False)
     add_host_flag(common, "the daemon's or a manager's")
-    subcommands = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
+    subcommands = parser.add_subparsers(dest="subcommand", metavar="COMMAND", required=True)
     parents = [common]
     status = subcommands.add_parser(
         "status", parents=parents, help="show the managers: the leader, and each one's progress"
@@ -83,18 +83,18 @@ def add_backup_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Carry out the verb."""
+    """Run the subcommand."""
     try:
-        _SUBCOMMANDS[parsed.verb](parsed, socket_of(parsed.host))
+        _SUBCOMMANDS[parsed.subcommand](parsed, socket_of(parsed.host))
     except SkepError as error:
-        sys.stderr.write(f"skep cluster {parsed.verb}: {error.message}\n")
+        sys.stderr.write(f"skep cluster {parsed.subcommand}: {error.message}\n")
         return 1
     return 0
 
 
 def _status(parsed: argparse.Namespace, socket: Path) -> None:
-    with send_request(socket, "GET", "/cluster/status") as answer:
-        content = answer.read()
+    with send_request(socket, "GET", "/cluster/status") as response:
+        content = response.read()
     if parsed.json:
         sys.stdout.write(content.decode())
         return
@@ -184,15 +184,15 @@ def _download(socket: Path, file: Path, existing_key: str) -> str:
     """Write a backup to a file, encrypted with the existing key if there is one; return its key."""
     with send_request(
         socket, "GET", "/cluster/backup", headers={KEY_HEADER: existing_key} if existing_key else {}
-    ) as answer:
-        key = str(answer.headers[KEY_HEADER])
+    ) as response:
+        key = str(response.headers[KEY_HEADER])
         if existing_key and key != existing_key:
             raise Unsupported(
                 "this manager is of an older version, and encrypts each backup with a new key: "
                 "name a --key-file that does not exist yet"
             )
         with open(file, "wb", opener=_private) as stream:
-            while chunk := answer.read(_CHUNK_BYTES):
+            while chunk := response.read(_CHUNK_BYTES):
                 stream.write(chunk)
             stream.flush()
             os.fsync(stream.fileno())
@@ -207,8 +207,8 @@ def _restore(parsed: argparse.Namespace, socket: Path) -> None:
         "ListenAddr": parsed.listen_addr,
         "DataPathAddr": parsed.data_path_addr,
     }
-    with send_request(socket, "POST", "/cluster/restore", request) as answer:
-        node_id = msgspec.json.decode(answer.read())
+    with send_request(socket, "POST", "/cluster/restore", request) as response:
+        node_id = msgspec.json.decode(response.read())
     sys.stdout.write(
         f"The cluster is restored with this node ({node_id}) as its only manager.\n"
         "The other managers must leave (docker swarm leave --force) and join again; so must "
@@ -223,8 +223,8 @@ def _label(parsed: argparse.Namespace, socket: Path) -> None:
         label for label in parsed.labels if not label.partition("=")[0] or "=" not in label
     ]:
         raise InvalidArgument(f"{invalid[0]} is not KEY=VALUE")
-    with send_request(socket, "GET", "/swarm") as answer:
-        swarm = msgspec.json.decode(answer.read())
+    with send_request(socket, "GET", "/swarm") as response:
+        swarm = msgspec.json.decode(response.read())
     spec = swarm["Spec"]
     new_labels = dict(label.split("=", 1) for label in parsed.labels)
     labels = {**(spec.get("Labels") or {}), **new_labels}

@@ -86,5 +86,5 @@ def _diagnose_certificate_file(file: Path) -> list[str]:
 
 
 def _get(socket: Path, target: str, kind: type[T]) -> T:
-    with send_request(socket, "GET", target) as answer:
-        return msgspec.json.decode(answer.read(), type=kind)
+    with send_request(socket, "GET", target) as response:
+        return msgspec.json.decode(response.read(), type=kind)

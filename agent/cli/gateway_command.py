@@ -17,8 +17,8 @@ _HEADINGS = ("HOST", "SERVICE", "PORT", "CERTIFICATE", "EXPIRES")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the verbs."""
-    subcommands = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
+    """Add the subcommands."""
+    subcommands = parser.add_subparsers(dest="subcommand", metavar="COMMAND", required=True)
     status = subcommands.add_parser("status", help="show routes, certificates and problems")
     status.add_argument("--json", action="store_true", help="print the status as JSON")
     add_host_flag(status, "the daemon's or a manager's")
@@ -27,8 +27,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(parsed: argparse.Namespace) -> int:
     """Print the routes, then a line for each problem; return 0 if there is none."""
     try:
-        with send_request(socket_of(parsed.host), "GET", "/cluster/gateway") as answer:
-            content = answer.read()
+        with send_request(socket_of(parsed.host), "GET", "/cluster/gateway") as response:
+            content = response.read()
     except SkepError as error:
         sys.stderr.write(f"skep gateway status: {error.message}\n")
         return 1

@@ -52,7 +52,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Show the steps, ask for confirmation, and carry them out."""
+    """Show the steps, ask for confirmation, and execute them."""
     root: Path = parsed.root
     if parsed.replace_docker and parsed.restore_docker:
         sys.stderr.write("skep install: choose one of --replace-docker and --restore-docker\n")

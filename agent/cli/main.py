@@ -40,7 +40,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command line; return its exit code: 0 success, 1 failure, 2 invalid usage.
 
     Each sub-command is a module with `add_arguments(parser)` and `run(parsed) -> int`, imported
-    only when used, so that help appears at once.
+    only when used, so that help appears immediately.
     """
     argv = list(sys.argv[1:] if arguments is None else arguments)
     parser = argparse.ArgumentParser(

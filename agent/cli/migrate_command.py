@@ -73,7 +73,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Show the plan, ask for confirmation, and carry it out; return 0 if nothing failed."""
+    """Show the plan, ask for confirmation, and execute it; return 0 if nothing failed."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         old = DaemonClient(socket_of(parsed.source), "the old daemon")

@@ -12,8 +12,8 @@ from api.errors import SkepError
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the verbs."""
-    subcommands = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
+    """Add the subcommands."""
+    subcommands = parser.add_subparsers(dest="subcommand", metavar="COMMAND", required=True)
     doctor = subcommands.add_parser(
         "doctor",
         help="compare this node's tunnels, neighbour tables, virtual IPs and DNS names with the "
@@ -25,8 +25,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(parsed: argparse.Namespace) -> int:
     """Print a line for each difference; return 0 if there is none."""
     try:
-        with send_request(socket_of(parsed.host), "GET", "/skep/networks/differences") as answer:
-            differences: list[str] = json.loads(answer.read())
+        with send_request(socket_of(parsed.host), "GET", "/skep/networks/differences") as response:
+            differences: list[str] = json.loads(response.read())
     except SkepError as error:
         sys.stderr.write(f"skep network doctor: {error.message}\n")
         return 1

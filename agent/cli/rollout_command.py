@@ -33,8 +33,8 @@ _HEADINGS = ("SERVICE", "STRATEGY", "STATE", "STEP", "SHARE", "OLD", "NEW")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the verbs."""
-    subcommands = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
+    """Add the subcommands."""
+    subcommands = parser.add_subparsers(dest="subcommand", metavar="COMMAND", required=True)
     add_host_flag(
         subcommands.add_parser("ls", help="list the rollouts in progress"), "the daemon's"
     )
@@ -63,29 +63,29 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Carry out the verb; return the exit code."""
+    """Run the subcommand; return the exit code."""
     try:
         socket = socket_of(parsed.host)
-        if parsed.verb == "ls":
+        if parsed.subcommand == "ls":
             _list(socket)
             return 0
-        if parsed.verb == "status":
+        if parsed.subcommand == "status":
             return _status(socket, parsed)
-        if parsed.verb == "history":
+        if parsed.subcommand == "history":
             _history(socket, parsed)
             return 0
-        target = f"{_path(parsed.service)}/{parsed.verb}"
+        target = f"{_path(parsed.service)}/{parsed.subcommand}"
         target += f"?revision={parsed.revision}&step={parsed.step}"
         sys.stdout.write(f"{_request_status(socket, 'POST', target).Message}\n")
     except SkepError as error:
-        sys.stderr.write(f"skep rollout {parsed.verb}: {error.message}\n")
+        sys.stderr.write(f"skep rollout {parsed.subcommand}: {error.message}\n")
         return 1
     return 0
 
 
 def _list(socket: Path) -> None:
-    with send_request(socket, "GET", "/cluster/rollouts") as answer:
-        rollouts = msgspec.json.decode(answer.read(), type=list[RolloutStatus])
+    with send_request(socket, "GET", "/cluster/rollouts") as response:
+        rollouts = msgspec.json.decode(response.read(), type=list[RolloutStatus])
     _write(format_table([_HEADINGS, *map(_row, rollouts)]))
 
 
@@ -116,8 +116,8 @@ def _history(socket: Path, parsed: argparse.Namespace) -> None:
     """Print a service's revisions, and then its past rollouts, newest first."""
     if not parsed.json:
         show_history(socket, parsed.service)
-    with send_request(socket, "GET", f"{_path(parsed.service)}s") as answer:
-        content = answer.read()
+    with send_request(socket, "GET", f"{_path(parsed.service)}s") as response:
+        content = response.read()
     if parsed.json:
         _write([content.decode().rstrip()])
         return
@@ -141,5 +141,5 @@ def _path(service: str) -> str:
 
 
 def _request_status(socket: Path, method: str, target: str) -> RolloutStatus:
-    with send_request(socket, method, target) as answer:
-        return msgspec.json.decode(answer.read(), type=RolloutStatus)
+    with send_request(socket, method, target) as response:
+        return msgspec.json.decode(response.read(), type=RolloutStatus)

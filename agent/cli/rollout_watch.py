@@ -30,7 +30,7 @@ NO_LEADER = "the swarm does not have a leader"
 _POLL_S = 0.5
 _REQUEST_TIMEOUT_S = 10.0
 _MAX_OUTAGE_S = 120.0
-"""How long a watch without a time-out waits for a daemon that does not answer."""
+"""How long a watch without a timeout waits for a daemon that does not respond."""
 _IN_PROGRESS = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 
 
@@ -137,10 +137,12 @@ class RolloutWatch:
         return ExitCode.COMPLETED if is_done else None
 
     def _get(self, target: str, kind: type[T]) -> T:
-        """Return a decoded answer. Errors: Unavailable if a retry may help; Failed."""
+        """Return a decoded response. Errors: Unavailable if a retry may help; ErrorResponse."""
         try:
-            with send_request(self._socket, "GET", target, timeout_s=_REQUEST_TIMEOUT_S) as answer:
-                return msgspec.json.decode(answer.read(), type=kind)
+            with send_request(
+                self._socket, "GET", target, timeout_s=_REQUEST_TIMEOUT_S
+            ) as response:
+                return msgspec.json.decode(response.read(), type=kind)
         except ErrorResponse as error:
             if error.http_status >= http.HTTPStatus.INTERNAL_SERVER_ERROR:
                 raise Unavailable(error.message) from error

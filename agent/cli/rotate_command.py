@@ -19,8 +19,8 @@ _LIMIT_BYTES = 1000 * 1024
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the verb."""
-    subcommands = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
+    """Add the subcommand."""
+    subcommands = parser.add_subparsers(dest="subcommand", metavar="COMMAND", required=True)
     rotate = subcommands.add_parser(
         "rotate", help="create a new version, and update the services that use it"
     )
@@ -36,8 +36,8 @@ def run(parsed: argparse.Namespace) -> int:
         data = _read(parsed.file)
         target = f"/{kind}s/{quote(parsed.name, safe='')}/rotate"
         body = {"Data": base64.b64encode(data).decode()}
-        with send_request(socket_of(parsed.host), "POST", target, body) as answer:
-            result = msgspec.json.decode(answer.read(), type=Rotated)
+        with send_request(socket_of(parsed.host), "POST", target, body) as response:
+            result = msgspec.json.decode(response.read(), type=Rotated)
     except SkepError as error:
         sys.stderr.write(f"skep {kind} rotate: {error.message}\n")
         return 1

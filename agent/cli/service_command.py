@@ -23,8 +23,8 @@ _HEADINGS = ("REVISION", "CREATED", "BY", "IMAGE", "CHANGES")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the verbs."""
-    subcommands = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
+    """Add the subcommands."""
+    subcommands = parser.add_subparsers(dest="subcommand", metavar="COMMAND", required=True)
     history = subcommands.add_parser(
         "history", help="show the service's revisions, and who requested them"
     )
@@ -47,9 +47,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(parsed: argparse.Namespace) -> int:
     """Run the subcommand."""
     try:
-        _SUBCOMMANDS[parsed.verb](parsed, socket_of(parsed.host))
+        _SUBCOMMANDS[parsed.subcommand](parsed, socket_of(parsed.host))
     except SkepError as error:
-        sys.stderr.write(f"skep service {parsed.verb}: {error.message}\n")
+        sys.stderr.write(f"skep service {parsed.subcommand}: {error.message}\n")
         return 1
     return 0
 
@@ -60,8 +60,8 @@ def _history(parsed: argparse.Namespace, socket: Path) -> None:
 
 def show_history(socket: Path, service: str, *, is_json: bool = False) -> None:
     """Print the revisions of a service, newest first."""
-    with send_request(socket, "GET", f"/services/{quote(service, safe='')}/revisions") as answer:
-        content = answer.read()
+    with send_request(socket, "GET", f"/services/{quote(service, safe='')}/revisions") as response:
+        content = response.read()
     if is_json:
         sys.stdout.write(content.decode())
         return
@@ -85,9 +85,9 @@ def _row(revision: ServiceRevision, older: ServiceRevision | None) -> tuple[str,
 
 def _rollback(parsed: argparse.Namespace, socket: Path) -> None:
     target = f"/services/{quote(parsed.service, safe='')}/revisions/{parsed.to}"
-    with send_request(socket, "POST", target) as answer:
-        response = msgspec.json.decode(answer.read(), type=ServiceUpdateResponse)
-    for warning in response.Warnings or ():
+    with send_request(socket, "POST", target) as response:
+        update = msgspec.json.decode(response.read(), type=ServiceUpdateResponse)
+    for warning in update.Warnings or ():
         sys.stderr.write(f"Warning: {warning}\n")
     sys.stdout.write(f"{parsed.service} goes back to revision {parsed.to}.\n")
 

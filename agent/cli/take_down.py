@@ -51,8 +51,8 @@ def main() -> int:
 
 
 def _bridges() -> list[BridgeSpec]:
-    with send_request(_SOCKET, "GET", "/networks") as answer:
-        networks: list[dict[str, Any]] = json.loads(answer.read())
+    with send_request(_SOCKET, "GET", "/networks") as response:
+        networks: list[dict[str, Any]] = json.loads(response.read())
     return [_bridge(network) for network in networks if network["Driver"] == "bridge"]
 
 

@@ -107,7 +107,7 @@ def run(parsed: argparse.Namespace) -> int:
 
 
 def _read_release(directory: Path | None) -> _Release:
-    """Return the version in a folder, or the installed one. Errors: InvalidArgument."""
+    """Return the version in a directory, or the installed one. Errors: InvalidArgument."""
     if directory is None:
         return _Release(INSTALLED, own_version(), CLUSTER_SCHEMA, FILES)
     try:
@@ -171,8 +171,8 @@ def _swarm_findings(
 def _fetch_services(socket: Path) -> list[Service]:
     """Return the services; none without a quorum, which is a finding of its own."""
     try:
-        with send_request(socket, "GET", "/services") as answer:
-            return msgspec.json.decode(answer.read(), type=list[Service])
+        with send_request(socket, "GET", "/services") as response:
+            return msgspec.json.decode(response.read(), type=list[Service])
     except SkepError:
         return []
 
@@ -181,23 +181,23 @@ def _fetch_info(socket: Path) -> dict[str, Any]:
     """Return the daemon's information; {} if none runs."""
     if not is_listening(socket):
         return {}
-    with send_request(socket, "GET", "/info") as answer:
-        info: dict[str, Any] = json.loads(answer.read())
+    with send_request(socket, "GET", "/info") as response:
+        info: dict[str, Any] = json.loads(response.read())
     return info
 
 
 def _running_version(socket: Path) -> str:
     """Return the daemon's own version; releases up to 0.2.0 have no component for it."""
-    with send_request(socket, "GET", "/version") as answer:
-        version = json.loads(answer.read())
+    with send_request(socket, "GET", "/version") as response:
+        version = json.loads(response.read())
     versions = {component["Name"]: component["Version"] for component in version["Components"]}
     return str(versions.get(OWN_COMPONENT, version["Version"]))
 
 
 def _fetch_cluster(socket: Path, release: _Release, *, is_autolock: bool) -> ClusterUpgrade:
     """Return the managers' information; a manager of 0.1.0 shows only their versions."""
-    with send_request(socket, "GET", "/cluster/status") as answer:
-        status = json.loads(answer.read())
+    with send_request(socket, "GET", "/cluster/status") as response:
+        status = json.loads(response.read())
     managers = [
         ManagerVersion(
             hostname=member["Hostname"],

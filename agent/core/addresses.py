@@ -31,7 +31,7 @@ class Interface:
 
 
 @dataclass(frozen=True, slots=True)
-class HostNetwork:
+class HostInterfaces:
     """The machine's active interfaces, from which a node's addresses are chosen.
 
     `container_subnets` are the engine's networks in CIDR form. `default_advertise` is
@@ -112,19 +112,19 @@ _BAD_DEFAULT = (
 
 
 def choose_addresses(
-    network: HostNetwork, listen: str, advertise: str, data_path: str
+    machine: HostInterfaces, listen: str, advertise: str, data_path: str
 ) -> NodeAddresses:
     """Return the addresses for the user's three settings, each "" if not given.
 
     Errors:  BadAddress, NoSystemAddress, AmbiguousAddress, AmbiguousInterface.
     """
-    listen_host, port = _resolve_listen(network, listen)
-    host, advertised_port = _resolve_advertise(network, advertise, port)
+    listen_host, port = _resolve_listen(machine, listen)
+    host, advertised_port = _resolve_advertise(machine, advertise, port)
     return NodeAddresses(
         listen=join_host_port(str(listen_host), port),
         advertise=join_host_port(str(host), advertised_port),
-        data_path=_resolve_data_path(network, data_path),
-        local=_choose_local(network, listen_host, host),
+        data_path=_resolve_data_path(machine, data_path),
+        local=_choose_local(machine, listen_host, host),
     )
 
 
@@ -160,58 +160,58 @@ def join_host_port(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def _resolve_listen(network: HostNetwork, text: str) -> tuple[Address, int]:
+def _resolve_listen(machine: HostInterfaces, text: str) -> tuple[Address, int]:
     host, port = split_host_port(text.removeprefix("tcp://"), DEFAULT_PORT)
     if not host:
         return IPv4Address(0), port
-    address = _interface_address(network, host) or _parse_ip(host)
+    address = _interface_address(machine, host) or _parse_ip(host)
     if address is None:
         raise BadAddress(_BAD_LISTEN)
     return address, port
 
 
-def _resolve_advertise(network: HostNetwork, text: str, port: int) -> tuple[Address, int]:
+def _resolve_advertise(machine: HostInterfaces, text: str, port: int) -> tuple[Address, int]:
     if text:
         host, port = split_host_port(text, port)
-        return _resolve_host(network, host, _BAD_ADVERTISE), port
-    if network.default_advertise:
-        return _resolve_host(network, network.default_advertise, _BAD_DEFAULT), port
-    return _find_system_address(network), port
+        return _resolve_host(machine, host, _BAD_ADVERTISE), port
+    if machine.default_advertise:
+        return _resolve_host(machine, machine.default_advertise, _BAD_DEFAULT), port
+    return _find_system_address(machine), port
 
 
-def _resolve_data_path(network: HostNetwork, text: str) -> str:
-    return str(_resolve_host(network, text, _BAD_DATA_PATH)) if text else ""
+def _resolve_data_path(machine: HostInterfaces, text: str) -> str:
+    return str(_resolve_host(machine, text, _BAD_DATA_PATH)) if text else ""
 
 
-def _resolve_host(network: HostNetwork, host: str, error_message: str) -> Address:
-    address = _interface_address(network, host) or _parse_ip(host)
+def _resolve_host(machine: HostInterfaces, host: str, error_message: str) -> Address:
+    address = _interface_address(machine, host) or _parse_ip(host)
     if address is None or address.is_unspecified:
         raise BadAddress(error_message)
     return address
 
 
-def _choose_local(network: HostNetwork, listen: Address, advertise: Address) -> str:
+def _choose_local(machine: HostInterfaces, listen: Address, advertise: Address) -> str:
     if not listen.is_unspecified:
         return str(listen)
     if advertise.is_loopback or any(
-        advertise in interface.addresses for interface in network.interfaces
+        advertise in interface.addresses for interface in machine.interfaces
     ):
         return str(advertise)
     try:
-        return str(_find_system_address(network))
+        return str(_find_system_address(machine))
     except BadAddress as error:
         raise BadAddress(_NO_LISTEN) from error
 
 
-def _find_system_address(network: HostNetwork) -> Address:
+def _find_system_address(machine: HostInterfaces) -> Address:
     """Return the machine's only address for other machines, preferring IPv4.
 
     Errors:  NoSystemAddress, AmbiguousAddress.
     """
     chosen: tuple[str, Address] | None = None
-    for interface in network.interfaces:
+    for interface in machine.interfaces:
         usable = [ip for ip in interface.addresses if _is_usable(ip)]
-        if interface.is_loopback or any(_is_in_container_subnet(network, ip) for ip in usable):
+        if interface.is_loopback or any(_is_in_container_subnet(machine, ip) for ip in usable):
             continue
         address = _only_address(interface.name, usable)
         if address is None:
@@ -234,9 +234,9 @@ def _only_address(name: str, usable: Sequence[Address]) -> Address | None:
     return None
 
 
-def _interface_address(network: HostNetwork, name: str) -> Address | None:
+def _interface_address(machine: HostInterfaces, name: str) -> Address | None:
     """Return an interface's address; None if there is no interface with this name."""
-    for interface in network.interfaces:
+    for interface in machine.interfaces:
         if interface.name != name:
             continue
         usable = [ip for ip in interface.addresses if ip.is_loopback or _is_usable(ip)]
@@ -266,5 +266,5 @@ def _is_usable(address: Address) -> bool:
     )
 
 
-def _is_in_container_subnet(network: HostNetwork, address: Address) -> bool:
-    return any(address in ip_network(subnet, strict=False) for subnet in network.container_subnets)
+def _is_in_container_subnet(machine: HostInterfaces, address: Address) -> bool:
+    return any(address in ip_network(subnet, strict=False) for subnet in machine.container_subnets)

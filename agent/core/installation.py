@@ -63,7 +63,7 @@ InstallStep = WriteFile | CreateSymlink | RemoveFile | Systemctl
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InstallState:
-    """The present state: the package's unit, Docker's units, configurations (None: no file).
+    """The current state: the package's unit, Docker's units, configurations (None: no file).
 
     `has_taken_socket`: Docker's socket is a link to Skep's.
     """

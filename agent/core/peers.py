@@ -14,7 +14,7 @@ _DEFAULT_WEIGHT = 8
 
 
 @dataclass(frozen=True, slots=True)
-class WeightedPeer:
+class ManagerPeer:
     """A manager; its node id is "" if only the address is known."""
 
     node_id: str
@@ -23,37 +23,37 @@ class WeightedPeer:
 
 
 @dataclass(frozen=True, slots=True)
-class WeightedPeers:
+class ManagerPeers:
     """All known managers by address."""
 
-    entries: tuple[WeightedPeer, ...] = ()
+    entries: tuple[ManagerPeer, ...] = ()
 
     @property
     def addresses(self) -> list[str]:
         """The managers' addresses."""
         return [peer.address for peer in self.entries]
 
-    def with_managers(self, managers: Iterable[tuple[str, str]]) -> WeightedPeers:
+    def with_managers(self, managers: Iterable[tuple[str, str]]) -> ManagerPeers:
         """Return the peers after the managers have sent their list of (node id, address).
 
         An empty list changes nothing: a node without any manager's address could never reconnect.
         """
         weights = {peer.address: peer.weight for peer in self.entries}
         peers = {
-            address: WeightedPeer(node_id, address, weights.get(address, _DEFAULT_WEIGHT))
+            address: ManagerPeer(node_id, address, weights.get(address, _DEFAULT_WEIGHT))
             for node_id, address in managers
         }
-        return WeightedPeers(tuple(peers.values())) if peers else self
+        return ManagerPeers(tuple(peers.values())) if peers else self
 
-    def with_address(self, node_id: str, address: str) -> WeightedPeers:
+    def with_address(self, node_id: str, address: str) -> ManagerPeers:
         """Return the peers with this one added."""
         if address in self.addresses:
             return self
-        return WeightedPeers((*self.entries, WeightedPeer(node_id, address)))
+        return ManagerPeers((*self.entries, ManagerPeer(node_id, address)))
 
-    def observe(self, address: str, *, succeeded: bool) -> WeightedPeers:
+    def observe(self, address: str, *, succeeded: bool) -> ManagerPeers:
         """Return the peers with one weight adjusted after a success or a failure."""
-        return WeightedPeers(
+        return ManagerPeers(
             tuple(
                 replace(peer, weight=_adjust_weight(peer.weight, succeeded=succeeded))
                 if peer.address == address

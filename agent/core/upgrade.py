@@ -22,7 +22,7 @@ class StoredFile(Struct, frozen=True):
 
 
 class ManagerVersion(Struct, frozen=True):
-    """A manager as the cluster sees it; `version` is "" without an answer."""
+    """A manager as the cluster sees it; `version` is "" without a response."""
 
     hostname: str
     version: str
@@ -33,7 +33,7 @@ class ManagerVersion(Struct, frozen=True):
 
 
 class NodeUpgrade(Struct, frozen=True, kw_only=True):
-    """The node; `running` is its daemon's version, "" without an answer.
+    """The node; `running` is its daemon's version, "" without a response.
 
     `installed` is the version that would start.
     """

@@ -32,31 +32,33 @@ class DaemonClient:
         self._name = name
 
     def get(self, target: str) -> Any:
-        """Return a decoded answer. Errors: Unavailable, Refused."""
-        with self._request("GET", target) as answer:
-            return json.loads(answer.read())
+        """Return a decoded response. Errors: Unavailable, DaemonError."""
+        with self._request("GET", target) as response:
+            return json.loads(response.read())
 
     def post(self, target: str, body: Mapping[str, object] | None = None) -> Any:
-        """Send a request, and return the decoded answer, None for an empty one."""
-        with self._request("POST", target, body) as answer:
-            content = answer.read()
+        """Send a request, and return the decoded response, None for an empty one."""
+        with self._request("POST", target, body) as response:
+            content = response.read()
         return json.loads(content) if content.strip() else None
 
     def delete(self, target: str) -> None:
         """Send a DELETE request."""
-        with self._request("DELETE", target) as answer:
-            answer.read()
+        with self._request("DELETE", target) as response:
+            response.read()
 
     def stream(self, target: str) -> Iterator[bytes]:
-        """Yield the bytes of an answer."""
-        with self._request("GET", target) as answer:
-            while chunk := answer.read(_CHUNK_BYTES):
+        """Yield the bytes of a response."""
+        with self._request("GET", target) as response:
+            while chunk := response.read(_CHUNK_BYTES):
                 yield chunk
 
     def upload(self, method: str, target: str, chunks: Iterator[bytes]) -> bytes:
-        """Send bytes as they arrive; return the answer."""
-        with self._request(method, target, chunks, {"Content-Type": "application/x-tar"}) as answer:
-            return answer.read()
+        """Send bytes as they arrive; return the response."""
+        with self._request(
+            method, target, chunks, {"Content-Type": "application/x-tar"}
+        ) as response:
+            return response.read()
 
     def inventory(self) -> Inventory:
         """Return all objects, with containers and networks as `inspect` shows them."""
@@ -82,8 +84,10 @@ class DaemonClient:
     def link_target(self, container_id: str, path: str) -> str:
         """Return the absolute target of a symbolic link in a container, "" for any other path."""
         target = with_query(f"/containers/{container_id}/archive", path=path)
-        with suppress(DaemonError), self._request("HEAD", target) as answer:
-            path_stat = json.loads(base64.b64decode(answer.headers["X-Docker-Container-Path-Stat"]))
+        with suppress(DaemonError), self._request("HEAD", target) as response:
+            path_stat = json.loads(
+                base64.b64decode(response.headers["X-Docker-Container-Path-Stat"])
+            )
             return str(path_stat.get("linkTarget", ""))
         return ""
 
@@ -96,8 +100,8 @@ class DaemonClient:
         headers: Mapping[str, str] = MappingProxyType({}),
     ) -> Iterator[HTTPResponse]:
         try:
-            with send_request(self._path, method, target, body, headers, _TIMEOUT_S) as answer:
-                yield answer
+            with send_request(self._path, method, target, body, headers, _TIMEOUT_S) as response:
+                yield response
         except ErrorResponse as error:
             raise DaemonError(f"{self._name}: {error.message}") from error
         except (HTTPException, OSError) as error:

@@ -25,14 +25,14 @@ def group_by_base_layer(old: DaemonClient, images: Sequence[ImageMove]) -> list[
 
 
 def copy_images(env: MigrationEnv, images: Sequence[ImageMove]) -> None:
-    """Transfer images in one archive, and record their new ids. Errors: Refused, Unavailable."""
+    """Transfer images in one archive; record their new ids. Errors: DaemonError, Unavailable."""
     refs = [ref for image in images for ref in image.names or [image.image_id]]
     archive = _report_progress(
         env, f"image {refs[0]}", env.old.stream(with_query("/images/get", names=refs))
     )
-    answer = env.new.upload("POST", "/images/load?quiet=1", archive)
+    response = env.new.upload("POST", "/images/load?quiet=1", archive)
     loaded = ""
-    for line in map(json.loads, filter(None, answer.splitlines())):
+    for line in map(json.loads, filter(None, response.splitlines())):
         if error := line.get("error"):
             raise DaemonError(error)
         loaded = line.get("stream", "").strip().rpartition(" ")[2] or loaded

@@ -12,7 +12,7 @@ from process.atomic_files import replace_file
 
 
 def write_stack(old: DaemonClient, file: Path) -> list[str]:
-    """Write files that only their owner can read; return remarks. Errors: Refused, OSError."""
+    """Write files that only their owner can read; return remarks. Errors: DaemonError, OSError."""
     directory = file.with_name(f"{file.name}.files")
     saved = read_swarm(old)
     stack, files, remarks = stack_of(saved, directory.name)

@@ -35,7 +35,7 @@ _EXISTS = "exists already, and is left as it is"
 
 
 def read_swarm(old: DaemonClient) -> SavedSwarm:
-    """Return the objects of a manager's swarm. Errors: Refused, Unavailable."""
+    """Return the objects of a manager's swarm. Errors: DaemonError, Unavailable."""
     services, secrets = old.get("/services"), old.get("/secrets")
     # The list of networks lacks the ids that the swarm has for `host` and `bridge`.
     ids = {
@@ -56,7 +56,7 @@ def read_swarm(old: DaemonClient) -> SavedSwarm:
 
 
 def save_swarm(old: DaemonClient, file: Path) -> list[str]:
-    """Write a file that only its owner can read; return remarks. Errors: Refused, OSError."""
+    """Write a file that only its owner can read; return remarks. Errors: DaemonError, OSError."""
     saved = read_swarm(old)
     replace_file(file, msgspec.json.format(msgspec.json.encode(saved)) + b"\n")
     remarks = [
@@ -73,7 +73,7 @@ def load_swarm(
 ) -> int:
     """Create the objects that the swarm lacks, and report each; return the number of failures.
 
-    Errors:  InvalidArgument for another file; Refused if the daemon is no manager; OSError.
+    Errors:  InvalidArgument for another file; DaemonError if the daemon is no manager; OSError.
     """
     try:
         saved = msgspec.json.decode(file.read_bytes(), type=SavedSwarm)

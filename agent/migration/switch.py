@@ -138,7 +138,7 @@ def _start(daemon: DaemonClient, container_id: str, member: MovedContainer) -> N
 
 
 def _wait_healthy(new: DaemonClient, member: MovedContainer) -> None:
-    """Wait until a container runs and, if it has a health check, is healthy. Errors: Refused."""
+    """Wait until a container runs and passes its health check, if any. Errors: DaemonError."""
     deadline = time.monotonic() + _HEALTH_TIMEOUT_S
     has_retried = False
     while True:

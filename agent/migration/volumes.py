@@ -18,7 +18,7 @@ _POLL_S = 0.2
 def copy_volume(env: MigrationEnv, old: Inventory, volume: Json) -> None:
     """Create a volume with the files of the old one; an unfinished copy is replaced.
 
-    Errors:  Conflict if the name was taken after the plan; Refused, Unavailable, Internal.
+    Errors:  Conflict if the name was taken after the plan; DaemonError, Unavailable, Internal.
     """
     name = name_of(volume)
     if name in map(name_of, env.new.get("/volumes")["Volumes"] or ()):

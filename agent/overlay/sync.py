@@ -90,16 +90,16 @@ class OverlaySync:
         """Wait until all nodes know that a task gets no new connections, and it has drained.
 
         Call it when the managers want the task to stop; they limit the time. Without managers it
-        returns at once, but a task with HTTP requests waits some seconds for the next leader.
+        returns immediately, but a task with HTTP requests waits some seconds for the next leader.
         """
         failures = 0
         while failures < (_DRAIN_ATTEMPTS if serves_http else 1):
             if failures:
                 await self._clock.sleep(_DRAIN_RETRY_S)
-            answer = await self._query_settled(task_id)
-            if answer is None:
+            response = await self._query_settled(task_id)
+            if response is None:
                 failures += 1
-            elif answer.is_draining:
+            elif response.is_draining:
                 failures, serves_http = 0, True
             else:
                 return
@@ -109,13 +109,13 @@ class OverlaySync:
             return None
         dispatcher, session_id = self._session
         try:
-            answer = await dispatcher.settle_overlays(session_id, _SETTLE_TIMEOUT_S, task_id)
+            response = await dispatcher.settle_overlays(session_id, _SETTLE_TIMEOUT_S, task_id)
         except SkepError as error:
             log.info("overlay.not_settled", reason=error.message)
             return None
-        if not answer.is_settled:
+        if not response.is_settled:
             log.info("overlay.not_settled", after_s=_SETTLE_TIMEOUT_S)
-        return answer
+        return response
 
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str] = ()

@@ -10,7 +10,7 @@ from pki.tokens import JoinToken
 
 
 @dataclass(frozen=True, slots=True)
-class IssuedCertificate:
+class CertificateResponse:
     """A certificate that is not verified yet: its PEM chain, and the trusted roots."""
 
     chain: bytes
@@ -25,7 +25,7 @@ class CaClient(Protocol):
 
     async def admit(
         self, address: str, token: JoinToken, request: bytes, availability: str
-    ) -> IssuedCertificate:
+    ) -> CertificateResponse:
         """Request a joining node's first certificate for a signing request.
 
         Errors:  FingerprintMismatch, InvalidJoinToken, BadCertificate if this machine's clock is
@@ -35,6 +35,6 @@ class CaClient(Protocol):
 
     async def issue(
         self, address: str, credentials: Credentials, request: bytes
-    ) -> IssuedCertificate:
+    ) -> CertificateResponse:
         """Request a renewed certificate for the node that has these credentials."""
         ...

@@ -20,7 +20,7 @@ if TYPE_CHECKING:  # gRPC uses much memory, and a daemon without a swarm needs n
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Registration:
+class SessionRequest:
     """The request that opens a session; the addresses come from the node's saved state."""
 
     description: NodeDescription
@@ -52,7 +52,7 @@ class SessionMessage:
 
 
 @dataclass(frozen=True, slots=True)
-class SubscriptionMessage:
+class LogSubscriptionMessage:
     """Opens or closes a subscription to logs of this node's tasks.
 
     `positions` holds, by task, how far the subscriber has already read.
@@ -93,11 +93,13 @@ class SessionClosed(Unavailable):
 class DispatcherClient(Protocol):
     """A connection to one manager's dispatcher.
 
-    All calls raise Unavailable without an answer, NotFound if the session or node no longer exists,
-    Forbidden and Unauthenticated if the node has no access.
+    All calls raise Unavailable without a response, NotFound if the session or node no longer
+    exists, Forbidden and Unauthenticated if the node has no access.
     """
 
-    def session(self, registration: Registration) -> AsyncIterator[SessionMessage | LeaderRedirect]:
+    def session(
+        self, registration: SessionRequest
+    ) -> AsyncIterator[SessionMessage | LeaderRedirect]:
         """Register, and yield session messages until the session ends."""
         ...
 
@@ -165,7 +167,7 @@ class DispatcherClient(Protocol):
         """Report the status of tasks, by task id."""
         ...
 
-    def listen_subscriptions(self, session_id: str) -> AsyncIterator[SubscriptionMessage]:
+    def listen_subscriptions(self, session_id: str) -> AsyncIterator[LogSubscriptionMessage]:
         """Yield log subscriptions for this node's tasks."""
         ...
 

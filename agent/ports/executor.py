@@ -53,7 +53,7 @@ class Executor(Protocol):
     async def wait_healthy(self, container_id: str) -> bool:
         """Wait for the result of the health check; return False if the container is unhealthy.
 
-        Returns True at once without a health check, and if the container exits before a result.
+        Returns True immediately without a health check, and if the container exits before a result.
         """
         ...
 
@@ -62,7 +62,7 @@ class Executor(Protocol):
     ) -> None:
         """Wait until the container listens on these TCP ports, exits, or the timeout expires.
 
-        Without ports, wait for any that it exposes. Returns at once if it has a health check.
+        Without ports, wait for any that it exposes. Returns immediately if it has a health check.
         """
         ...
 

@@ -57,11 +57,11 @@ class ResponseStream(Protocol):
         ...
 
 
-class ManagerClient(Protocol):
+class LocalManagerClient(Protocol):
     """Sends requests to the local manager."""
 
     def send(self, request: ManagerRequest) -> AbstractAsyncContextManager[ResponseStream]:
-        """Send a request and return its answer; leaving the context early aborts it.
+        """Send a request and return its response; leaving the context early aborts it.
 
         Errors:  ManagerNotReady if no manager listens, ManagerGone.
         """
@@ -78,16 +78,16 @@ class ManagerResponse:
 
 
 async def fetch(
-    manager: ManagerClient, request: ManagerRequest, limit_bytes: int = 64 << 20
+    manager: LocalManagerClient, request: ManagerRequest, limit_bytes: int = 64 << 20
 ) -> ManagerResponse:
-    """Return the complete answer to a request. Errors: as `send`; Unavailable above the limit."""
-    async with manager.send(request) as answer:
-        body = answer.buffered_body()
+    """Return the complete response to a request. Errors: as `send`; Unavailable above the limit."""
+    async with manager.send(request) as response:
+        body = response.buffered_body()
         if body is None:
             buffer = bytearray()
-            async for chunk in answer.iter_chunks():
+            async for chunk in response.iter_chunks():
                 buffer += chunk
                 if len(buffer) > limit_bytes:
                     raise Unavailable(f"the manager's answer is larger than {limit_bytes} bytes")
             body = bytes(buffer)
-        return ManagerResponse(answer.status, body, answer.headers)
+        return ManagerResponse(response.status, body, response.headers)

@@ -48,7 +48,7 @@ class OverlayPlane(Protocol):
         ...
 
     async def is_rekeying_due(self) -> bool:
-        """Tell whether this node's key has encrypted too many packets."""
+        """Return whether this node's key has encrypted too many packets."""
         ...
 
     async def set_keys(self, keys: Sequence[OverlayKey]) -> None:

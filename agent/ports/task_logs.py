@@ -10,7 +10,7 @@ from api.types.logs import LogOptions, LogPosition
 
 
 @dataclass(frozen=True, slots=True)
-class LogChunk:
+class ContainerLogChunk:
     """A chunk of a log, and the position after it, if that is known."""
 
     data: bytes
@@ -20,7 +20,9 @@ class LogChunk:
 class TaskLogReader(Protocol):
     """Reads logs by container id."""
 
-    def read(self, container_id: str, options: LogOptions, context: str) -> AsyncIterator[LogChunk]:
+    def read(
+        self, container_id: str, options: LogOptions, context: str
+    ) -> AsyncIterator[ContainerLogChunk]:
         """Yield whole frames, or text of a container with a terminal, until the log ends.
 
         A followed log ends when the container exits. `context` is `key=value,...`, and prefixes

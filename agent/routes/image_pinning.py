@@ -53,6 +53,6 @@ async def pin_image(body: bytes, auth: str, find_digest: FindDigest) -> tuple[by
 
 
 def with_warnings(response_body: bytes, warnings: list[str]) -> bytes:
-    """Add warnings to the answer to a service's creation or update."""
+    """Add warnings to the response to a service's creation or update."""
     fields = msgspec.json.decode(response_body)
     return msgspec.json.encode({**fields, "Warnings": [*warnings, *(fields.get("Warnings") or ())]})

@@ -1,4 +1,4 @@
-"""Forward requests to the local manager, and its answers to clients.
+"""Forward requests to the local manager, and its responses to clients.
 
 Both pass unchanged, except for the services of old clients: see `image_pinning`.
 """
@@ -15,7 +15,7 @@ from fastapi import APIRouter, Depends, Request
 from starlette.responses import Response
 
 from agent.core.swarm_status import SwarmStatus, manager_unavailable_error
-from agent.ports.manager_api import Header, ManagerClient, ManagerRequest, ResponseStream
+from agent.ports.manager_api import Header, LocalManagerClient, ManagerRequest, ResponseStream
 from agent.routes.image_pinning import FindDigest, needs_pinning, pin_image, with_warnings
 from api.http.author import header
 from api.http.bodies import StreamAnswer, Whole, read_body, while_connected
@@ -29,7 +29,7 @@ SHORTCUT_PREFIXES = ("nodes", "services", "tasks", "secrets", "configs")
 _METHODS = ["GET", "POST", "PUT", "DELETE"]
 # Smaller bodies are read completely, and sent together with their request.
 _SMALL_BODY_BYTES = 256 << 10
-# Headers that the daemon itself adds to every answer.
+# Headers that the daemon itself adds to every response.
 _OWN_HEADERS = frozenset({b"api-version", b"docker-experimental", b"ostype", b"server", b"date"})
 _STATUSES_WITHOUT_BODY = frozenset({204, 304})
 _SAFE = "/:@!$&'()*+,;=~"
@@ -41,7 +41,7 @@ class ManagerProxyEnv:
 
     status: Callable[[], SwarmStatus]
     wait_for_status: Callable[[], Awaitable[None]]
-    manager: ManagerClient
+    manager: LocalManagerClient
     find_digest: FindDigest
 
 
@@ -76,36 +76,36 @@ for prefix in PREFIXES:
 
 
 async def relay_to_manager(env: ManagerProxyEnv, request: Request) -> Response:
-    """Forward a request and return the answer, complete or as a stream."""
+    """Forward a request and return the response, complete or as a stream."""
     await env.wait_for_status()
     error = manager_unavailable_error(env.status())
     if error is not None:
         raise error
     manager_request, warnings = await _build_request(env, request)
     async with AsyncExitStack() as stack:
-        # If the client disconnects before the answer starts, stop waiting.
-        answer = await while_connected(
+        # If the client disconnects before the response starts, stop waiting.
+        response = await while_connected(
             request, stack.enter_async_context(env.manager.send(manager_request))
         )
-        content = answer.buffered_body()
-        if warnings and answer.status < 300:
-            content = content or b"".join([chunk async for chunk in answer.iter_chunks()])
+        content = response.buffered_body()
+        if warnings and response.status < 300:
+            content = content or b"".join([chunk async for chunk in response.iter_chunks()])
             content = with_warnings(content, warnings)
         if content is not None:
-            return Whole(answer.status, _render_headers(answer, content), content)
+            return Whole(response.status, _render_headers(response, content), content)
         headers = {
             name.decode("latin-1"): value.decode("latin-1")
-            for name, value in _response_headers(answer)
+            for name, value in _response_headers(response)
         }
         media_type = headers.pop("content-type", "application/octet-stream")
-        chunks = _ResponseBody(answer, stack.pop_all())
-        return StreamAnswer(chunks, media_type, status=answer.status, headers=headers)
+        chunks = _ResponseBody(response, stack.pop_all())
+        return StreamAnswer(chunks, media_type, status=response.status, headers=headers)
 
 
 async def _build_request(
     env: ManagerProxyEnv, request: Request
 ) -> tuple[ManagerRequest, list[str]]:
-    """Return the request for the manager, and warnings to add to its answer."""
+    """Return the request for the manager, and warnings to add to its response."""
     method, target, headers = (
         request.method.encode(),
         _build_target(request),
@@ -139,23 +139,23 @@ async def _request_body(request: Request) -> bytes | AsyncIterator[bytes]:
     return await request.body() if int(length) <= _SMALL_BODY_BYTES else request.stream()
 
 
-def _response_headers(answer: ResponseStream) -> list[Header]:
-    return [pair for pair in answer.headers if pair[0] not in _OWN_HEADERS]
+def _response_headers(response: ResponseStream) -> list[Header]:
+    return [pair for pair in response.headers if pair[0] not in _OWN_HEADERS]
 
 
-def _render_headers(answer: ResponseStream, content: bytes) -> bytes:
-    """Return the headers of a complete answer, which may have arrived in chunks."""
-    headers = [pair for pair in _response_headers(answer) if pair[0] != b"content-length"]
-    if answer.status not in _STATUSES_WITHOUT_BODY:
+def _render_headers(response: ResponseStream, content: bytes) -> bytes:
+    """Return the headers of a complete response, which may have arrived in chunks."""
+    headers = [pair for pair in _response_headers(response) if pair[0] != b"content-length"]
+    if response.status not in _STATUSES_WITHOUT_BODY:
         headers.append((b"content-length", str(len(content)).encode()))
     return b"".join(b"%b: %b\r\n" % (canonical(name), value) for name, value in headers)
 
 
 class _ResponseBody:
-    """The body of an answer. Closing it releases the connection, even before the first chunk."""
+    """The body of a response. Closing it releases the connection, even before the first chunk."""
 
-    def __init__(self, answer: ResponseStream, stack: AsyncExitStack) -> None:
-        self._chunks = answer.iter_chunks()
+    def __init__(self, response: ResponseStream, stack: AsyncExitStack) -> None:
+        self._chunks = response.iter_chunks()
         self._stack = stack
 
     def __aiter__(self) -> _ResponseBody:

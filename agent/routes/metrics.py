@@ -12,7 +12,7 @@ import structlog
 from starlette.types import Receive, Scope, Send
 
 from agent.core.swarm_status import has_control
-from agent.ports.manager_api import ManagerClient, ManagerRequest, fetch
+from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmMembership
 from api.errors import SkepError
 from engine.system.env import ObjectCounts
@@ -32,7 +32,7 @@ class NodeMetrics:
     data_root: Path
     counts: Callable[[], ObjectCounts]
     membership: SwarmMembership
-    manager: ManagerClient
+    manager: LocalManagerClient
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
@@ -49,7 +49,7 @@ class NodeMetrics:
         await send({"type": "http.response.body", "body": body})
 
     async def _fetch_traefik_config(self, query: bytes) -> tuple[int, bytes, bytes]:
-        """Return the manager's answer. After an error, Traefik keeps its last configuration."""
+        """Return the manager's response. After an error, Traefik keeps its last configuration."""
         if not has_control(self.membership.status):
             return _UNAVAILABLE, _PLAIN, b"this node is not a running manager: ask a manager\n"
         network = dict(parse_qsl(query.decode("latin-1"))).get("network", "")
@@ -71,7 +71,7 @@ class NodeMetrics:
         return await asyncio.to_thread(collector.render) + await self._fetch_manager_metrics()
 
     async def _fetch_manager_metrics(self) -> bytes:
-        """Return the local manager's metrics; b"" without an answer."""
+        """Return the local manager's metrics; b"" without a response."""
         if not has_control(self.membership.status):
             return b""
         try:

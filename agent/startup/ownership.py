@@ -63,7 +63,7 @@ class DataRoot:
     def __enter__(self) -> None:
         """Create, lock and mark the directories.
 
-        Errors:  ForeignDirectory, without any change; InUse, Unreachable.
+        Errors:  ForeignDirectory, without any change; DataRootInUse, DataRootInaccessible.
         """
         try:
             self._refuse_foreign()
@@ -196,7 +196,7 @@ class PidFile:
         self._path = path
 
     def __enter__(self) -> None:
-        """Write the file. Errors: DataRootInUse if it names a running engine; NoPidFile."""
+        """Write the file. Errors: DataRootInUse if it names a running engine; NotAPidFile."""
         if self._path is None:
             return
         holder = _find_running_daemon(self._path)

@@ -17,7 +17,7 @@ import structlog
 from cryptography import x509
 from msgspec.structs import replace
 
-from agent.ports.ca import CaClient, IssuedCertificate
+from agent.ports.ca import CaClient, CertificateResponse
 from agent.ports.certificate_store import NodeCertificateStore
 from agent.ports.certificates import ManagerAddresses
 from agent.ports.random_source import RandomSource
@@ -59,7 +59,7 @@ _ENCRYPT_RETRY_S = 2.0
 
 
 class NodeCertificates:
-    """Fulfils `Certificates`.
+    """Implements `Certificates`.
 
     `fetch_unlock_key` requests the cluster's unlock key from the local manager, once it serves.
     """
@@ -148,7 +148,7 @@ class NodeCertificates:
         pinned = parse_join_token(token)
         key, request = await self._store.load_or_create_join_csr()
 
-        async def call_ca(address: str) -> IssuedCertificate:
+        async def call_ca(address: str) -> CertificateResponse:
             return await self._ca.admit(address, pinned, request, availability)
 
         await self._install(await _try_addresses(remotes, call_ca), key)
@@ -250,12 +250,12 @@ class NodeCertificates:
         private = new_key()
         request = new_csr(private)
 
-        async def call_ca(address: str) -> IssuedCertificate:
+        async def call_ca(address: str) -> CertificateResponse:
             return await self._ca.issue(address, credentials, request)
 
         await self._install(await _try_addresses(managers(), call_ca), key_to_pem(private))
 
-    async def _install(self, issued: IssuedCertificate, key: bytes) -> None:
+    async def _install(self, issued: CertificateResponse, key: bytes) -> None:
         """Check a certificate, store it, and use it. Errors: BadCertificate."""
         leaf = load_certificate(issued.chain)
         if leaf.public_key() != key_from_pem(key).public_key():

@@ -1,4 +1,4 @@
-"""The environment of the swarm's verbs, and the node's present membership."""
+"""The environment of the swarm's operations, and the node's current membership."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
-from agent.core.addresses import HostNetwork
+from agent.core.addresses import HostInterfaces
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import SwarmStatus
-from agent.ports.manager_api import ManagerClient
+from agent.ports.manager_api import LocalManagerClient
 from agent.ports.node_file import NodeFile
 from agent.swarm.node import SwarmNode
 from api.types.nodes import NodeDescription
@@ -45,7 +45,7 @@ class SwarmMembership:
 class SwarmEnv:
     """The dependencies of the swarm operations.
 
-    host_network:        returns the machine's current interfaces and addresses.
+    host_interfaces:     returns the machine's current interfaces and addresses.
     source_towards:      returns the local address that reaches managers (host:port), or "".
     describe:            returns the node's description.
     new_node:            creates a node from a saved state.
@@ -58,9 +58,9 @@ class SwarmEnv:
 
     membership: SwarmMembership
     file: NodeFile
-    manager: ManagerClient
+    manager: LocalManagerClient
     clock: Clock
-    host_network: Callable[[], Awaitable[HostNetwork]]
+    host_interfaces: Callable[[], Awaitable[HostInterfaces]]
     source_towards: Callable[[Sequence[str]], Awaitable[str]]
     describe: Callable[[], Awaitable[NodeDescription]]
     new_node: Callable[[SavedNodeState], Awaitable[SwarmNode]]

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 
 import msgspec
 
-from agent.ports.manager_api import ManagerClient, ManagerRequest, ResponseStream
+from agent.ports.manager_api import LocalManagerClient, ManagerRequest, ResponseStream
 from api.errors import Internal
 
 # Called with type, action, id and attributes.
@@ -20,20 +20,20 @@ class _ClusterEvent(msgspec.Struct):
     Attributes: dict[str, str]
 
 
-async def follow_events(manager: ManagerClient, publish: Publish) -> None:
+async def follow_events(manager: LocalManagerClient, publish: Publish) -> None:
     """Publish the local manager's events until they end. Errors: those of the request."""
-    async with manager.send(ManagerRequest(b"GET", b"/cluster/events")) as answer:
-        if answer.status != 200:
-            raise Internal(f"the manager sends no events: status {answer.status}")
-        async for line in _iter_lines(answer):
+    async with manager.send(ManagerRequest(b"GET", b"/cluster/events")) as response:
+        if response.status != 200:
+            raise Internal(f"the manager sends no events: status {response.status}")
+        async for line in _iter_lines(response):
             if line:
                 event = msgspec.json.decode(line, type=_ClusterEvent)
                 publish(event.Type, event.Action, event.ID, event.Attributes)
 
 
-async def _iter_lines(answer: ResponseStream) -> AsyncIterator[bytes]:
+async def _iter_lines(response: ResponseStream) -> AsyncIterator[bytes]:
     rest = b""
-    async for chunk in answer.iter_chunks():
+    async for chunk in response.iter_chunks():
         *lines, rest = (rest + chunk).split(b"\n")
         for line in lines:
             yield line

@@ -9,7 +9,7 @@ import msgspec
 
 from agent.core.addresses import split_host_port
 from agent.core.swarm_status import has_control, local_state, ping_header
-from agent.ports.manager_api import ManagerClient, ManagerRequest, fetch
+from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmMembership
 from api.errors import SkepError
 from api.swarm_errors import NoLeader
@@ -21,10 +21,10 @@ _LEADER_TIMEOUT_S = 1.5
 
 @dataclass(frozen=True, slots=True)
 class SwarmView:
-    """Fulfils the engine's `Cluster`."""
+    """Implements the engine's `Cluster`."""
 
     membership: SwarmMembership
-    manager: ManagerClient
+    manager: LocalManagerClient
 
     def ping_state(self) -> str:
         """Return the value of the `Swarm` header of GET /_ping."""

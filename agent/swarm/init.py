@@ -53,7 +53,7 @@ async def init(
         if old is not None and not request.ForceNewCluster:
             raise AlreadyInSwarm
         addresses = choose_addresses(
-            await env.host_network(),
+            await env.host_interfaces(),
             request.ListenAddr,
             request.AdvertiseAddr,
             request.DataPathAddr,

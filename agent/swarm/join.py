@@ -26,14 +26,14 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
             raise AlreadyInSwarm
         _validate(request)
         remotes = tuple(map(parse_remote, request.RemoteAddrs))
-        host_network = await env.host_network()
+        host_interfaces = await env.host_interfaces()
         advertise = request.AdvertiseAddr
-        if not advertise and not host_network.default_advertise:
+        if not advertise and not host_interfaces.default_advertise:
             # Of several addresses, the one that routes to the managers is the most likely to be
             # reachable from them.
             advertise = await env.source_towards(remotes)
         addresses = choose_addresses(
-            host_network, request.ListenAddr, advertise, request.DataPathAddr
+            host_interfaces, request.ListenAddr, advertise, request.DataPathAddr
         )
         await env.file.claim()
         state = initial_state(

@@ -13,7 +13,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from agent.core.swarm_status import SwarmStatus, has_control, manager_unavailable_error
-from agent.ports.manager_api import ManagerClient, ManagerRequest, fetch
+from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from api.errors import Forbidden, NoSuchNetwork, SkepError
 from api.filters import Filters, passes_label_filters
 from api.labels import check_network_labels
@@ -67,7 +67,7 @@ class NodeNetworks:
     overlay: OverlayEnv
     status: Callable[[], SwarmStatus]
     wait_for_status: Callable[[], Awaitable[None]]
-    manager: ManagerClient
+    manager: LocalManagerClient
 
 
 async def list_all(env: NodeNetworks, filters: Filters) -> list[Network]:

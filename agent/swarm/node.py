@@ -17,11 +17,11 @@ import structlog
 
 from agent.core.addresses import split_host_port
 from agent.core.node_state import KnownManager, SavedNodeState
-from agent.core.peers import WeightedPeers
+from agent.core.peers import ManagerPeers
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.overlay.sync import OverlaySync
 from agent.ports.certificates import Certificates
-from agent.ports.dispatcher import DispatcherClient, Dispatchers, Registration, SessionMessage
+from agent.ports.dispatcher import DispatcherClient, Dispatchers, SessionMessage, SessionRequest
 from agent.ports.manager_process import ManagerArguments, ManagerLauncher
 from agent.ports.node_file import NodeFile
 from agent.ports.random_source import RandomSource
@@ -271,7 +271,7 @@ class SwarmNode:
     async def _run_session(self) -> None:
         while self._env.certificates.credentials is None:
             await self._env.certificates.changed()
-        peers = WeightedPeers().with_managers(
+        peers = ManagerPeers().with_managers(
             (manager.node_id, manager.address) for manager in self.state.managers
         )
         self._session = ManagerSession(
@@ -309,9 +309,9 @@ class SwarmNode:
                 log.debug("swarm.events_missed", reason=error.message)
             await self._env.clock.sleep(_EVENTS_RETRY_S)
 
-    async def _build_registration(self, previous_session_id: str) -> Registration:
+    async def _build_registration(self, previous_session_id: str) -> SessionRequest:
         host, _ = split_host_port(self.state.advertise, 0)
-        return Registration(
+        return SessionRequest(
             description=msgspec.structs.replace(
                 await self._env.describe(), TLSInfo=self._env.certificates.tls_info()
             ),

@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, Any, Never
 
 import structlog
 
-from agent.core.peers import WeightedPeers
+from agent.core.peers import ManagerPeers
 from agent.ports.dispatcher import (
     DispatcherClient,
     Dispatchers,
     LeaderRedirect,
-    Registration,
     SessionClosed,
     SessionMessage,
+    SessionRequest,
 )
 from agent.ports.random_source import RandomSource
 from api.errors import Forbidden, NotFound, SkepError, Unauthenticated
@@ -38,7 +38,7 @@ _BACKOFF = Backoff(first_s=0.1, longest_s=8.0)
 _MAX_REDIRECTS = 3
 # The fraction of the period by which heartbeats may be early, so that nodes do not synchronize.
 _JITTER = 0.2
-# Periods to wait for the answer to a heartbeat; after that, the session has expired.
+# Periods to wait for the response to a heartbeat; after that, the session has expired.
 _HEARTBEAT_TIMEOUT_PERIODS = 3
 _DESCRIPTION_CHECK_S = 20.0
 _FIRST_MESSAGE_TIMEOUT_S = 5.0
@@ -73,7 +73,7 @@ class SessionEnv:
     random: RandomSource
     credentials: Callable[[], Credentials]
     credentials_changed: Callable[[Credentials], Awaitable[None]]
-    register: Callable[[str], Awaitable[Registration]]
+    register: Callable[[str], Awaitable[SessionRequest]]
     on_message: Callable[[SessionMessage], Awaitable[None]]
     on_loss: Callable[[SkepError], None]
     loops: Callable[[DispatcherClient, str], Sequence[Coroutine[Any, Any, None]]] = _no_loops
@@ -96,7 +96,7 @@ class RemovedFromSwarm(Forbidden):
 class ManagerSession:
     """Keeps the node registered while `run` runs; `peers` are the known managers."""
 
-    def __init__(self, env: SessionEnv, peers: WeightedPeers) -> None:
+    def __init__(self, env: SessionEnv, peers: ManagerPeers) -> None:
         self._env = env
         self.peers = peers
         self._session_id = ""
@@ -205,7 +205,7 @@ class ManagerSession:
             timeout_s = period_s * _HEARTBEAT_TIMEOUT_PERIODS
             period_s = await self._env.send_heartbeat(dispatcher, message.session_id, timeout_s)
 
-    async def _wait_for_new_description(self, registration: Registration) -> None:
+    async def _wait_for_new_description(self, registration: SessionRequest) -> None:
         while True:
             await self._env.clock.sleep(_DESCRIPTION_CHECK_S)
             if (await self._env.register("")).description != registration.description:

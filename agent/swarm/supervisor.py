@@ -36,7 +36,7 @@ _REMOVED = (
 
 @dataclass(frozen=True, slots=True)
 class SupervisorStatus:
-    """The manager's state; `error` is the reason of its last exit, until another one serves."""
+    """The manager's state; `error` is the reason for its last exit, until another one serves."""
 
     phase: ManagerPhase = ManagerPhase.ABSENT
     error: str = ""

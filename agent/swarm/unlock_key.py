@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import msgspec
 
-from agent.ports.manager_api import ManagerClient, ManagerRequest, fetch
+from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from api.errors import Unavailable
 from api.types.swarm import UnlockKeyResponse
 
 
-async def fetch_unlock_key(manager: ManagerClient) -> str:
+async def fetch_unlock_key(manager: LocalManagerClient) -> str:
     """Return the cluster's unlock key. Errors: Unavailable while the manager does not serve."""
     reply = await fetch(manager, ManagerRequest(b"GET", b"/swarm/unlockkey"))
     try:

@@ -1,7 +1,7 @@
 """The controller of one task's container: prepare, start, wait, shut down, remove.
 
 Every call may be repeated after a cancellation or a daemon restart: it continues from the
-container's present state.
+container's current state.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class NonZeroExit(TaskFailed):
         self.exit_code = exit_.code
 
 
-class ContainerGone(TaskFailed):
+class TaskContainerGone(TaskFailed):
     """The container was removed outside of the agent."""
 
     def __init__(self) -> None:
@@ -63,7 +63,7 @@ class ControllerEnv:
     hold_networks: Callable[[AssignedTask], AbstractAsyncContextManager[None]]
 
 
-class Controller:
+class TaskController:
     """The container of one task."""
 
     def __init__(self, env: ControllerEnv, task: AssignedTask) -> None:
@@ -119,7 +119,7 @@ class Controller:
         """Wait until the container has succeeded.
 
         If it becomes unhealthy, call `on_unhealthy`, keep new connections away, and stop it.
-        Errors:  NonZeroExit; ContainerGone.
+        Errors:  NonZeroExit; TaskContainerGone.
         """
         container_id = self._require_container()
         executor = self._env.executor
@@ -141,7 +141,7 @@ class Controller:
                     await executor.stop(container_id)
                 exit_ = await exiting
         except NotFound as error:
-            raise ContainerGone from error
+            raise TaskContainerGone from error
         if exit_.code != 0 or cause:
             raise NonZeroExit(exit_, cause)
 
@@ -204,7 +204,7 @@ class Controller:
     def _require_container(self) -> str:
         container_id = self.container_id
         if container_id is None:
-            raise ContainerGone
+            raise TaskContainerGone
         return container_id
 
     async def _restore_files(self) -> None:

@@ -10,9 +10,9 @@ import structlog
 from agent.core.task_to_container import LABEL
 from agent.ports.dispatcher import (
     DispatcherClient,
+    LogSubscriptionMessage,
     PublishLogsMessage,
     SessionClosed,
-    SubscriptionMessage,
 )
 from agent.ports.task_logs import TaskLogReader
 from agent.tasks.runner import TaskRunner
@@ -65,7 +65,7 @@ class LogPublisher:
         raise SessionClosed
 
     async def _send(
-        self, dispatcher: DispatcherClient, session_id: str, subscription: SubscriptionMessage
+        self, dispatcher: DispatcherClient, session_id: str, subscription: LogSubscriptionMessage
     ) -> None:
         """Send the logs of one subscription until they end."""
         queue: asyncio.Queue[PublishLogsMessage | None] = asyncio.Queue(_QUEUE_SIZE)
@@ -81,7 +81,7 @@ class LogPublisher:
             await asyncio.gather(reader, return_exceptions=True)
 
     async def _read_all(
-        self, subscription: SubscriptionMessage, queue: asyncio.Queue[PublishLogsMessage | None]
+        self, subscription: LogSubscriptionMessage, queue: asyncio.Queue[PublishLogsMessage | None]
     ) -> None:
         async with asyncio.TaskGroup() as group:
             for task_id in subscription.task_ids:

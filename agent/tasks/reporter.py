@@ -1,4 +1,4 @@
-"""Report the status of tasks to the managers: at once when idle, in batches when busy."""
+"""Report the status of tasks to the managers: immediately when idle, in batches when busy."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ from agent.core.step import (
     next_step,
 )
 from agent.core.task_to_container import task_name
-from agent.tasks.controller import Controller, NonZeroExit
+from agent.tasks.controller import NonZeroExit, TaskController
 from api.errors import SkepError
 from api.types.assignments import AssignedTask
 from api.types.tasks import UNHEALTHY, ContainerStatus, PortStatus, TaskState, TaskStatus
@@ -43,7 +43,7 @@ class TaskRunner:
         self,
         task: AssignedTask,
         status: TaskStatus,
-        controller: Controller,
+        controller: TaskController,
         now: Callable[[], str],
         observe: Observe,
     ) -> None:
@@ -88,7 +88,7 @@ class TaskRunner:
         await self._fail(SkepError(reason))
 
     async def _perform(self, step: TaskStep) -> tuple[bool, int | None]:
-        """Carry out a step; return whether it succeeded, and the container's exit code if known.
+        """Execute a step; return whether it succeeded, and the container's exit code if known.
 
         The step is interrupted when the desired state changes to a shutdown.
         """

@@ -26,7 +26,7 @@ from agent.ports.random_source import RandomSource
 from agent.ports.task_files import TaskFiles
 from agent.ports.task_logs import TaskLogReader
 from agent.ports.task_records import TaskRecord, TaskRecords
-from agent.tasks.controller import Controller, ControllerEnv
+from agent.tasks.controller import ControllerEnv, TaskController
 from agent.tasks.disk_watch import DiskWatch
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.reporter import Reporter
@@ -259,7 +259,7 @@ class TaskWorker:
         runner = TaskRunner(
             task,
             status,
-            Controller(self._controllers, task),
+            TaskController(self._controllers, task),
             lambda: to_api_time(self._env.clock.now_ns()),
             self._observe,
         )

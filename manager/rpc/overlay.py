@@ -19,7 +19,7 @@ from manager.ports.outcomes import NotLeader
 from manager.ports.store import Store
 from manager.rpc.auth import caller
 from process.clock import Clock
-from protos.overlay import place_to_wire, report_from_wire, to_wire
+from protos.overlay import attachment_to_wire, report_from_wire, to_wire
 from protos.skep.v1 import overlay_pb2 as wire
 from protos.skep.v1.overlay_pb2_grpc import OverlayServicer
 
@@ -107,7 +107,7 @@ class OverlayRpcService(OverlayServicer):
             request.container_id,
             AttachmentRequest(request.network, [*request.names], [*request.addresses]),
         )
-        return place_to_wire(Place(network_to_api(network), tuple(addresses)))
+        return attachment_to_wire(Place(network_to_api(network), tuple(addresses)))
 
     async def Keep(self, request: wire.KeepRequest, context: Context) -> wire.KeepResponse:
         """Release the network addresses of the caller's containers, except these.

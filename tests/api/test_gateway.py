@@ -281,4 +281,4 @@ async def test_a_manager_that_ends_in_the_middle_is_told_from_one_that_answered(
         reply = await client.request("POST", "/services/create", b"{}")
 
     assert 503 == reply.status
-    assert "may have been carried out" in reply.json()["message"]
+    assert "may have taken effect" in reply.json()["message"]

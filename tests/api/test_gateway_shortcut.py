@@ -172,7 +172,7 @@ async def test_a_manager_that_hangs_up_may_have_carried_it_out(bed: Bed) -> None
     reply = await read(reader)
 
     assert 503 == reply.status
-    assert "may have been carried out" in reply.json()["message"]
+    assert "may have taken effect" in reply.json()["message"]
     bed.manager.answer = whole
     writer.write(post(b"y"))
     assert b"y" == (await read(reader)).body
@@ -190,7 +190,7 @@ async def test_an_answer_that_ends_early_or_is_none_is_not_taken_for_whole(
     async with asyncio.timeout(20):
         found = await reader.read(-1) if said.startswith(b"HTTP") else (await read(reader)).body
 
-    assert found in (said, b"") or b"may have been carried out" in found
+    assert found in (said, b"") or b"may have taken effect" in found
     writer.close()
 
 

@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from agent.ports.ca import IssuedCertificate
+from agent.ports.ca import CertificateResponse
 from api.errors import SkepError, Unavailable
 from api.swarm_errors import FingerprintMismatch, InvalidJoinToken
 from manager.adapters.issuer import LocalIssuer
@@ -38,7 +38,7 @@ class FakeCaClient:
 
     async def admit(
         self, address: str, token: JoinToken, request: bytes, availability: str
-    ) -> IssuedCertificate:
+    ) -> CertificateResponse:
         """Check the token as the real CA does, and sign."""
         self._check_reachable(address)
         if token.root_digest != root_digest(to_der(load_certificate(self.roots))):
@@ -49,18 +49,18 @@ class FakeCaClient:
 
     async def issue(
         self, address: str, credentials: Credentials, request: bytes
-    ) -> IssuedCertificate:
+    ) -> CertificateResponse:
         """Sign for the node and the role that the test set."""
         return self._sign(IssueRequest(address, request))
 
-    def _sign(self, request: IssueRequest) -> IssuedCertificate:
+    def _sign(self, request: IssueRequest) -> CertificateResponse:
         self.requests.append(request)
         self.received.set()
         self._check_reachable(request.address)
         identity = Identity(self.node_id, self.role, "cluster1")
         signer = Signer(self.root.certificate, self.root.key, self.bridge)
         chain = self.issuer.issue(signer, request.request, identity, self.life_ns)
-        return IssuedCertificate(chain, self.roots)
+        return CertificateResponse(chain, self.roots)
 
     def _check_reachable(self, address: str) -> None:
         if address in self.refusing:

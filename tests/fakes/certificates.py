@@ -13,7 +13,7 @@ from process.notifier import Notifier
 
 
 class FakeCertificates:
-    """Fulfils `Certificates`.
+    """Implements `Certificates`.
 
     `on_disk` is the role that `load` finds. `granted` lists the roles or errors of the next joins
     and renewals; the last entry repeats.

@@ -11,10 +11,10 @@ from agent.ports.dispatcher import (
     DispatcherClient,
     HeartbeatReply,
     LeaderRedirect,
+    LogSubscriptionMessage,
     PublishLogsMessage,
-    Registration,
     SessionMessage,
-    SubscriptionMessage,
+    SessionRequest,
 )
 from api.errors import SkepError, Unavailable
 from api.types.connections import ConnectionCounts
@@ -59,7 +59,7 @@ class FakeManager:
     messages: asyncio.Queue[SessionMessage | LeaderRedirect | SkepError | None] = field(
         default_factory=asyncio.Queue
     )
-    registrations: list[Registration] = field(default_factory=list)
+    registrations: list[SessionRequest] = field(default_factory=list)
     heartbeats: list[str] = field(default_factory=list)
     counts: list[ConnectionCounts | None] = field(default_factory=list)
     counted_services: tuple[str, ...] = ()
@@ -79,12 +79,12 @@ class FakeManager:
     overlay_updates: asyncio.Queue[OverlayUpdate] = field(default_factory=asyncio.Queue)
     reports: list[dict[str, TaskStatus]] = field(default_factory=list)
     report_error: SkepError | None = None
-    subscriptions: asyncio.Queue[SubscriptionMessage] = field(default_factory=asyncio.Queue)
+    subscriptions: asyncio.Queue[LogSubscriptionMessage] = field(default_factory=asyncio.Queue)
     published: dict[str, list[PublishLogsMessage | None]] = field(default_factory=dict)
     may_report: asyncio.Event = field(default_factory=_set_event)
 
     async def session(
-        self, registration: Registration
+        self, registration: SessionRequest
     ) -> AsyncIterator[SessionMessage | LeaderRedirect]:
         """Yield the queued messages."""
         self.registrations.append(registration)
@@ -143,10 +143,12 @@ class FakeManager:
         """Return the next prepared response; by default, the task may stop."""
         del session_id, limit_s
         self.settled_tasks.append(task_id)
-        answer = self.settle_responses.pop(0) if self.settle_responses else Settled(is_settled=True)
-        if isinstance(answer, SkepError):
-            raise answer
-        return answer
+        response = (
+            self.settle_responses.pop(0) if self.settle_responses else Settled(is_settled=True)
+        )
+        if isinstance(response, SkepError):
+            raise response
+        return response
 
     async def attach(
         self,
@@ -180,7 +182,7 @@ class FakeManager:
             raise self.report_error
         self.reports.append(dict(updates))
 
-    async def listen_subscriptions(self, session_id: str) -> AsyncIterator[SubscriptionMessage]:
+    async def listen_subscriptions(self, session_id: str) -> AsyncIterator[LogSubscriptionMessage]:
         """Yield the queued subscriptions."""
         del session_id
         while True:
@@ -215,7 +217,7 @@ class FakeDispatchers:
 
 class _UnreachableManager(FakeManager):
     async def session(
-        self, registration: Registration
+        self, registration: SessionRequest
     ) -> AsyncIterator[SessionMessage | LeaderRedirect]:
         del registration
         raise Unavailable("connection refused")

@@ -11,7 +11,7 @@ from agent.ports.manager_api import Header, ManagerRequest, ResponseStream
 
 @dataclass
 class FakeManagerResponse:
-    """Fulfils `ResponseStream`."""
+    """Implements `ResponseStream`."""
 
     status: int = 200
     content: bytes = b""

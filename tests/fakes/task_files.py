@@ -8,7 +8,7 @@ from agent.core.task_files import PlacedFile, TaskFile
 
 
 class FakeTaskFiles:
-    """Fulfils `TaskFiles`."""
+    """Implements `TaskFiles`."""
 
     def __init__(self) -> None:
         self.placed: dict[str, list[TaskFile]] = {}

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 
-from agent.ports.task_logs import LogChunk
+from agent.ports.task_logs import ContainerLogChunk
 from api.errors import NoSuchContainer
 from api.types.logs import LogOptions
 
@@ -20,12 +20,12 @@ class FakeTaskLogs:
 
     async def read(
         self, container_id: str, options: LogOptions, context: str
-    ) -> AsyncIterator[LogChunk]:
+    ) -> AsyncIterator[ContainerLogChunk]:
         """Yield the container's chunks."""
         self.reads.append((container_id, options, context))
         if container_id not in self.chunks:
             raise NoSuchContainer(container_id)
         for chunk in self.chunks[container_id]:
-            yield LogChunk(chunk)
+            yield ContainerLogChunk(chunk)
         if options.follow:
             await asyncio.get_running_loop().create_future()

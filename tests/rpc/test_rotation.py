@@ -137,7 +137,7 @@ async def test_node_removed_meanwhile_holds_nothing_up_and_is_told_the_way_out(
     assert mine is not None
     found = await diagnose_handshake(cluster.leader, mine)
     assert isinstance(found, UntrustedManager)
-    assert "another root certificate while the node was away" in found.message
+    assert "root certificate was rotated while the node was away" in found.message
 
 
 async def test_managers_refusal_is_told_from_no_answer(

@@ -19,8 +19,8 @@ from agent.adapters.dispatcher_client import GrpcDispatchers
 from agent.ports.dispatcher import (
     DispatcherClient,
     PublishLogsMessage,
-    Registration,
     SessionMessage,
+    SessionRequest,
 )
 from api.errors import Forbidden, Internal, InvalidArgument
 from api.types.assignments import AssignedTask
@@ -76,7 +76,7 @@ class Bed:
 
     async def register(self) -> str:
         """Begin a session of w2 and return its id."""
-        said = Registration(description=NodeDescription(Hostname="host-w1"))
+        said = SessionRequest(description=NodeDescription(Hostname="host-w1"))
         first = await anext(self.thief.session(said))
         assert isinstance(first, SessionMessage)
         assert NodeRole.WORKER is first.role

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from agent.adapters.dispatcher_client import GrpcDispatchers
-from agent.ports.dispatcher import DispatcherClient, Registration, SessionMessage
+from agent.ports.dispatcher import DispatcherClient, SessionMessage, SessionRequest
 from api.errors import Forbidden, InvalidArgument, NotFound, SkepError
 from api.types.nodes import NodeDescription
 from api.types.tasks import TaskState, TaskStatus
@@ -117,7 +117,7 @@ async def registered(
     """Lend an agent that has a session."""
     dispatcher = GrpcDispatchers().connect(cluster.address, credentials)
     session = dispatcher.session(
-        Registration(description=NodeDescription(Hostname=node_id), address="127.0.0.1")
+        SessionRequest(description=NodeDescription(Hostname=node_id), address="127.0.0.1")
     )
     try:
         first = await anext(aiter(session))

@@ -17,7 +17,7 @@ from api.types.overlay import (
     TargetsChange,
 )
 from api.wire_version import VERSION
-from protos.overlay import from_wire, place_from_wire, place_to_wire, to_wire
+from protos.overlay import attachment_from_wire, attachment_to_wire, from_wire, to_wire
 from protos.skep.v1 import dispatcher_pb2
 from protos.skep.v1 import overlay_pb2 as wire
 
@@ -123,15 +123,15 @@ def test_port_protocol_defaults_to_tcp() -> None:
 
 
 def test_attachment_round_trip() -> None:
-    place = Place(NETWORK, ("10.0.7.2/24",))
+    attachment = Place(NETWORK, ("10.0.7.2/24",))
 
-    assert place == place_from_wire(place_to_wire(place))
+    assert attachment == attachment_from_wire(attachment_to_wire(attachment))
 
 
 def test_a_network_of_a_newer_version_is_refused() -> None:
     """Its newer fields would be lost."""
-    newer = place_to_wire(Place(NETWORK, ()))
+    newer = attachment_to_wire(Place(NETWORK, ()))
     newer.network.version = VERSION + 1
 
     with pytest.raises(Unsupported, match="upgrade it"):
-        place_from_wire(newer)
+        attachment_from_wire(newer)

@@ -1,4 +1,4 @@
-"""A folder of dated backups."""
+"""A directory of dated backups."""
 
 from __future__ import annotations
 

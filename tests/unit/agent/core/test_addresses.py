@@ -11,7 +11,7 @@ import pytest
 
 from agent.core.addresses import (
     BadAddress,
-    HostNetwork,
+    HostInterfaces,
     Interface,
     NodeAddresses,
     choose_addresses,
@@ -20,13 +20,13 @@ from agent.core.addresses import (
 )
 
 
-def machine(*interfaces: str, default: str = "") -> HostNetwork:
+def machine(*interfaces: str, default: str = "") -> HostInterfaces:
     """Return a machine of interfaces written as `name address address`."""
     parsed = []
     for text in interfaces:
         name, *addresses = text.split()
         parsed.append(Interface(name, tuple(map(ip_address, addresses))))
-    return HostNetwork(parsed, ("172.17.0.0/16", "fd00:1::/64"), default)
+    return HostInterfaces(parsed, ("172.17.0.0/16", "fd00:1::/64"), default)
 
 
 LOOPBACK = Interface("lo", (ip_address("127.0.0.1"), ip_address("::1")), is_loopback=True)
@@ -67,11 +67,11 @@ def test_addresses_and_names_of_interfaces(
 
 def test_loopback_is_chosen_only_explicitly() -> None:
     """A swarm on loopback is private to the machine, which suits experiments."""
-    host = HostNetwork([LOOPBACK, *ONE.interfaces], ONE.container_subnets)
+    host = HostInterfaces([LOOPBACK, *ONE.interfaces], ONE.container_subnets)
 
     assert "127.0.0.1:2377" == choose_addresses(host, "", "lo", "").advertise
     assert "192.0.2.10:2377" == choose_addresses(host, "", "", "").advertise
-    by_default = HostNetwork(host.interfaces, host.container_subnets, "lo")
+    by_default = HostInterfaces(host.interfaces, host.container_subnets, "lo")
     assert "127.0.0.1:2377" == choose_addresses(by_default, "", "", "").advertise
 
 
@@ -139,7 +139,7 @@ def test_the_configured_default_is_advertised() -> None:
     ],
 )  # fmt: skip
 def test_unusable_address_is_refused_with_dockers_message(
-    host: HostNetwork, listen: str, advertise: str, data_path: str, message: str
+    host: HostInterfaces, listen: str, advertise: str, data_path: str, message: str
 ) -> None:
     with pytest.raises(BadAddress) as caught:
         choose_addresses(host, listen, advertise, data_path)

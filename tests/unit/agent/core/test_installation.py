@@ -28,19 +28,19 @@ def test_service_is_written_and_started() -> None:
         "write /etc/systemd/system/skep.service",
         "systemctl daemon-reload",
         "systemctl enable --now skep.service",
-    ] == [describe(item) for item in plan_install(InstallState(), "[Unit]", replace_docker=False)]
+    ] == [describe(step) for step in plan_install(InstallState(), "[Unit]", replace_docker=False)]
 
 
 def test_packaged_unit_is_not_overwritten() -> None:
     steps = plan_install(InstallState(has_packaged_unit=True), "[Unit]", replace_docker=False)
 
-    assert not any(isinstance(item, WriteFile) for item in steps)
+    assert not any(isinstance(step, WriteFile) for step in steps)
 
 
 def test_docker_is_disabled_before_its_socket_is_replaced() -> None:
     steps = plan_install(DOCKER, "[Unit]", replace_docker=True)
 
-    lines = [describe(item) for item in steps]
+    lines = [describe(step) for step in steps]
     assert lines.index("systemctl disable --now docker.socket docker.service") < lines.index(
         "link /run/docker.sock to /run/skep.sock"
     )
@@ -50,7 +50,7 @@ def test_docker_configuration_is_copied_without_directories() -> None:
     steps = plan_install(DOCKER, "[Unit]", replace_docker=True)
 
     written = next(
-        item for item in steps if isinstance(item, WriteFile) and "daemon.json" in item.path
+        step for step in steps if isinstance(step, WriteFile) and "daemon.json" in step.path
     )
     assert {"icc": False} == json.loads(written.content)
 
@@ -58,17 +58,17 @@ def test_docker_configuration_is_copied_without_directories() -> None:
 def test_restore_enables_docker_again() -> None:
     steps = plan_restore(DOCKER)
 
-    assert not any(isinstance(item, CreateSymlink) for item in steps)
+    assert not any(isinstance(step, CreateSymlink) for step in steps)
     assert Systemctl(("enable", "--now", "docker.socket", "docker.service")) == steps[-1]
 
 
 def test_dockers_own_socket_is_left_alone() -> None:
     removed = [
-        [describe(item) for item in plan_restore(replace(DOCKER, has_taken_socket=taken))]
+        [describe(step) for step in plan_restore(replace(DOCKER, has_taken_socket=taken))]
         for taken in (False, True)
     ]
 
-    assert [False, True] == ["remove /run/docker.sock" in item for item in removed]
+    assert [False, True] == ["remove /run/docker.sock" in lines for lines in removed]
 
 
 def test_settings_that_stay_with_docker_are_named() -> None:

@@ -47,9 +47,9 @@ OLD = Inventory(
 def test_plan_lists_transfers_and_remarks() -> None:
     result = plan(OLD, Inventory())
 
-    assert ["sha256:1"] == [item.image_id for item in result.images]
-    assert ["app"] == [item["Name"] for item in result.networks]
-    assert ["f" * 64] == [item["Name"] for item in result.volumes]
+    assert ["sha256:1"] == [image.image_id for image in result.images]
+    assert ["app"] == [network["Name"] for network in result.networks]
+    assert ["f" * 64] == [volume["Name"] for volume in result.volumes]
     assert [
         "container db: logs go to json-file, splunk is not there",
         "container db: its disk has no quota any more",
@@ -125,7 +125,7 @@ def inventory(*containers):
 
 
 def names(result):
-    return sorted("".join(item["Name"][1:] for item in group) for group in result.groups)
+    return sorted("".join(member["Name"][1:] for member in group) for group in result.groups)
 
 
 def test_containers_that_work_together_move_together_and_in_order() -> None:

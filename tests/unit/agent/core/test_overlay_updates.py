@@ -45,7 +45,7 @@ def test_later_update_wins_for_each_member_and_service() -> None:
     )
 
     (update,) = merged.networks
-    assert {item.id: item.addresses[0] for item in update.members} == {
+    assert {endpoint.id: endpoint.addresses[0] for endpoint in update.members} == {
         "y": "10.0.1.3",
         "z": "10.0.1.2",
     }
@@ -65,7 +65,7 @@ def test_changes_are_merged_into_complete_network() -> None:
     (update,) = merged.networks
     assert merged.is_complete
     assert update.network is not None
-    assert [item.id for item in update.members] == ["x", "y"]
+    assert [endpoint.id for endpoint in update.members] == ["x", "y"]
 
 
 def test_removed_or_recreated_network_discards_earlier_changes() -> None:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from agent.core.peers import WeightedPeers
+from agent.core.peers import ManagerPeers
 
-TWO = WeightedPeers().with_managers([("a", "10.0.0.1:1"), ("b", "10.0.0.2:1")])
+TWO = ManagerPeers().with_managers([("a", "10.0.0.1:1"), ("b", "10.0.0.2:1")])
 
 
 def test_no_peers_gives_no_address() -> None:
-    assert WeightedPeers().choose(0.5) is None
+    assert ManagerPeers().choose(0.5) is None
 
 
 def test_failed_peer_is_chosen_rarely() -> None:

@@ -42,13 +42,13 @@ class OverlayHarness:
     async def session(self) -> AsyncIterator[None]:
         """Run the loops of a session."""
         loops = [
-            asyncio.ensure_future(item) for item in self.overlays.session_loops(self.manager, "s")
+            asyncio.ensure_future(loop) for loop in self.overlays.session_loops(self.manager, "s")
         ]
         try:
             yield
         finally:
-            for item in loops:
-                item.cancel()
+            for loop in loops:
+                loop.cancel()
             await asyncio.gather(*loops, return_exceptions=True)
 
     def send_update(
@@ -68,7 +68,7 @@ async def test_updates_are_confirmed_once_applied() -> None:
         harness.send_update(2, NetworkUpdate(network_id="a", removed_members=("m",)))
         await until(lambda: harness.manager.confirmed == [1, 2])
 
-    assert [item.network_id for item in harness.plane.applied] == ["a", "b", "a"]
+    assert [update.network_id for update in harness.plane.applied] == ["a", "b", "a"]
 
 
 async def test_updates_arriving_during_apply_are_merged() -> None:
@@ -110,7 +110,7 @@ async def test_failed_update_triggers_resync() -> None:
             await asyncio.sleep(0)
 
     assert (1, 2) == (before, harness.manager.overlay_streams)
-    assert ["b", "b", "a", "b"] == [item.network_id for item in harness.plane.applied]
+    assert ["b", "b", "a", "b"] == [update.network_id for update in harness.plane.applied]
 
 
 async def test_network_is_dropped_after_its_last_container() -> None:
@@ -190,13 +190,13 @@ async def test_first_address_release_is_immediate_and_later_ones_are_batched() -
 async def test_address_release_waits_for_pending_attach() -> None:
     """An attachment in progress would be missing from the list of those to keep."""
     harness = OverlayHarness()
-    answer: asyncio.Future[Place] = asyncio.get_running_loop().create_future()
+    response: asyncio.Future[Place] = asyncio.get_running_loop().create_future()
 
     started = asyncio.Event()
 
     async def slow(*_: object) -> Place:
         started.set()
-        return await answer
+        return await response
 
     harness.manager.attach = slow  # type: ignore[method-assign,assignment]  # a manager that takes its time
     async with harness.session():
@@ -209,7 +209,7 @@ async def test_address_release_waits_for_pending_attach() -> None:
             _tick(harness)
             await asyncio.sleep(0)
         releases_during_attach = len(harness.manager.kept_attachments)
-        answer.set_result(Place(network("a"), ("10.0.1.2/24",)))
+        response.set_result(Place(network("a"), ("10.0.1.2/24",)))
         await attaching
         await until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 2)
 
@@ -231,8 +231,8 @@ async def test_end_of_stream_closes_session() -> None:
 
     harness.manager.overlays = empty_stream  # type: ignore[method-assign]  # a stream that ends immediately
     listen, *others = harness.overlays.session_loops(harness.manager, "s")
-    for item in others:
-        item.close()
+    for loop in others:
+        loop.close()
     with pytest.raises(SessionClosed):
         await listen
 

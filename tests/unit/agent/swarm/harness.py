@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from ipaddress import ip_address
 
-from agent.core.addresses import HostNetwork, Interface
+from agent.core.addresses import HostInterfaces, Interface
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import SwarmStatus
 from agent.ports.manager_process import ManagerReady
@@ -46,15 +46,15 @@ class SwarmHarness:
             file=self.file,
             manager=self.manager,
             clock=FakeClock(),
-            host_network=self._machine,
+            host_interfaces=self._machine,
             source_towards=self._source_towards,
             describe=self._describe,
             new_node=self._new_node,
             remove_tasks=self._remove_tasks,
         )
 
-    async def _machine(self) -> HostNetwork:
-        return HostNetwork(self.interfaces)
+    async def _machine(self) -> HostInterfaces:
+        return HostInterfaces(self.interfaces)
 
     async def _source_towards(self, remotes: Sequence[str]) -> str:
         assert [REMOTE] == [*remotes]

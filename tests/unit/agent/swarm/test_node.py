@@ -102,7 +102,7 @@ async def test_manager_joins_through_remote_address() -> None:
         await node.wait_ready()
 
         assert has_control(node.status)
-        assert [(REMOTE,)] == [item.join for item, _ in harness.launcher.launched]
+        assert [(REMOTE,)] == [arguments.join for arguments, _ in harness.launcher.launched]
     assert 1 == harness.launcher.launched[0][1].stops
 
 
@@ -167,7 +167,7 @@ async def test_promotion_renews_certificate_and_starts_manager() -> None:
         await harness.manager_phase(ManagerPhase.SERVING)
 
         assert MANAGER is node.status.role
-        assert [(REMOTE,)] == [item.join for item, _ in harness.launcher.launched]
+        assert [(REMOTE,)] == [arguments.join for arguments, _ in harness.launcher.launched]
         await until(lambda: len(harness.leader.registrations) == 2)
 
 
@@ -178,7 +178,9 @@ async def test_demotion_stops_manager_and_deletes_its_state() -> None:
 
     async with harness.running(ResumeSwarm()) as node:
         await node.wait_ready()
-        assert [()] == [item.join for item, _ in harness.launcher.launched], "it has its log"
+        assert [()] == [arguments.join for arguments, _ in harness.launcher.launched], (
+            "it has its log"
+        )
         harness.leader.messages.put_nowait(session_message(role=WORKER))
 
         await until(lambda: "clear manager" in harness.file.history)
@@ -296,7 +298,9 @@ async def test_force_new_cluster_is_not_repeated_on_manager_restart() -> None:
         harness.clock.advance(1)
         await until(lambda: len(harness.launcher.launched) == 2)
 
-    assert [True, False] == [item.force_new_cluster for item, _ in harness.launcher.launched]
+    assert [True, False] == [
+        arguments.force_new_cluster for arguments, _ in harness.launcher.launched
+    ]
 
 
 async def test_removed_node_reports_error_state() -> None:
@@ -319,4 +323,4 @@ async def test_manager_addresses_are_saved() -> None:
         await node.wait_ready()
 
     assert harness.file.state is not None
-    assert [REMOTE, "10.0.0.2:2377"] == [item.address for item in harness.file.state.managers]
+    assert [REMOTE, "10.0.0.2:2377"] == [manager.address for manager in harness.file.state.managers]

@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from agent.core.peers import WeightedPeers
-from agent.ports.dispatcher import LeaderRedirect, Registration, SessionMessage
+from agent.core.peers import ManagerPeers
+from agent.ports.dispatcher import LeaderRedirect, SessionMessage, SessionRequest
 from agent.swarm.session import ManagerSession, SessionEnv
 from api.errors import NotFound, SkepError, Unavailable
 from api.types.nodes import NodeDescription
@@ -44,7 +44,7 @@ class SessionHarness:
             on_message=self._on_message,
             on_loss=self.losses.append,
         )
-        self.session = ManagerSession(env, WeightedPeers().with_managers(BOTH))
+        self.session = ManagerSession(env, ManagerPeers().with_managers(BOTH))
 
     def renew(self) -> None:
         self.credentials = Credentials(b"", b"new chain", b"")
@@ -54,8 +54,8 @@ class SessionHarness:
         while credentials == self.credentials:
             await self.renewed.wait()
 
-    async def _register(self, previous: str) -> Registration:
-        return Registration(
+    async def _register(self, previous: str) -> SessionRequest:
+        return SessionRequest(
             description=NodeDescription(Hostname=self.hostname), previous_session_id=previous
         )
 

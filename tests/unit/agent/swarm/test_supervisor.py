@@ -69,7 +69,7 @@ async def test_a_manager_serves_and_is_stopped_with_its_supervisor() -> None:
 
     assert SupervisorStatus() == harness.supervisor.status
     assert 1 == harness.launcher.launched[0][1].stops
-    phases = [item.phase for item in harness.statuses]
+    phases = [status.phase for status in harness.statuses]
     assert [ManagerPhase.STARTING, ManagerPhase.SERVING, ManagerPhase.ABSENT] == phases
 
 
@@ -147,7 +147,9 @@ async def test_join_arguments_are_dropped_once_manager_has_served() -> None:
         harness.clock.advance(1)
         await harness.until_serving(3)
 
-    assert [joining, joining, ARGUMENTS] == [item for item, _ in harness.launcher.launched]
+    assert [joining, joining, ARGUMENTS] == [
+        arguments for arguments, _ in harness.launcher.launched
+    ]
 
 
 async def test_first_failure_is_final_when_caller_waits() -> None:

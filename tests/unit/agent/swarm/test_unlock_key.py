@@ -9,19 +9,19 @@ from api.errors import Unavailable
 from tests.fakes.manager_api import FakeManagerClient, FakeManagerResponse
 
 
-def manager(answer: FakeManagerResponse) -> FakeManagerClient:
+def manager(response: FakeManagerResponse) -> FakeManagerClient:
     """Return a local manager with this response."""
-    return FakeManagerClient({(b"GET", b"/swarm/unlockkey"): answer})
+    return FakeManagerClient({(b"GET", b"/swarm/unlockkey"): response})
 
 
 async def test_unlock_key_is_returned() -> None:
-    answer = FakeManagerResponse(200, b'{"UnlockKey":"SWMKEY-1-x"}')
+    response = FakeManagerResponse(200, b'{"UnlockKey":"SWMKEY-1-x"}')
 
-    assert "SWMKEY-1-x" == await fetch_unlock_key(manager(answer))
+    assert "SWMKEY-1-x" == await fetch_unlock_key(manager(response))
 
 
 @pytest.mark.parametrize(
-    "answer",
+    "response",
     [
         FakeManagerResponse(503, b'{"message":"Swarm is encrypted"}'),
         FakeManagerResponse(200, b'{"UnlockKey":""}'),
@@ -30,6 +30,6 @@ async def test_unlock_key_is_returned() -> None:
     ],
     ids=["locked", "no-lock", "nonsense", "empty"],
 )
-async def test_response_without_key_raises_unavailable(answer: FakeManagerResponse) -> None:
+async def test_response_without_key_raises_unavailable(response: FakeManagerResponse) -> None:
     with pytest.raises(Unavailable):
-        await fetch_unlock_key(manager(answer))
+        await fetch_unlock_key(manager(response))

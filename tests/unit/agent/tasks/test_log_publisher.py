@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from typing import Any, cast
 
-from agent.ports.dispatcher import PublishLogsMessage, SubscriptionMessage
+from agent.ports.dispatcher import LogSubscriptionMessage, PublishLogsMessage
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.runner import TaskRunner
 from api.types.assignments import AssignedTask
@@ -69,7 +69,7 @@ async def test_log_resumes_after_subscribers_position() -> None:
         position = LogPosition(5000, 3)
 
         harness.manager.subscriptions.put_nowait(
-            SubscriptionMessage("r1", options, ("t1",), positions={"t1": position})
+            LogSubscriptionMessage("r1", options, ("t1",), positions={"t1": position})
         )
 
         await harness.sent("r1", 1)
@@ -81,7 +81,9 @@ async def test_whole_log_is_sent_with_its_context() -> None:
         harness.logs.chunks["c1"] = [b"one", b"two"]
         harness.add("t1", "c1", TaskState.RUNNING)
 
-        harness.manager.subscriptions.put_nowait(SubscriptionMessage("r1", LogOptions(), ("t1",)))
+        harness.manager.subscriptions.put_nowait(
+            LogSubscriptionMessage("r1", LogOptions(), ("t1",))
+        )
 
         assert [of_task(b"one"), of_task(b"two"), None] == await harness.sent("r1", 3)
         context = harness.logs.reads[0][2]
@@ -96,7 +98,7 @@ async def test_task_without_a_container_has_no_log() -> None:
         harness.add("t1", None, TaskState.REJECTED)
 
         harness.manager.subscriptions.put_nowait(
-            SubscriptionMessage("r1", LogOptions(), ("t1", "unknown"))
+            LogSubscriptionMessage("r1", LogOptions(), ("t1", "unknown"))
         )
 
         assert [None] == await harness.sent("r1", 1)
@@ -109,7 +111,7 @@ async def test_unreadable_log_is_reported_and_others_continue() -> None:
         harness.add("t2", "c2", TaskState.RUNNING)
 
         harness.manager.subscriptions.put_nowait(
-            SubscriptionMessage("r1", LogOptions(), ("t1", "t2"))
+            LogSubscriptionMessage("r1", LogOptions(), ("t1", "t2"))
         )
 
         messages = [message for message in await harness.sent("r1", 3) if message is not None]
@@ -122,7 +124,7 @@ async def test_follow_waits_until_task_runs() -> None:
         harness.logs.chunks["c1"] = [b"begun"]
         harness.add("t1", None, TaskState.PREPARING)
         harness.manager.subscriptions.put_nowait(
-            SubscriptionMessage("r1", LogOptions(follow=True), ("t1",))
+            LogSubscriptionMessage("r1", LogOptions(follow=True), ("t1",))
         )
         await until(lambda: "r1" in harness.manager.published)
         assert not harness.logs.reads
@@ -137,14 +139,16 @@ async def test_closing_subscription_stops_publishing() -> None:
         harness.logs.chunks["c1"] = [b"x"]
         harness.add("t1", "c1", TaskState.RUNNING)
         harness.manager.subscriptions.put_nowait(
-            SubscriptionMessage("r1", LogOptions(follow=True), ("t1",))
+            LogSubscriptionMessage("r1", LogOptions(follow=True), ("t1",))
         )
         await harness.sent("r1", 1)
 
         harness.manager.subscriptions.put_nowait(
-            SubscriptionMessage("r1", LogOptions(), is_close=True)
+            LogSubscriptionMessage("r1", LogOptions(), is_close=True)
         )
-        harness.manager.subscriptions.put_nowait(SubscriptionMessage("r2", LogOptions(), ("t1",)))
+        harness.manager.subscriptions.put_nowait(
+            LogSubscriptionMessage("r2", LogOptions(), ("t1",))
+        )
 
         await harness.sent("r2", 2)
         assert [of_task(b"x")] == harness.manager.published["r1"]

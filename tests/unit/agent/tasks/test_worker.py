@@ -87,7 +87,7 @@ class WorkerHarness:
         """Wait until the manager has received this state of a task, and return the status."""
 
         def last() -> TaskStatus | None:
-            statuses = [item[task_id] for item in self.manager.reports if task_id in item]
+            statuses = [batch[task_id] for batch in self.manager.reports if task_id in batch]
             return statuses[-1] if statuses else None
 
         def has_state() -> bool:
@@ -125,7 +125,7 @@ async def test_unassigned_stored_tasks_are_not_reported() -> None:
         harness.assign(replace(TASK, ID="new"), complete=True)
 
         await harness.reported(TaskState.RUNNING, "new")
-        assert not any("t" in item for item in harness.manager.reports)
+        assert not any("t" in batch for batch in harness.manager.reports)
 
 
 async def test_task_is_pulled_created_started_and_reported(harness: WorkerHarness) -> None:
@@ -256,7 +256,7 @@ async def test_an_unhealthy_task_is_stopped_and_fails(
 async def test_unhealthy_task_is_reported_and_drained_before_stop(harness: WorkerHarness) -> None:
     """The task must get no new connections while it stops."""
     loops = [
-        asyncio.ensure_future(item) for item in harness.networks.session_loops(harness.manager, "s")
+        asyncio.ensure_future(loop) for loop in harness.networks.session_loops(harness.manager, "s")
     ]
     harness.manager.overlay_updates.put_nowait(OverlayUpdate(is_complete=True, sequence=1))
     await until(lambda: harness.manager.confirmed == [1])
@@ -272,7 +272,7 @@ async def test_unhealthy_task_is_reported_and_drained_before_stop(harness: Worke
     harness.container.unhealthy.set()
 
     await harness.reported(TaskState.FAILED)
-    reported = [item["t"] for item in harness.manager.reports if "t" in item]
+    reported = [batch["t"] for batch in harness.manager.reports if "t" in batch]
     assert (TaskState.RUNNING, UNHEALTHY) == (reported[-2].State, reported[-2].Err)
     assert harness.container.drained_before_stop
     for loop in loops:
@@ -477,8 +477,8 @@ async def test_secrets_are_written_before_start_and_deleted_after_shutdown(
         AssignmentsMessage(items=(secret, with_secret()))
     )
     await harness.reported(TaskState.RUNNING)
-    assert ["/run/secrets/pw"] == [item.target for item in harness.container.files]
-    assert [b"x"] == [item.content for item in harness.files.placed["t"]]
+    assert ["/run/secrets/pw"] == [file.target for file in harness.container.files]
+    assert [b"x"] == [file.content for file in harness.files.placed["t"]]
 
     harness.assign(replace(with_secret(), DesiredState=TaskState.SHUTDOWN))
 
@@ -536,9 +536,18 @@ async def test_registry_credentials_are_not_stored(harness: WorkerHarness) -> No
 
 async def test_statuses_are_batched_while_manager_is_slow(harness: WorkerHarness) -> None:
     harness.manager.may_report.clear()
-    harness.assign(*(replace(TASK, ID=str(item)) for item in range(50)))
+    harness.assign(*(replace(TASK, ID=str(number)) for number in range(50)))
     await until(
-        lambda: len([item for item in harness.executor.containers.values() if item.started]) == 50
+        lambda: (
+            len(
+                [
+                    container
+                    for container in harness.executor.containers.values()
+                    if container.started
+                ]
+            )
+            == 50
+        )
     )
     for _ in range(20):
         await asyncio.sleep(0)
@@ -559,8 +568,8 @@ async def test_failed_report_is_resent_in_next_session() -> None:
         harness.manager = FakeManager()
         harness.assign(TASK, complete=True)
         loops = [
-            asyncio.ensure_future(item)
-            for item in harness.worker.session_loops(harness.manager, "s2")
+            asyncio.ensure_future(loop)
+            for loop in harness.worker.session_loops(harness.manager, "s2")
         ]
 
         await harness.reported(TaskState.RUNNING)
@@ -596,8 +605,8 @@ async def test_task_interrupted_before_being_stored_runs_in_next_session() -> No
         harness.records.may_write.clear()
         harness.assign(TASK, complete=True)
         loops = [
-            asyncio.ensure_future(item)
-            for item in harness.worker.session_loops(harness.manager, "s1")
+            asyncio.ensure_future(loop)
+            for loop in harness.worker.session_loops(harness.manager, "s1")
         ]
         await until(lambda: "t" in harness.worker._runners)
         for loop in loops:
@@ -607,8 +616,8 @@ async def test_task_interrupted_before_being_stored_runs_in_next_session() -> No
 
         harness.assign(TASK, complete=True)
         loops = [
-            asyncio.ensure_future(item)
-            for item in harness.worker.session_loops(harness.manager, "s2")
+            asyncio.ensure_future(loop)
+            for loop in harness.worker.session_loops(harness.manager, "s2")
         ]
 
         await harness.reported(TaskState.RUNNING)
@@ -642,8 +651,8 @@ async def test_recovered_disk_restarts_session() -> None:
     async with harness.running(session=False):
         harness.records.error = Internal("full")
         loops = [
-            asyncio.ensure_future(item)
-            for item in harness.worker.session_loops(harness.manager, "s")
+            asyncio.ensure_future(loop)
+            for loop in harness.worker.session_loops(harness.manager, "s")
         ]
         harness.assign(TASK)
         await until(lambda: harness.manager.pauses == ["s"])
@@ -651,7 +660,7 @@ async def test_recovered_disk_restarts_session() -> None:
         harness.records.error = None
         harness.clock.advance(10)
 
-        await until(lambda: any(item.done() for item in loops))
+        await until(lambda: any(loop.done() for loop in loops))
         assert "" == harness.worker.problem
         for loop in loops:
             loop.cancel()
