@@ -58,7 +58,7 @@ class TmpfsTaskFiles:
         with open(descriptor, "wb") as out:
             out.write(file.content)
             owner = (file.uid, file.gid)
-            os.fchown(descriptor, *(self._id_maps.outside(*owner) if self._id_maps else owner))
+            os.fchown(descriptor, *(self._id_maps.to_host(*owner) if self._id_maps else owner))
             os.fchmod(descriptor, file.mode)
         return PlacedFile(str(path), file.target)
 

@@ -36,27 +36,27 @@ _DELETE = "DELETE FROM records WHERE kind = ? AND key = ?"
 
 
 class DatabaseRecords:
-    """Implements `Records`; created by `open_records`, ended by `close`."""
+    """Implements `Records`; created by `open_records`, closed by `close`."""
 
     def __init__(
         self,
         engine: Engine,
         connection: Connection,
-        lane: ThreadPoolExecutor,
+        executor: ThreadPoolExecutor,
         file_directories: Sequence[Path],
     ) -> None:
         self._file_directories = file_directories
         self._synchronous = "NORMAL"
         self._engine = engine
         self._connection = connection
-        self._lane = lane
+        self._executor = executor
         self._reserve = DiskReserve(Path(f"{engine.url.database}-reserve"))
         self._waiting: list[tuple[Sequence[RecordChange], asyncio.Future[None]]] = []
         self._writer: asyncio.Task[None] | None = None
 
     async def load(self, kind: RecordKind) -> dict[str, bytes]:
         """Return all documents of a kind, by key. Errors: Internal."""
-        return await asyncio.get_running_loop().run_in_executor(self._lane, self._load, kind)
+        return await asyncio.get_running_loop().run_in_executor(self._executor, self._load, kind)
 
     async def apply(self, changes: Sequence[RecordChange]) -> None:
         """Write all changes in one transaction, in order of call. Errors: Internal.
@@ -65,11 +65,11 @@ class DatabaseRecords:
         """
         if not changes:
             return
-        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiting.append((changes, done))
+        written: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._waiting.append((changes, written))
         if self._writer is None:
             self._writer = asyncio.create_task(self._drain(), name="records.writer")
-        await done
+        await written
 
     async def sync_files(self) -> None:
         """Flush blobs and layers to disk, before a record names them. Errors: Internal."""
@@ -89,15 +89,15 @@ class DatabaseRecords:
         loop = asyncio.get_running_loop()
         try:
             while self._waiting:
-                group, self._waiting = self._waiting, []
-                changes = [change for part, _ in group for change in part]
+                batch, self._waiting = self._waiting, []
+                changes = [change for part, _ in batch for change in part]
                 failure: Internal | None = None
                 try:
-                    await loop.run_in_executor(self._lane, self._write, changes)
+                    await loop.run_in_executor(self._executor, self._write, changes)
                 except Internal as error:
                     failure = error
-                for _, done in group:
-                    _settle(done, failure)
+                for _, written in batch:
+                    _complete(written, failure)
         finally:
             self._writer = None
 
@@ -109,7 +109,7 @@ class DatabaseRecords:
                 )
                 return {key: bytes(document) for key, document in rows}
         except SQLAlchemyError as error:
-            raise _unusable(self._engine, error) from error
+            raise _translate_error(self._engine, error) from error
 
     def _write(self, changes: Sequence[RecordChange]) -> None:
         """Write in order; on a full disk, use the reserved space."""
@@ -117,17 +117,17 @@ class DatabaseRecords:
             try:
                 self._commit(changes)
             except OperationalError as error:
-                if not (_is_full(error) and self._reserve.give()):
+                if not (_is_full(error) and self._reserve.release()):
                     raise
                 log.warning("records.disk_full", path=self._engine.url.database)
                 self._commit(changes)
         except SQLAlchemyError as error:
-            raise _unusable(self._engine, error) from error
-        self._reserve.hold()
+            raise _translate_error(self._engine, error) from error
+        self._reserve.allocate()
 
     def _commit(self, changes: Sequence[RecordChange]) -> None:
         """Write all or nothing; successive changes of a kind become a single statement."""
-        synchronous = "FULL" if any(each.kind in SYNCED_KINDS for each in changes) else "NORMAL"
+        synchronous = "FULL" if any(change.kind in SYNCED_KINDS for change in changes) else "NORMAL"
         with self._connection.begin():
             # SQLite's own transaction begins with the first write, so it still accepts the pragma.
             if synchronous != self._synchronous:
@@ -137,7 +137,7 @@ class DatabaseRecords:
                 self._connection.exec_driver_sql(statement, rows)
 
     def _close(self) -> None:
-        self._lane.shutdown(wait=True)
+        self._executor.shutdown(wait=True)
         self._connection.close()
         self._engine.dispose()
 
@@ -149,39 +149,39 @@ async def open_records(path: Path, file_directories: Sequence[Path] = ()) -> Dat
     Errors:  Internal if the file is damaged, from a newer Skep, or cannot be opened. The file stays
              unchanged, so that its content can still be rescued.
     """
-    lane = ThreadPoolExecutor(max_workers=1, thread_name_prefix="records")
+    executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="records")
     try:
-        engine, connection = await asyncio.get_running_loop().run_in_executor(lane, _open, path)
+        engine, connection = await asyncio.get_running_loop().run_in_executor(executor, _open, path)
     except BaseException:
-        lane.shutdown(wait=False)
+        executor.shutdown(wait=False)
         raise
-    return DatabaseRecords(engine, connection, lane, file_directories)
+    return DatabaseRecords(engine, connection, executor, file_directories)
 
 
 def _open(path: Path) -> tuple[Engine, Connection]:
-    # The lane never uses the connection from two threads at once. So the driver's own check, which
+    # The executor never uses the connection concurrently. So the driver's own check, which
     # would forbid closing it from another thread, is off.
     engine = create_engine(f"sqlite:///{path}", connect_args={"check_same_thread": False})
-    event.listen(engine, "connect", _prepare)
+    event.listen(engine, "connect", _set_pragmas)
     try:
         path.parent.mkdir(mode=0o711, parents=True, exist_ok=True)
         path.touch(mode=0o600, exist_ok=True)
         connection = engine.connect()
         with connection.begin():
-            verdict = connection.execute(text("PRAGMA quick_check(1)")).scalar_one()
-            if verdict != "ok":
-                raise _damaged(path, str(verdict))
+            check_result = connection.execute(text("PRAGMA quick_check(1)")).scalar_one()
+            if check_result != "ok":
+                raise _corruption_error(path, str(check_result))
             migrate(connection)
     except Internal:
         engine.dispose()
         raise
     except (SQLAlchemyError, OSError) as error:
         engine.dispose()
-        raise _unusable(engine, error) from error
+        raise _translate_error(engine, error) from error
     return engine, connection
 
 
-def _prepare(connection: Any, _record: Any) -> None:
+def _set_pragmas(connection: Any, _record: Any) -> None:
     cursor = connection.cursor()
     for pragma in (
         f"busy_timeout = {_BUSY_TIMEOUT_MS}",
@@ -208,33 +208,33 @@ def _batches(changes: Sequence[RecordChange]) -> list[tuple[str, list[tuple[Any,
     return batches
 
 
-def _settle(done: asyncio.Future[None], failure: Internal | None) -> None:
-    if done.done():  # the caller was cancelled
+def _complete(written: asyncio.Future[None], failure: Internal | None) -> None:
+    if written.done():  # the caller was cancelled
         return
     if failure is None:
-        done.set_result(None)
+        written.set_result(None)
     else:
-        done.set_exception(failure)
+        written.set_exception(failure)
 
 
 def _is_full(error: DBAPIError) -> bool:
     return getattr(error.orig, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL
 
 
-def _damaged(path: Path | str, what: str) -> Internal:
+def _corruption_error(path: Path | str, detail: str) -> Internal:
     msg = (
-        f"the engine's database {path} is damaged ({what}). Nothing was changed: bring the file "
+        f"the engine's database {path} is damaged ({detail}). Nothing was changed: bring the file "
         "back from a backup, or put an empty file in its place, without its -wal and -shm files, "
         "to start without any containers, images and volumes known"
     )
     return Internal(msg)
 
 
-def _unusable(engine: Engine, error: Exception) -> Internal:
+def _translate_error(engine: Engine, error: Exception) -> Internal:
     path = engine.url.database or ""
     reason = str(error.orig) if isinstance(error, DBAPIError) else str(error)
     if "malformed" in reason or "not a database" in reason:
-        return _damaged(path, reason)
+        return _corruption_error(path, reason)
     if isinstance(error, DBAPIError) and _is_full(error):
         return Internal(f"no space left on device: the engine's database {path} cannot grow")
     return Internal(f"the engine's database {path} failed: {reason}")

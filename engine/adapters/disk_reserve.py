@@ -1,7 +1,7 @@
 """Reserved disk space, so that the engine can still free space on a full disk.
 
 Every removal has to be recorded first, which needs space. The reserve is released when nothing else
-is left, and allocated again when there is room.
+is left, and allocated again when there is enough.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import os
 from pathlib import Path
 
 _BYTES = 1 << 20
-_ROOM = 8
+_MIN_FREE_FACTOR = 8
 
 
 class DiskReserve:
@@ -19,26 +19,29 @@ class DiskReserve:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._is_held = False
+        self._is_allocated = False
 
-    def hold(self) -> None:
+    def allocate(self) -> None:
         """Allocate the reserve, if it is missing and the disk has enough space; never raises."""
-        if self._is_held:
+        if self._is_allocated:
             return
         with contextlib.suppress(OSError):
             disk = os.statvfs(self._path.parent)
-            if disk.f_bavail * disk.f_frsize < _BYTES * _ROOM and not self._path.exists():
+            if (
+                disk.f_bavail * disk.f_frsize < _BYTES * _MIN_FREE_FACTOR
+                and not self._path.exists()
+            ):
                 return
             descriptor = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
             try:
                 os.posix_fallocate(descriptor, 0, _BYTES)
             finally:
                 os.close(descriptor)
-            self._is_held = True
+            self._is_allocated = True
 
-    def give(self) -> bool:
+    def release(self) -> bool:
         """Release the reserve, even an earlier process's; return False if there was none."""
-        self._is_held = False
+        self._is_allocated = False
         try:
             self._path.unlink()
         except OSError:

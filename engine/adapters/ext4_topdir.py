@@ -1,6 +1,6 @@
-"""Tell ext4 that the directories inside a directory are unrelated.
+"""Set ext4's "top of directory hierarchy" flag, which marks subdirectories as unrelated.
 
-It then places each in a different part of the disk. Otherwise trees created soon after a deletion
+ext4 then puts each in a different part of the disk. Otherwise trees created soon after a deletion
 are slow: ext4 does not reuse an inode within five seconds of its deletion, and scans all recently
 deleted ones nearby for each new file (measured: 3,000 files in 0.2 s instead of 2 to 6 s).
 """

@@ -1,4 +1,4 @@
-"""Facts of the machine, read once from the kernel and from the programs that the engine runs."""
+"""Host properties, read once from the kernel and from the binaries that the engine runs."""
 
 from __future__ import annotations
 
@@ -44,30 +44,30 @@ class LinuxHost:
 
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
-        self._machine: asyncio.Task[HostInfo] | None = None
-        self._gathered_for = ""
+        self._info: asyncio.Task[HostInfo] | None = None
+        self._cached_runtime = ""
         self._features: dict[tuple[str, ...], asyncio.Task[str]] = {}
 
     async def info(self) -> HostInfo:
-        """Return the facts; cached until a reload chooses another runtime.
+        """Return the host's properties; cached until a reload changes the default runtime.
 
-        Concurrent callers share one look-up; a failed one is repeated.
+        Concurrent callers share one lookup; a failed one is repeated.
         """
         runtime = self._settings.current.default_runtime
-        if self._machine is None or self._gathered_for != runtime or _has_failed(self._machine):
-            self._gathered_for = runtime
-            self._machine = asyncio.create_task(self._gather(), name="host.machine")
-        return await asyncio.shield(self._machine)
+        if self._info is None or self._cached_runtime != runtime or _has_failed(self._info):
+            self._cached_runtime = runtime
+            self._info = asyncio.create_task(self._gather(), name="host.machine")
+        return await asyncio.shield(self._info)
 
     async def runtime_features(self, command: tuple[str, ...]) -> str:
         """Return the JSON document of a runtime's `features` command, which runs only once."""
         if command not in self._features:
-            task = asyncio.create_task(_features_of(command), name="host.runtime_features")
+            task = asyncio.create_task(_query_features(command), name="host.runtime_features")
             self._features[command] = task
         return await asyncio.shield(self._features[command])
 
     def hostname(self) -> str:
-        """Return the host's present name."""
+        """Return the host's current name."""
         return os.uname().nodename
 
     def is_forwarding(self) -> bool:
@@ -75,7 +75,7 @@ class LinuxHost:
         return _read(Path("/proc/sys/net/ipv4/ip_forward")) == "1"
 
     def has_binary(self, path: str) -> bool:
-        """Return whether a program is installed."""
+        """Return whether a binary is installed."""
         return shutil.which(path) is not None
 
     def count_open_files(self) -> int:
@@ -86,14 +86,14 @@ class LinuxHost:
         settings = self._settings.current
         runtime = settings.runtimes.get(settings.default_runtime)
         init_path = settings.init_path or next(filter(None, map(shutil.which, _INITS)), "")
-        runtime_version, monitor_version, init_version, facts = await asyncio.gather(
-            _version_of(runtime.path if runtime else ""),
-            _version_of(settings.monitor_path),
-            _version_of(init_path),
-            asyncio.to_thread(_kernel_facts, settings.data_root),
+        runtime_version, monitor_version, init_version, info = await asyncio.gather(
+            _query_version(runtime.path if runtime else ""),
+            _query_version(settings.monitor_path),
+            _query_version(init_path),
+            asyncio.to_thread(_read_host_info, settings.data_root),
         )
         return replace(
-            facts,
+            info,
             runtime=runtime_version,
             monitor=monitor_version,
             init=init_version,
@@ -101,11 +101,11 @@ class LinuxHost:
         )
 
 
-def _has_failed(gathering: asyncio.Task[HostInfo]) -> bool:
-    return gathering.done() and (gathering.cancelled() or gathering.exception() is not None)
+def _has_failed(task: asyncio.Task[HostInfo]) -> bool:
+    return task.done() and (task.cancelled() or task.exception() is not None)
 
 
-def _kernel_facts(data_root: Path) -> HostInfo:
+def _read_host_info(data_root: Path) -> HostInfo:
     release = _os_release()
     system = os.uname()
     unified = (_CGROUP / "cgroup.controllers").exists()
@@ -128,7 +128,7 @@ def _kernel_facts(data_root: Path) -> HostInfo:
 
 def _limits_v2() -> SupportedLimits:
     controllers = set(_read(_CGROUP / "cgroup.controllers").split())
-    # The root group has no memory.swap.max, but every group below it has, if swap is accounted.
+    # The root cgroup has no memory.swap.max; its children have one if swap is accounted.
     has_swap = any(_CGROUP.glob("*/memory.swap.max"))
     return SupportedLimits(
         memory="memory" in controllers,
@@ -159,13 +159,13 @@ def _engine_id(path: Path) -> str:
     stored = _read(path)
     if stored:
         return stored
-    fresh = str(uuid.uuid4())
+    new_id = str(uuid.uuid4())
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
-        replace_file(path, fresh.encode("ascii"))
+        replace_file(path, new_id.encode("ascii"))
     except OSError as error:
         raise Internal(f"cannot keep the engine's identity in {path}: {error}") from error
-    return fresh
+    return new_id
 
 
 def _os_release() -> dict[str, str]:
@@ -194,17 +194,17 @@ def _read(path: Path) -> str:
         return ""
 
 
-async def _version_of(program: str) -> ToolVersion:
-    """Ask a program for its version; the texts are empty if it is missing or does not answer."""
+async def _query_version(program: str) -> ToolVersion:
+    """Run `--version`; the fields are empty if the binary is missing or times out."""
     if not program:
         return ToolVersion()
-    output = await _output_of(program, "--version")
+    output = await _run_for_output(program, "--version")
     version, commit = parse_version(output.decode("utf-8", "replace"))
     return ToolVersion(version=version, commit=commit)
 
 
-async def _features_of(command: tuple[str, ...]) -> str:
-    output = await _output_of(*command, "features")
+async def _query_features(command: tuple[str, ...]) -> str:
+    output = await _run_for_output(*command, "features")
     try:
         features = msgspec.json.decode(output, type=dict[str, object])
     except msgspec.MsgspecError:  # old runtimes lack the command
@@ -212,8 +212,8 @@ async def _features_of(command: tuple[str, ...]) -> str:
     return msgspec.json.encode(features).decode()
 
 
-async def _output_of(program: str, *arguments: str) -> bytes:
-    """Return a program's standard output; nothing if it is missing or does not answer."""
+async def _run_for_output(program: str, *arguments: str) -> bytes:
+    """Return a command's stdout; b"" if the binary is missing or times out."""
     try:
         process = await asyncio.create_subprocess_exec(
             program,

@@ -1,4 +1,4 @@
-"""The kernel's abilities and the host's devices, read from /proc, /sys and /dev."""
+"""Kernel features and host devices, read from /proc, /sys and /dev."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from engine.core.runtime.oci_limits import parse_cpuset
 from process import linux
 
 _CGROUP = Path("/sys/fs/cgroup")
-_HANDLERS = Path("/proc/sys/fs/binfmt_misc")
+_BINFMT_MISC = Path("/proc/sys/fs/binfmt_misc")
 _SYSTEMD = Path("/run/systemd/system")  # sd_booted(3)
 # Capabilities by their numbers in the kernel's headers.
-_NUMBERED = (
+_CAPABILITY_NAMES = (
     "CHOWN DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID KILL SETGID SETUID SETPCAP LINUX_IMMUTABLE "
     "NET_BIND_SERVICE NET_BROADCAST NET_ADMIN NET_RAW IPC_LOCK IPC_OWNER SYS_MODULE SYS_RAWIO "
     "SYS_CHROOT SYS_PTRACE SYS_PACCT SYS_ADMIN SYS_BOOT SYS_NICE SYS_RESOURCE SYS_TIME "
@@ -33,32 +33,32 @@ _NUMBERED = (
 )
 _SKIPPED = frozenset({"pts", "shm", "fd", "mqueue", ".lxc", ".lxd-mounts", ".udev", "console"})
 _V2_NAMES = {"io": "blkio"}
-_GONE = "error gathering device information while adding custom device"
+_DEVICE_ERROR = "error gathering device information while adding custom device"
 
 
 class LinuxKernel:
-    """Implements `HostFacts`."""
+    """Implements `Kernel`."""
 
     def features(self) -> KernelFeatures:
-        """Return facts that do not change while the daemon runs; only the first call reads them."""
-        return self._facts
+        """Return the kernel's features, which are read once and cached."""
+        return self._features
 
     def is_slice_active(self, path: str) -> bool:
-        """Return whether systemd has created a slice; cgroup v1 has slices in a separate tree."""
+        """Return whether systemd has created a slice; cgroup v1 has a separate hierarchy for it."""
         own = (_CGROUP / "systemd", _CGROUP / "unified", _CGROUP)
         return not _SYSTEMD.is_dir() or any((tree / path[1:]).is_dir() for tree in own)
 
     async def list_devices(self) -> Sequence[Device]:
         """Return every device node below /dev, for a privileged container."""
-        return await asyncio.to_thread(_below, "/dev")
+        return await asyncio.to_thread(_walk_devices, "/dev")
 
     async def find_devices(self, path: str) -> Sequence[Device]:
         """Return the device at a host path, or all devices below a directory."""
-        return await asyncio.to_thread(_device, path)
+        return await asyncio.to_thread(_find_devices, path)
 
     async def binfmt_handlers(self) -> Sequence[str]:
-        """Return the files of handlers for foreign programs; none if binfmt_misc is not mounted."""
-        return await asyncio.to_thread(_handlers)
+        """Return the text of each binfmt_misc entry; none if binfmt_misc is not mounted."""
+        return await asyncio.to_thread(_read_binfmt_handlers)
 
     async def cdi_specs(self, directories: Sequence[Path]) -> Sequence[CdiSpec]:
         """Return the device specifications (CDI) in these directories, in rising precedence."""
@@ -69,12 +69,12 @@ class LinuxKernel:
         return await asyncio.to_thread(_propagation, path)
 
     @cached_property
-    def _facts(self) -> KernelFeatures:
+    def _features(self) -> KernelFeatures:
         return read_features()
 
 
 def read_features() -> KernelFeatures:
-    """Return the facts of this machine, limited to what this process may use."""
+    """Read the kernel's features, limited to those that this process may use."""
     unified = (_CGROUP / "cgroup.controllers").exists()
     capabilities = _capabilities()
     return KernelFeatures(
@@ -83,7 +83,7 @@ def read_features() -> KernelFeatures:
         capabilities=capabilities,
         cpus=len(os.sched_getaffinity(0)),
         memory_bytes=os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"),
-        kernel=_kernel(),
+        kernel=_kernel_version(),
         architecture=platform.machine(),
         has_swap_limit=_has_swap_limit(unified=unified),
         has_swappiness=not unified and (_CGROUP / "memory/memory.swappiness").exists(),
@@ -93,29 +93,28 @@ def read_features() -> KernelFeatures:
         has_x32=linux.has_x32_abi(),
         has_apparmor=_read("/sys/module/apparmor/parameters/enabled").startswith("Y"),
         has_cgroup_namespace=Path("/proc/self/ns/cgroup").exists(),
-        # Groups are created in the file system on every host: asking systemd costs a round trip
-        # each.
+        # Always use cgroupfs: going through systemd costs a round trip per container.
         has_systemd_cgroups=False,
         has_ipv6=Path("/proc/sys/net/ipv6").is_dir(),
         may_raise_limits="CAP_SYS_RESOURCE" in capabilities,
         oom_score_adj=int(_read("/proc/self/oom_score_adj") or 0),
-        online_cpus=_numbers("/sys/devices/system/cpu/online"),
-        online_mems=_numbers("/sys/devices/system/node/online"),
+        online_cpus=_read_cpuset("/sys/devices/system/cpu/online"),
+        online_mems=_read_cpuset("/sys/devices/system/node/online"),
         thermal_cpus=_thermal_cpus(),
     )
 
 
 def _capabilities() -> frozenset[str]:
     bounding = int(_status().get("CapBnd", "0"), 16) & int(_status().get("CapEff", "0"), 16)
-    names = (f"CAP_{name}" for name in _NUMBERED.split())
-    held = {name for number, name in enumerate(names) if bounding >> number & 1}
-    return frozenset(held & set(ALL))
+    names = (f"CAP_{name}" for name in _CAPABILITY_NAMES.split())
+    available = {name for number, name in enumerate(names) if bounding >> number & 1}
+    return frozenset(available & set(ALL))
 
 
 def _controllers(*, unified: bool) -> frozenset[str]:
     if unified:
         names = _read(_CGROUP / "cgroup.controllers").split()
-        # In version 2, devices and the freezer are no controllers, and always available.
+        # In version 2, devices and the freezer are not controllers, and are always available.
         return frozenset({_V2_NAMES.get(name, name) for name in names} | {"devices", "freezer"})
     lines = _read("/proc/self/cgroup").splitlines()
     return frozenset(
@@ -141,17 +140,17 @@ def _has_blkio_weight(*, unified: bool) -> bool:
     return any((_CGROUP / "blkio" / name).exists() for name in ("blkio.weight", "blkio.bfq.weight"))
 
 
-def _kernel() -> tuple[int, int]:
+def _kernel_version() -> tuple[int, int]:
     match = re.match(r"(\d+)\.(\d+)", platform.release())
     return (int(match[1]), int(match[2])) if match else (0, 0)
 
 
 def _thermal_cpus() -> tuple[int, ...]:
-    found = Path("/sys/devices/system/cpu").glob("cpu[0-9]*/thermal_throttle")
-    return tuple(sorted(int(path.parent.name[3:]) for path in found))
+    paths = Path("/sys/devices/system/cpu").glob("cpu[0-9]*/thermal_throttle")
+    return tuple(sorted(int(path.parent.name[3:]) for path in paths))
 
 
-def _numbers(path: str) -> frozenset[int]:
+def _read_cpuset(path: str) -> frozenset[int]:
     return parse_cpuset(_read(path).strip()) or frozenset({0})
 
 
@@ -167,32 +166,32 @@ def _read(path: str | Path) -> str:
         return ""
 
 
-def _device(path: str) -> list[Device]:
+def _find_devices(path: str) -> list[Device]:
     try:
         resolved = os.path.realpath(path, strict=True)
-        found = os.stat(resolved)
+        info = os.stat(resolved)
     except OSError as error:
-        words = (error.strerror or "").lower()
-        raise InvalidArgument(f'{_GONE} "{path}": {words}') from error
-    if stat.S_ISDIR(found.st_mode):
-        below = _below(resolved)
-        return [_renamed(each, path + each.path.removeprefix(resolved)) for each in below]
-    node = _node(path, found)
+        reason = (error.strerror or "").lower()
+        raise InvalidArgument(f'{_DEVICE_ERROR} "{path}": {reason}') from error
+    if stat.S_ISDIR(info.st_mode):
+        below = _walk_devices(resolved)
+        return [_with_path(device, path + device.path.removeprefix(resolved)) for device in below]
+    node = _to_device(path, info)
     if node is None:
-        raise InvalidArgument(f'{_GONE} "{path}": not a device node')
+        raise InvalidArgument(f'{_DEVICE_ERROR} "{path}": not a device node')
     return [node]
 
 
-def _handlers() -> list[str]:
-    found = []
-    for path in _HANDLERS.glob("*"):
+def _read_binfmt_handlers() -> list[str]:
+    entries = []
+    for path in _BINFMT_MISC.glob("*"):
         if path.name not in {"register", "status"}:
             with suppress(OSError):  # just unregistered
-                found.append(path.read_text())
-    return found
+                entries.append(path.read_text())
+    return entries
 
 
-def _below(directory: str) -> list[Device]:
+def _walk_devices(directory: str) -> list[Device]:
     devices: list[Device] = []
     try:
         entries = sorted(os.scandir(directory), key=lambda entry: entry.name)
@@ -202,29 +201,29 @@ def _below(directory: str) -> list[Device]:
         if entry.name in _SKIPPED:
             continue
         try:
-            found = entry.stat(follow_symlinks=False)
+            info = entry.stat(follow_symlinks=False)
         except OSError:
             continue
-        if stat.S_ISDIR(found.st_mode):
-            devices += _below(entry.path)
-        elif (node := _node(entry.path, found)) is not None:
+        if stat.S_ISDIR(info.st_mode):
+            devices += _walk_devices(entry.path)
+        elif (node := _to_device(entry.path, info)) is not None:
             devices.append(node)
     return devices
 
 
-def _node(path: str, found: os.stat_result) -> Device | None:
-    if stat.S_ISCHR(found.st_mode):
+def _to_device(path: str, info: os.stat_result) -> Device | None:
+    if stat.S_ISCHR(info.st_mode):
         kind = "c"
-    elif stat.S_ISBLK(found.st_mode):
+    elif stat.S_ISBLK(info.st_mode):
         kind = "b"
     else:
         return None
-    numbers = os.major(found.st_rdev), os.minor(found.st_rdev)
-    mode = stat.S_IMODE(found.st_mode)
-    return Device(path, kind, *numbers, mode, found.st_uid, found.st_gid)
+    numbers = os.major(info.st_rdev), os.minor(info.st_rdev)
+    mode = stat.S_IMODE(info.st_mode)
+    return Device(path, kind, *numbers, mode, info.st_uid, info.st_gid)
 
 
-def _renamed(device: Device, path: str) -> Device:
+def _with_path(device: Device, path: str) -> Device:
     return Device(
         path, device.kind, device.major, device.minor, device.mode, device.uid, device.gid
     )
@@ -232,15 +231,15 @@ def _renamed(device: Device, path: str) -> Device:
 
 def _propagation(path: str) -> tuple[str, str]:
     path = os.path.realpath(path)
-    mount_point, answer = "/", "private"
+    mount_point, mode = "/", "private"
     for line in _read("/proc/self/mountinfo").splitlines():
         fields = line.split()
-        place = os.fsdecode(os.fsencode(fields[4]).decode("unicode_escape").encode("latin-1"))
-        inside = place in {"/", path} or path.startswith(place + "/")
-        if inside and len(place) >= len(mount_point):
-            mount_point = place
+        candidate = os.fsdecode(os.fsencode(fields[4]).decode("unicode_escape").encode("latin-1"))
+        inside = candidate in {"/", path} or path.startswith(candidate + "/")
+        if inside and len(candidate) >= len(mount_point):
+            mount_point = candidate
             optional = fields[6 : fields.index("-")]
-            answer = next(
+            mode = next(
                 (
                     kind
                     for kind in ("shared", "master")
@@ -248,4 +247,4 @@ def _propagation(path: str) -> tuple[str, str]:
                 ),
                 "private",
             )
-    return mount_point, "slave" if answer == "master" else answer
+    return mount_point, "slave" if mode == "master" else mode

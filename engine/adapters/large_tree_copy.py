@@ -13,11 +13,11 @@ from engine.adapters.worker_launcher import (
 
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 # Entries that a thread copies in less time than a process needs to start.
-_FEW_ENTRIES = 500
-_LIMIT_S = 3600.0
+_MAX_THREAD_ENTRIES = 500
+_TIMEOUT_S = 3600.0
 
 
-def is_big(source: int, limit: int = _FEW_ENTRIES) -> bool:
+def is_big(source: int, limit: int = _MAX_THREAD_ENTRIES) -> bool:
     """Return whether an open directory has more entries than this; counting stops at the limit."""
     return _count(source, limit) > limit
 
@@ -30,7 +30,7 @@ def copy_in_process(source: int, target: int) -> None:
             pass_fds=(source, target),
             stdin=subprocess.DEVNULL,
             capture_output=True,
-            timeout=_LIMIT_S,
+            timeout=_TIMEOUT_S,
             check=False,
         )
     except subprocess.TimeoutExpired as error:

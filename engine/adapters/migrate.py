@@ -16,12 +16,12 @@ from engine.adapters.tables import METADATA, RECORDS, SCHEMA
 Step = Callable[[Connection], None]
 
 
-def _first_tables(connection: Connection) -> None:
+def _create_tables(connection: Connection) -> None:
     """Version 1: one table of documents."""
     METADATA.create_all(connection, tables=[RECORDS])
 
 
-STEPS: Sequence[Step] = (_first_tables,)
+STEPS: Sequence[Step] = (_create_tables,)
 
 
 def migrate(connection: Connection, steps: Sequence[Step] = STEPS) -> int:

@@ -9,7 +9,7 @@ from process import linux
 
 
 def detach(target: str | Path) -> None:
-    """Detach a mount, if there is one; the kernel ends it with its last user."""
+    """Lazily unmount a path, if it is mounted; the kernel releases it after its last user."""
     try:
         linux.umount2(target, linux.MNT_DETACH)
     except OSError as error:
@@ -17,12 +17,12 @@ def detach(target: str | Path) -> None:
             raise
 
 
-def own_working_directory() -> None:
+def unshare_working_directory() -> None:
     """Give the calling thread a working directory apart from the process's other threads."""
     linux.unshare(linux.CLONE_FS)
 
 
-def own_mounts() -> None:
-    """Give the calling thread a copy of the host's mounts; its own mounts end with the thread."""
+def unshare_mounts() -> None:
+    """Move the calling thread to a private mount namespace, which is destroyed with it."""
     linux.unshare(linux.CLONE_NEWNS)
     linux.mount(None, "/", None, linux.MS_REC | linux.MS_PRIVATE, None)

@@ -1,4 +1,4 @@
-"""Threads for work that changes its namespace."""
+"""Run work that changes its namespaces in a disposable thread."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ async def in_own_thread(work: Callable[[], T]) -> T:
     cancelled call waits for the thread, so that no work continues in the background.
     """
     loop = asyncio.get_running_loop()
-    done: asyncio.Future[T] = loop.create_future()
+    future: asyncio.Future[T] = loop.create_future()
 
     def run() -> None:
         try:
             result = work()
         except BaseException as error:
-            loop.call_soon_threadsafe(done.set_exception, error)
+            loop.call_soon_threadsafe(future.set_exception, error)
         else:
-            loop.call_soon_threadsafe(done.set_result, result)
+            loop.call_soon_threadsafe(future.set_result, result)
 
     threading.Thread(target=run, name="namespace", daemon=True).start()
-    return await run_to_completion(done)
+    return await run_to_completion(future)

@@ -38,7 +38,7 @@ class BoundPaths:
     async def create_mount_point(self, container_id: str, number: int) -> Path:
         """Return a new empty directory to use as a mount point."""
         target = self._root / container_id / str(number)
-        await _run(lambda: _clear_place(target, is_file=False))
+        await _run(lambda: _recreate_mount_point(target, is_file=False))
         return target
 
     async def release(self, container_id: str) -> None:
@@ -54,7 +54,7 @@ class BoundPaths:
 
 
 async def _run(work: Callable[[], T]) -> T:
-    """Run blocking work; a cancelled call waits for its end, so that no mount follows `release`."""
+    """Run blocking work; a cancelled call waits for it, so that no mount follows `release`."""
     try:
         return await finish_in_thread(work)
     except OSError as error:
@@ -62,14 +62,14 @@ async def _run(work: Callable[[], T]) -> T:
 
 
 def _pin(base: Path, subpath: str, target: Path, *, is_root: bool) -> None:
-    found = _open(base, subpath, is_root=is_root)
+    descriptor = _open(base, subpath, is_root=is_root)
     try:
-        is_file = not stat.S_ISDIR(os.fstat(found).st_mode)
-        _clear_place(target, is_file=is_file)
+        is_file = not stat.S_ISDIR(os.fstat(descriptor).st_mode)
+        _recreate_mount_point(target, is_file=is_file)
         # The kernel's link in /proc/self/fd leads to the open file, even after a rename.
-        mount(f"/proc/self/fd/{found}", target, "", MS_BIND, "")
+        mount(f"/proc/self/fd/{descriptor}", target, "", MS_BIND, "")
     finally:
-        os.close(found)
+        os.close(descriptor)
 
 
 def _open(base: Path, subpath: str, *, is_root: bool) -> int:
@@ -79,24 +79,24 @@ def _open(base: Path, subpath: str, *, is_root: bool) -> int:
     except (FileNotFoundError, NotADirectoryError) as error:
         raise NotFound(f"cannot access path {base / subpath}: no such file or directory") from error
     except OSError as error:
-        why = "path escapes from the volume" if error.errno == errno.EXDEV else error.strerror
-        raise InvalidArgument(f"cannot access path {base / subpath}: {why}") from error
+        reason = "path escapes from the volume" if error.errno == errno.EXDEV else error.strerror
+        raise InvalidArgument(f"cannot access path {base / subpath}: {reason}") from error
     except ValueError as error:
         raise InvalidArgument(f"cannot access path {base / subpath}: {error}") from error
     finally:
         os.close(top)
 
 
-def _clear_place(target: Path, *, is_file: bool) -> None:
+def _recreate_mount_point(target: Path, *, is_file: bool) -> None:
     target.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    _remove_place(target)
+    _remove_mount_point(target)
     if is_file:
         target.touch(mode=0o600)
     else:
         target.mkdir(mode=0o700)
 
 
-def _remove_place(target: Path) -> None:
+def _remove_mount_point(target: Path) -> None:
     unmount_all(target)
     try:
         target.rmdir()
@@ -108,9 +108,9 @@ def _remove_place(target: Path) -> None:
 
 def _release(directory: Path) -> None:
     try:
-        places = list(directory.iterdir())
+        targets = list(directory.iterdir())
     except FileNotFoundError:
         return
-    for place in sorted(places, key=lambda each: int(each.name), reverse=True):
-        _remove_place(place)
+    for target in sorted(targets, key=lambda path: int(path.name), reverse=True):
+        _remove_mount_point(target)
     directory.rmdir()

@@ -1,4 +1,4 @@
-"""Flush a whole tree to disk by one syncfs(2)."""
+"""Flush whole file systems to disk with syncfs(2)."""
 
 from __future__ import annotations
 
@@ -9,5 +9,5 @@ from process import linux
 
 def sync_filesystems(*directories: Path) -> None:
     """Write all changes on the file systems of these directories to disk. Errors: OSError."""
-    for directory in {each.stat().st_dev: each for each in directories}.values():
+    for directory in {path.stat().st_dev: path for path in directories}.values():
         linux.syncfs(directory)

@@ -1,7 +1,7 @@
 """The tables of engine.db.
 
 Documents are JSON of the Structs in api/ and engine/. Only their kind and key are columns: the
-database is read once, at start, and all lists and filters are answered from memory.
+database is read once, at start, and all lists and filters are served from memory.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Delete directory trees: rename them at once, delete their files in the background."""
+"""Delete directory trees: rename them immediately, and delete their files in the background."""
 
 from __future__ import annotations
 
@@ -19,25 +19,25 @@ class Trash:
     def __init__(self, directory: Path) -> None:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._directory = directory
-        self._lane = ThreadPoolExecutor(max_workers=1, thread_name_prefix="trash")
+        self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="trash")
 
-    def take(self, path: Path) -> None:
+    def discard(self, path: Path) -> None:
         """Move a tree to the trash, if it exists; it is deleted soon. Errors: OSError."""
         target = self._directory / secrets.token_hex(8)
         try:
             path.rename(target)
         except FileNotFoundError:
             return
-        self._lane.submit(_delete_logged, target)
+        self._executor.submit(_delete_logged, target)
 
     def sweep(self) -> None:
         """Delete the trees that an earlier daemon left here."""
         for path in self._directory.iterdir():
-            self._lane.submit(_delete_logged, path)
+            self._executor.submit(_delete_logged, path)
 
     def close(self) -> None:
         """Stop deleting; the next daemon deletes the rest."""
-        self._lane.shutdown(wait=False, cancel_futures=True)
+        self._executor.shutdown(wait=False, cancel_futures=True)
 
 
 def _delete_logged(path: Path) -> None:
@@ -52,21 +52,21 @@ def _delete_logged(path: Path) -> None:
 def delete_tree(top: Path) -> None:
     """Delete a tree of any depth; it must not change meanwhile. Symbolic links are not followed.
 
-    Directories are moved up beside the first before they are emptied, so that neither path length
+    Directories are moved up next to `top` before they are emptied, so that neither path length
     nor recursion limits their depth.
     """
     if not stat.S_ISDIR(top.lstat().st_mode):
         top.unlink()
         return
-    aside = top.parent
+    parent = top.parent
     pending = [str(top)]
     while pending:
         directory = pending[-1]
         before = len(pending)
-        with os.scandir(directory) as found:
-            for item in found:
+        with os.scandir(directory) as entries:
+            for item in entries:
                 if item.is_dir(follow_symlinks=False):
-                    moved = str(aside / f"{secrets.token_hex(8)}")
+                    moved = str(parent / f"{secrets.token_hex(8)}")
                     os.rename(item.path, moved)
                     pending.append(moved)
                 else:

@@ -18,18 +18,18 @@ _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _READ = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK
 _CREATE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _CHUNK = 16 << 20
-_SMALL = 64 << 10  # copied through memory by two system calls
+_SMALL_BYTES = 64 << 10  # copied through memory by two system calls
 _FICLONE = 0x40049409  # ioctl_ficlone(2)
 _BLOCK = 512  # unit of st_blocks, on every file system
 # Each level needs three descriptors; real images are far less deep.
-_DEPTH = 128
+_MAX_DEPTH = 128
 # Belongs to the overlay mount, not to the content.
 _FOREIGN_ATTRIBUTES = ("trusted.overlay.", "user.overlay.")
 _NO_ATTRIBUTES = {errno.ENOTSUP, errno.EPERM, errno.ENODATA}
 
 
-class _Seen(NamedTuple):
-    """The first copy of a file with several names: an open directory and its name there."""
+class _FirstLink(NamedTuple):
+    """The first copy of a hard-linked file: an open directory, and the file's name in it."""
 
     parent: int
     name: str
@@ -43,32 +43,32 @@ def copy_tree(source: int, target: int) -> None:
     tar does.
     Errors:  OSError; files copied so far stay. Blocks: call it in a thread.
     """
-    links: dict[tuple[int, int], _Seen] = {}
-    kept: list[int] = []
+    links: dict[tuple[int, int], _FirstLink] = {}
+    open_directories: list[int] = []
     try:
-        _copy_directory(source, target, links, kept, depth=0)
+        _copy_directory(source, target, links, open_directories, depth=0)
     finally:
-        for directory in kept:
+        for directory in open_directories:
             os.close(directory)
 
 
 def _copy_directory(
     source: int,
     target: int,
-    links: dict[tuple[int, int], _Seen],
-    kept: list[int],
+    links: dict[tuple[int, int], _FirstLink],
+    open_directories: list[int],
     depth: int,
 ) -> None:
-    if depth > _DEPTH:
-        raise OSError(errno.ELOOP, f"directories nest deeper than {_DEPTH}")
+    if depth > _MAX_DEPTH:
+        raise OSError(errno.ELOOP, f"directories nest deeper than {_MAX_DEPTH}")
     target_for_links = -1
     with os.scandir(source) as entries:
         for entry in entries:
-            found = entry.stat(follow_symlinks=False)
-            identity = (found.st_dev, found.st_ino)
-            if stat.S_ISDIR(found.st_mode):
-                _descend(source, target, entry.name, links, kept, depth)
-            elif found.st_nlink > 1 and identity in links:
+            info = entry.stat(follow_symlinks=False)
+            identity = (info.st_dev, info.st_ino)
+            if stat.S_ISDIR(info.st_mode):
+                _descend(source, target, entry.name, links, open_directories, depth)
+            elif info.st_nlink > 1 and identity in links:
                 first = links[identity]
                 os.link(
                     first.name,
@@ -78,12 +78,12 @@ def _copy_directory(
                     follow_symlinks=False,
                 )
             else:
-                _copy_leaf(source, target, entry.name, found)
-                if found.st_nlink > 1:
+                _copy_leaf(source, target, entry.name, info)
+                if info.st_nlink > 1:
                     if target_for_links < 0:
                         target_for_links = os.dup(target)
-                        kept.append(target_for_links)
-                    links[identity] = _Seen(target_for_links, entry.name)
+                        open_directories.append(target_for_links)
+                    links[identity] = _FirstLink(target_for_links, entry.name)
     copy_metadata(source, target, os.fstat(source))
 
 
@@ -91,28 +91,28 @@ def _descend(
     source: int,
     target: int,
     name: str,
-    links: dict[tuple[int, int], _Seen],
-    kept: list[int],
+    links: dict[tuple[int, int], _FirstLink],
+    open_directories: list[int],
     depth: int,
 ) -> None:
     with contextlib.ExitStack() as stack:
-        below = _open(stack, name, _DIRECTORY, source)
+        source_child = _open(stack, name, _DIRECTORY, source)
         os.mkdir(name, 0o700, dir_fd=target)
-        made = _open(stack, name, _DIRECTORY, target)
-        _copy_directory(below, made, links, kept, depth + 1)
+        target_child = _open(stack, name, _DIRECTORY, target)
+        _copy_directory(source_child, target_child, links, open_directories, depth + 1)
 
 
-def _copy_leaf(source: int, target: int, name: str, found: os.stat_result) -> None:
-    kind = stat.S_IFMT(found.st_mode)
+def _copy_leaf(source: int, target: int, name: str, info: os.stat_result) -> None:
+    kind = stat.S_IFMT(info.st_mode)
     match kind:
         case stat.S_IFREG:
             _copy_file(source, target, name)
         case stat.S_IFLNK:
             os.symlink(os.readlink(name, dir_fd=source), name, dir_fd=target)
-            _dress_unopened(name, found, target)
+            _copy_metadata_by_name(name, info, target)
         case stat.S_IFCHR | stat.S_IFBLK | stat.S_IFIFO:
-            os.mknod(name, kind | 0o600, found.st_rdev, dir_fd=target)
-            _dress_unopened(name, found, target)
+            os.mknod(name, kind | 0o600, info.st_rdev, dir_fd=target)
+            _copy_metadata_by_name(name, info, target)
         case _:
             pass
 
@@ -120,21 +120,21 @@ def _copy_leaf(source: int, target: int, name: str, found: os.stat_result) -> No
 def _copy_file(source: int, target: int, name: str) -> None:
     with contextlib.ExitStack() as stack:
         read = _open(stack, name, _READ, source)
-        found = os.fstat(read)
-        if not stat.S_ISREG(found.st_mode):
+        info = os.fstat(read)
+        if not stat.S_ISREG(info.st_mode):
             raise OSError(errno.ESTALE, f"{name!r} changed while it was copied")
         write = _open(stack, name, _CREATE, target, 0o600)
-        copy_content(read, write, found)
-        copy_metadata(read, write, found)
+        copy_content(read, write, info)
+        copy_metadata(read, write, info)
 
 
-def copy_content(read: int, write: int, found: os.stat_result) -> None:
+def copy_content(read: int, write: int, info: os.stat_result) -> None:
     """Copy the data of an open file to an empty one, and preserve holes."""
-    size = found.st_size
-    if size <= _SMALL and found.st_blocks * _BLOCK >= size:
+    size = info.st_size
+    if size <= _SMALL_BYTES and info.st_blocks * _BLOCK >= size:
         os.write(write, os.read(read, size))
         return
-    if _share_blocks(read, write):
+    if _reflink(read, write):
         return
     position = 0
     while position < size:
@@ -156,7 +156,7 @@ def copy_content(read: int, write: int, found: os.stat_result) -> None:
     os.ftruncate(write, size)
 
 
-def _share_blocks(read: int, write: int) -> bool:
+def _reflink(read: int, write: int) -> bool:
     """Share blocks between file and copy until one is written; return False if impossible."""
     try:
         fcntl.ioctl(write, _FICLONE, read)
@@ -165,17 +165,17 @@ def _share_blocks(read: int, write: int) -> bool:
     return True
 
 
-def copy_metadata(source: int, target: int, found: os.stat_result) -> None:
+def copy_metadata(source: int, target: int, info: os.stat_result) -> None:
     """Copy owner, attributes, mode and times to an open file or directory.
 
     In this order: a change of owner drops file capabilities (an attribute) and set-user-id.
     """
-    os.fchown(target, found.st_uid, found.st_gid)
+    os.fchown(target, info.st_uid, info.st_gid)
     for name in _attributes(source):
         if not name.startswith(_FOREIGN_ATTRIBUTES):
             _set_attribute(target, name, os.getxattr(source, name))
-    os.fchmod(target, stat.S_IMODE(found.st_mode))
-    os.utime(target, ns=(found.st_atime_ns, found.st_mtime_ns))
+    os.fchmod(target, stat.S_IMODE(info.st_mode))
+    os.utime(target, ns=(info.st_atime_ns, info.st_mtime_ns))
 
 
 def _attributes(source: int) -> list[str]:
@@ -196,17 +196,17 @@ def _set_attribute(target: int, name: str, value: bytes) -> None:
             raise
 
 
-def _dress_unopened(name: str, found: os.stat_result, directory: int) -> None:
+def _copy_metadata_by_name(name: str, info: os.stat_result, directory: int) -> None:
     """Set owner, mode and times of a link, device or pipe, which must not be opened."""
-    os.chown(name, found.st_uid, found.st_gid, dir_fd=directory, follow_symlinks=False)
-    if not stat.S_ISLNK(found.st_mode):
+    os.chown(name, info.st_uid, info.st_gid, dir_fd=directory, follow_symlinks=False)
+    if not stat.S_ISLNK(info.st_mode):
         with contextlib.ExitStack() as stack:
             entry = _open(stack, name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, directory)
             # chmod(2) on the link in /proc/self/fd changes the open file, even after a rename.
-            os.chmod(f"/proc/self/fd/{entry}", stat.S_IMODE(found.st_mode))
+            os.chmod(f"/proc/self/fd/{entry}", stat.S_IMODE(info.st_mode))
     os.utime(
         name,
-        ns=(found.st_atime_ns, found.st_mtime_ns),
+        ns=(info.st_atime_ns, info.st_mtime_ns),
         dir_fd=directory,
         follow_symlinks=False,
     )

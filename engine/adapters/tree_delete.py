@@ -40,9 +40,9 @@ class _Walk:
     """One descriptor, moved down and up the tree, with the remaining directories of each level."""
 
     def __init__(self, path: Path) -> None:
-        self._here = os.open(path, _DIRECTORY)
+        self._current = os.open(path, _DIRECTORY)
         self.failure: OSError | None = None
-        self._way: list[tuple[str, list[str]]] = []
+        self._stack: list[tuple[str, list[str]]] = []
 
     def run(self) -> None:
         pending = self._unlink_all()
@@ -50,47 +50,47 @@ class _Walk:
             if pending:
                 name = pending.pop()
                 if self._enter(name):
-                    self._way.append((name, pending))
+                    self._stack.append((name, pending))
                     pending = self._unlink_all()
-            elif self._way:
-                name, pending = self._way.pop()
-                self._move(os.open("..", _DIRECTORY, dir_fd=self._here))
+            elif self._stack:
+                name, pending = self._stack.pop()
+                self._move(os.open("..", _DIRECTORY, dir_fd=self._current))
                 self._attempt_rmdir(name)
             else:
                 return
 
     def close(self) -> None:
-        os.close(self._here)
+        os.close(self._current)
 
     def _unlink_all(self) -> list[str]:
         """Unlink all entries except directories; return the directories."""
         directories: list[str] = []
-        with os.scandir(self._here) as entries:
-            listed = list(entries)
-        for entry in listed:
+        with os.scandir(self._current) as entries:
+            children = list(entries)
+        for entry in children:
             if entry.is_dir(follow_symlinks=False):
                 directories.append(entry.name)
             else:
-                with self._noted():
-                    os.unlink(entry.name, dir_fd=self._here)
+                with self._record_failure():
+                    os.unlink(entry.name, dir_fd=self._current)
         return directories
 
     def _enter(self, name: str) -> bool:
-        with self._noted():
-            self._move(os.open(name, _DIRECTORY, dir_fd=self._here))
+        with self._record_failure():
+            self._move(os.open(name, _DIRECTORY, dir_fd=self._current))
             return True
         return False
 
     def _attempt_rmdir(self, name: str) -> None:
-        with self._noted():
-            os.rmdir(name, dir_fd=self._here)
+        with self._record_failure():
+            os.rmdir(name, dir_fd=self._current)
 
     def _move(self, descriptor: int) -> None:
-        os.close(self._here)
-        self._here = descriptor
+        os.close(self._current)
+        self._current = descriptor
 
     @contextlib.contextmanager
-    def _noted(self) -> Iterator[None]:
+    def _record_failure(self) -> Iterator[None]:
         try:
             yield
         except OSError as error:

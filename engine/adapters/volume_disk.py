@@ -58,17 +58,17 @@ class LocalVolumeDisk:
 
     async def has_files(self, name: str) -> bool:
         """Return whether there are files; an interrupted creation leaves only directories."""
-        with _translated(f"create {name}"):
+        with _translate_errors(f"create {name}"):
             return await asyncio.to_thread(_holds_files, self._root / name)
 
     async def create(self, name: str) -> None:
         """Create the directories, if missing. Errors: Internal."""
-        with _translated(f"create {name}"):
+        with _translate_errors(f"create {name}"):
             await finish_in_thread(self._create, name)
 
     async def remove(self, name: str) -> None:
         """Move a volume to the trash, if it exists, to be deleted soon. Errors: Internal."""
-        with _translated(f"remove {name}"):
+        with _translate_errors(f"remove {name}"):
             discarded = await finish_in_thread(self._discard, self._root / name)
         if discarded is not None:
             deletion = asyncio.create_task(asyncio.to_thread(_delete, discarded))
@@ -95,30 +95,30 @@ class LocalVolumeDisk:
 
     async def unmount(self, name: str) -> None:
         """Undo `mount`, if mounted. Errors: Internal."""
-        with _translated(f"unmount {name}"):
+        with _translate_errors(f"unmount {name}"):
             await finish_in_thread(unmount_all, self.mountpoint(name))
 
     async def copy_up(
         self, name: str, subpath: str, root: Path, destination: str, *, is_exclusive: bool
     ) -> None:
         """Fill an empty volume with the content of `destination` in `root`. Errors: Internal."""
-        with _translated(f"copy {destination} to volume {name}"):
+        with _translate_errors(f"copy {destination} to volume {name}"):
             await finish_in_thread(self._copy_up, name, subpath, root, destination, is_exclusive)
 
     async def usage(self, name: str) -> int:
-        """Return the size of a volume's files; files with several names count once."""
+        """Return the size of a volume's files; hard links count once."""
         return await asyncio.to_thread(_usage, self.mountpoint(name))
 
     async def sweep(self) -> None:
         """Delete the remains of interrupted removals and copies."""
 
-        def leftovers() -> None:
+        def delete_leftovers() -> None:
             for directory in (self._trash, self._staging):
                 if directory.is_dir():
-                    for each in directory.iterdir():
-                        _delete(each)
+                    for path in directory.iterdir():
+                        _delete(path)
 
-        await finish_in_thread(leftovers)
+        await finish_in_thread(delete_leftovers)
 
     async def close(self) -> None:
         """Wait until all deletions in the background are done."""
@@ -128,10 +128,10 @@ class LocalVolumeDisk:
     def _create(self, name: str) -> None:
         self._root.mkdir(mode=0o711, parents=True, exist_ok=True)
         self._root.chmod(0o701)
-        home = self._root / name
-        home.mkdir(mode=0o701, exist_ok=True)
-        home.chmod(0o701)
-        content = home / "_data"
+        volume_dir = self._root / name
+        volume_dir.mkdir(mode=0o701, exist_ok=True)
+        volume_dir.chmod(0o701)
+        content = volume_dir / "_data"
         if not content.is_dir():
             content.mkdir(mode=0o755)
             content.chmod(0o755)  # independent of the daemon's umask
@@ -151,12 +151,12 @@ class LocalVolumeDisk:
         self, name: str, subpath: str, root: Path, destination: str, is_exclusive: bool
     ) -> None:
         with contextlib.ExitStack() as stack:
-            content = stack.enter_context(_opened(self.mountpoint(name), None))
-            top = stack.enter_context(_opened(root, None))
+            content = stack.enter_context(_open_directory(self.mountpoint(name), None))
+            top = stack.enter_context(_open_directory(root, None))
             try:
                 if subpath:
-                    content = stack.enter_context(_opened(Path(subpath), content))
-                source = stack.enter_context(_opened(Path(destination), top))
+                    content = stack.enter_context(_open_directory(Path(subpath), content))
+                source = stack.enter_context(_open_directory(Path(destination), top))
             except (FileNotFoundError, NotADirectoryError):
                 return
             if os.listdir(content):
@@ -171,7 +171,7 @@ class LocalVolumeDisk:
         staged = self._staging / token_hex(8)
         staged.mkdir(mode=0o700, parents=True)
         try:
-            with _opened(staged, None) as opened:
+            with _open_directory(staged, None) as opened:
                 _copy(source, opened)
             sync_filesystems(staged)  # a volume with empty files would never be filled again
             staged.rename(target)
@@ -180,10 +180,10 @@ class LocalVolumeDisk:
             raise
 
 
-def _holds_files(home: Path) -> bool:
+def _holds_files(volume_dir: Path) -> bool:
     try:
-        found = os.listdir(home)
-        return found not in ([], ["_data"]) or bool(found and os.listdir(home / "_data"))
+        names = os.listdir(volume_dir)
+        return names not in ([], ["_data"]) or bool(names and os.listdir(volume_dir / "_data"))
     except FileNotFoundError:
         return False
     except NotADirectoryError:
@@ -198,7 +198,7 @@ def _copy(source: int, target: int) -> None:
 
 
 @contextlib.contextmanager
-def _opened(path: Path, inside: int | None) -> Iterator[int]:
+def _open_directory(path: Path, inside: int | None) -> Iterator[int]:
     """Open a directory for the block; with `inside`, the path cannot lead out of that directory."""
     if inside is None:
         opened = os.open(path, _DIRECTORY)
@@ -226,11 +226,11 @@ async def _resolve(host: str) -> str:
     loop = asyncio.get_running_loop()
     try:
         async with asyncio.timeout(_RESOLVE_TIMEOUT_S):
-            found = await loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+            addresses = await loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError, TimeoutError) as error:
         raise Internal(f"error resolving passed in network volume address: {host}") from error
-    found.sort(key=lambda each: each[0] != socket.AF_INET)
-    return str(found[0][4][0])
+    addresses.sort(key=lambda address: address[0] != socket.AF_INET)
+    return str(addresses[0][4][0])
 
 
 def _delete(path: Path) -> None:
@@ -246,21 +246,21 @@ def _usage(path: Path) -> int:
     for _top, _directories, files, opened in os.fwalk(path, follow_symlinks=False):
         for name in files:
             with contextlib.suppress(FileNotFoundError):
-                found = os.stat(name, dir_fd=opened, follow_symlinks=False)
-                if found.st_nlink > 1:
-                    if (found.st_dev, found.st_ino) in seen:
+                info = os.stat(name, dir_fd=opened, follow_symlinks=False)
+                if info.st_nlink > 1:
+                    if (info.st_dev, info.st_ino) in seen:
                         continue
-                    seen.add((found.st_dev, found.st_ino))
-                total += found.st_size
+                    seen.add((info.st_dev, info.st_ino))
+                total += info.st_size
     return total
 
 
 @contextlib.contextmanager
-def _translated(doing: str) -> Iterator[None]:
+def _translate_errors(operation: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise Internal(f"{doing}: {_reason(error)}") from error
+        raise Internal(f"{operation}: {_reason(error)}") from error
 
 
 def _reason(error: OSError) -> str:

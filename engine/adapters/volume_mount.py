@@ -21,8 +21,8 @@ def mount_plan(plan: MountPlan, target: Path) -> None:
     _mount(plan.device, target, plan.fstype, plan.flags & ~_PROPAGATION, plan.data)
     try:
         if plan.flags & MS_BIND and plan.flags & linux.MS_RDONLY:
-            again = plan.flags & ~_PROPAGATION & ~linux.MS_REC | linux.MS_REMOUNT
-            _mount("", target, "", again, "")
+            remount_flags = plan.flags & ~_PROPAGATION & ~linux.MS_REC | linux.MS_REMOUNT
+            _mount("", target, "", remount_flags, "")
         if plan.flags & _PROPAGATION:
             _mount("", target, "", plan.flags & (_PROPAGATION | linux.MS_REC), "")
     except OSError:
@@ -42,9 +42,9 @@ def unmount_all(target: Path) -> None:
 
 def is_mounted(target: Path) -> bool:
     """Return whether something is mounted on exactly this directory."""
-    wanted = _escaped(str(target))
+    escaped = _escape(str(target))
     with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as table:
-        return any(line.split(" ", 5)[4] == wanted for line in table)
+        return any(line.split(" ", 5)[4] == escaped for line in table)
 
 
 def _mount(device: str, target: Path, fstype: str, flags: int, data: str) -> None:
@@ -57,7 +57,7 @@ def _mount(device: str, target: Path, fstype: str, flags: int, data: str) -> Non
         raise OSError(error.errno, error.strerror) from error
 
 
-def _escaped(path: str) -> str:
+def _escape(path: str) -> str:
     """Write a path as mountinfo does: octal for space, tab, newline and backslash."""
     for character in ("\\", " ", "\t", "\n"):
         path = path.replace(character, f"\\{ord(character):03o}")

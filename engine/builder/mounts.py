@@ -103,7 +103,7 @@ class StepMounts:
 
     async def remove_cache_dir(self, name: str) -> None:
         """Delete a cache directory; fine if gone."""
-        await finish_in_thread(self._trash.take, self._folders / name)
+        await finish_in_thread(self._trash.discard, self._folders / name)
 
     async def list_cache_dirs(self) -> set[str]:
         """Return the names of all cache directories."""
@@ -133,7 +133,7 @@ class StepMounts:
 
     def _grant(self, path: Path, access: FileAccess) -> None:
         owner = access.uid, access.gid
-        os.chown(path, *(self._ids.outside(*owner) if self._ids else owner))
+        os.chown(path, *(self._ids.to_host(*owner) if self._ids else owner))
         path.chmod(access.mode)
 
 

@@ -48,7 +48,7 @@ async def redirect_docker_socket(
 
 
 async def remount_api_sockets(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Replace the previous daemon's socket in a running container by the present one.
+    """Replace the previous daemon's socket in a running container by the current one.
 
     A bind mount holds an inode, and each start of the daemon binds a new one.
     """

@@ -71,7 +71,7 @@ async def connect(env: ContainersEnv, ref: str, request: NetworkConnectRequest) 
 
 
 def check_changeable(record: ContainerRecord) -> None:
-    """Refuse containers whose networks cannot change. Errors: SharesNetwork, BeingRemoved."""
+    """Reject containers whose networks cannot change. Errors: SharesNetwork, BeingRemoved."""
     if record.state.status in {Status.REMOVING, Status.DEAD}:
         raise BeingRemoved(record.id)
     mode = record.host_config.NetworkMode

@@ -277,7 +277,7 @@ def _resolve_image_mount(env: ContainersEnv, mount: MountRecord) -> MountRecord:
 
 
 async def _check_sources(env: ContainersEnv, mounts: list[MountRecord]) -> list[str]:
-    """Refuse or create missing sources of bind mounts; return warnings."""
+    """Reject or create missing sources of bind mounts; return warnings."""
     binds = [mount for mount in mounts if mount.kind == "bind"]
     data_root = str(env.settings.current.data_root)
     hints = {mount.source: data_root_hint(mount.source, data_root) for mount in binds}

@@ -73,7 +73,7 @@ def key_by_network_name(
 
 
 def _check_endpoint(env: ContainersEnv, name: str, settings: EndpointSettings) -> None:
-    """Refuse invalid settings on a local network; the start checks those of other networks."""
+    """Reject invalid settings on a local network; the start checks those of other networks."""
     network = env.networks.store.find(name)
     if network is None or network.scope != LOCAL or settings == EndpointSettings():
         return

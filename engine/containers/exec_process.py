@@ -22,7 +22,7 @@ async def prepare_process(
 ) -> ExecSpec:
     """Write an exec's process.json to its directory, and return the spec for the monitor.
 
-    Names of users and groups are looked up in the container's present files.
+    Names of users and groups are looked up in the container's current files.
     Errors:  InvalidArgument (user, working directory), NotRunning if the container just exited.
     """
     if env.live.of(record.id).monitored is None:

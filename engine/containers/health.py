@@ -25,7 +25,7 @@ from engine.core.containers.health import (
     apply_result,
     delay_ns,
     probe_of,
-    timed_out_text,
+    timeout_message,
     truncate_output,
 )
 from engine.ports.runtime import MonitoredProcess, MonitorStream
@@ -134,7 +134,7 @@ async def _wait_for_probe(
             return collector.result(), truncate_output(bytes(output))
         env.runtime.kill_group(monitored.pid)
         await asyncio.wait({collector}, timeout=_KILL_TIMEOUT_S)
-        return NO_EXIT_CODE, timed_out_text(probe, bytes(output))
+        return NO_EXIT_CODE, timeout_message(probe, bytes(output))
     finally:
         if not collector.done():
             env.runtime.kill_group(monitored.pid)

@@ -21,7 +21,7 @@ class LinkTargetNotRunning(Conflict):
 
 
 def check_links(env: ContainersEnv, host_config: HostConfig) -> None:
-    """Refuse links to containers that do not exist. Errors: InvalidArgument."""
+    """Reject links to containers that do not exist. Errors: InvalidArgument."""
     for target, _ in links_of(host_config):
         try:
             env.store.resolve(target)

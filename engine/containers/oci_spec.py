@@ -204,7 +204,7 @@ def _spec_mount(
         destination=mount.destination,
         source=sources.get(mount.destination, ""),
         read_only=mount.read_only,
-        is_deep=has_recursive_ro and not mount.shallow_read_only,
+        is_recursive_read_only=has_recursive_ro and not mount.shallow_read_only,
         non_recursive=mount.non_recursive,
         propagation=mount.propagation or ("" if mount.kind == "volume" else "rprivate"),
         options=mount.options,

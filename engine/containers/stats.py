@@ -22,7 +22,7 @@ _SAMPLE_GAP_S = 0.5
 async def stats_once(
     env: ContainersEnv, ref: str, *, one_shot: bool, os_type: bool
 ) -> ContainerStatsResponse:
-    """Return one answer; unless `one_shot`, with the CPU times of half a second earlier.
+    """Return one response; unless `one_shot`, with the CPU times of half a second earlier.
 
     Without a running container all counters are empty. Errors: NoSuchContainer.
     """
@@ -39,9 +39,9 @@ async def stats_once(
 def stats_stream(
     env: ContainersEnv, ref: str, *, os_type: bool
 ) -> AsyncGenerator[ContainerStatsResponse, None]:
-    """Return one answer per second until the container is removed.
+    """Return one response per second until the container is removed.
 
-    Errors:  NoSuchContainer, before the first answer.
+    Errors:  NoSuchContainer, before the first response.
     """
     return _stream(env, env.store.resolve(ref), os_type=os_type)
 
@@ -71,7 +71,7 @@ async def _take_sample(env: ContainersEnv, record: ContainerRecord) -> Sample | 
         net_dev=counters.net_dev if _has_own_counters(env, record) else "",
         cpu_stat=counters.cpu_stat,
         read_ns=counters.read_ns,
-        machine_bytes=env.kernel.features().memory_bytes,
+        host_memory_bytes=env.kernel.features().memory_bytes,
     )
 
 

@@ -43,7 +43,7 @@ async def stop(
 ) -> None:
     """Send the stop signal, then SIGKILL after the timeout; return once the container has exited.
 
-    The argument's time-out takes precedence over the container's; the default is 10 seconds, and a
+    The argument's timeout takes precedence over the container's; the default is 10 seconds, and a
     negative one means no limit.
     Errors:  NoSuchContainer, NotModified (it does not run), InvalidArgument, StopTimedOut.
     """

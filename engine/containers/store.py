@@ -109,7 +109,7 @@ class ContainerStore:
         self._by_id[record.id] = record
 
     async def save(self, container_id: str) -> None:
-        """Write a container's present record, unless it was removed meanwhile."""
+        """Write a container's current record, unless it was removed meanwhile."""
         record = self._by_id.get(container_id)
         if record is not None:
             await self.write(record)

@@ -21,7 +21,7 @@ def export_id_maps(env: ContainersEnv) -> IdMaps | None:
     Files created by such a container as a user of the host keep their ids.
     """
     maps = env.settings.current.id_maps
-    return maps.foreign_kept() if maps else None
+    return maps.keeping_unmapped() if maps else None
 
 
 def joined_user_namespace(env: ContainersEnv, record: ContainerRecord) -> str:

@@ -1,1 +1,1 @@
-"""Decisions of the engine: pure code without clock, socket or disk."""
+"""The engine's decisions: pure code that uses no clock, socket or disk."""

@@ -19,5 +19,5 @@ class RuntimeFailed(InvalidArgument):
 class NoSpaceLeft(Internal):
     """The disk is full: partial results are deleted, not kept for another attempt."""
 
-    def __init__(self, what: str) -> None:
-        super().__init__(f"no space left on device: {what}")
+    def __init__(self, detail: str) -> None:
+        super().__init__(f"no space left on device: {detail}")

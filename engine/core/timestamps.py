@@ -13,7 +13,7 @@ from process.durations import duration_ns
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _NS = 1_000_000_000
-_LAST_NS = int((datetime.max.replace(tzinfo=UTC) - _EPOCH).total_seconds()) * _NS - 1
+_MAX_NS = int((datetime.max.replace(tzinfo=UTC) - _EPOCH).total_seconds()) * _NS - 1
 
 _SECONDS = re.compile(r"([+-]?)([0-9]{1,18})(?:\.([0-9]{0,9})[0-9]*)?")
 _RFC3339 = re.compile(
@@ -28,12 +28,12 @@ def parse_timestamp(text: str) -> int:
     A date without zone is UTC; the time of day, or its minutes or seconds, may be left out.
     Errors:  InvalidArgument.
     """
-    if found := _SECONDS.fullmatch(text):
-        sign, seconds, fraction = found.groups()
+    if match := _SECONDS.fullmatch(text):
+        sign, seconds, fraction = match.groups()
         value = int(seconds) * _NS + int((fraction or "").ljust(9, "0"))
-        return max(min(-value if sign == "-" else value, _LAST_NS), -_LAST_NS)
-    if found := _RFC3339.fullmatch(text):
-        return _from_parts(text, found)
+        return max(min(-value if sign == "-" else value, _MAX_NS), -_MAX_NS)
+    if match := _RFC3339.fullmatch(text):
+        return _from_parts(text, match)
     raise InvalidArgument(f'failed to parse value as time or duration: "{text}"')
 
 
@@ -48,14 +48,14 @@ def parse_until(text: str, now_ns: int) -> int:
     return now_ns + age_ns if text.startswith("-") else now_ns - age_ns
 
 
-def _from_parts(text: str, found: re.Match[str]) -> int:
-    year, month, day, hour, minute, second, fraction, zone = found.groups()
+def _from_parts(text: str, match: re.Match[str]) -> int:
+    year, month, day, hour, minute, second, fraction, zone = match.groups()
     try:
-        whole = datetime(
+        parsed = datetime(
             int(year), int(month), int(day), int(hour or 0), int(minute or 0), int(second or 0),
             tzinfo=_zone(zone),
         )  # fmt: skip
-        seconds = (whole - _EPOCH) // timedelta(seconds=1)
+        seconds = (parsed - _EPOCH) // timedelta(seconds=1)
     except (ValueError, OverflowError) as error:
         raise InvalidArgument(f'parsing time "{text}": {error}') from error
     return seconds * _NS + int((fraction or "").ljust(9, "0"))
@@ -68,14 +68,14 @@ def _zone(text: str | None) -> timezone:
     return timezone(-offset if text[0] == "-" else offset)
 
 
-def format_utc(moment_ns: int) -> str:
+def format_utc(time_ns: int) -> str:
     """Return RFC 3339 in UTC with nine digits and no zone, so that texts sort by time.
 
     Years before 1 and after 9999 become the nearest year that can be written.
     """
-    seconds, nanoseconds = divmod(min(moment_ns, _LAST_NS), _NS)
+    seconds, nanoseconds = divmod(min(time_ns, _MAX_NS), _NS)
     try:
-        whole = _EPOCH + timedelta(seconds=seconds)
+        time = _EPOCH + timedelta(seconds=seconds)
     except OverflowError:
         return "0001-01-01T00:00:00.000000000"
-    return f"{whole.year:04}{whole:-%m-%dT%H:%M:%S}.{nanoseconds:09}"
+    return f"{time.year:04}{time:-%m-%dT%H:%M:%S}.{nanoseconds:09}"

@@ -15,7 +15,7 @@ _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 _NAME_BYTES = 255
 _OPTIONS = frozenset({"type", "o", "device"})
 
-# mount(2) flags by their mount(8) word: (bits to set, bits to clear).
+# mount(2) flags by their mount(8) option: (bits to set, bits to clear).
 _FLAGS: Mapping[str, tuple[int, int]] = {
     "ro": (0x1, 0),
     "rw": (0, 0x1),
@@ -64,9 +64,9 @@ class InvalidVolumeName(InvalidArgument):
     """The name contains characters that the local driver does not allow."""
 
     def __init__(self, name: str) -> None:
-        shown = name.encode("unicode_escape").decode("ascii").replace('"', '\\"')
+        escaped = name.encode("unicode_escape").decode("ascii").replace('"', '\\"')
         super().__init__(
-            f'"{shown}" includes invalid characters for a local volume name, only '
+            f'"{escaped}" includes invalid characters for a local volume name, only '
             '"[a-zA-Z0-9][a-zA-Z0-9_.-]" are allowed. If you intended to pass a host directory, '
             "use absolute path"
         )
@@ -83,7 +83,7 @@ class MountPlan:
 
 
 def check_name(name: str) -> None:
-    """Accept a name for the local driver. Errors: InvalidArgument with Docker's message."""
+    """Validate a name for the local driver. Errors: InvalidArgument with Docker's message."""
     if len(name) == 1:
         msg = "volume name is too short, names should be at least two alphanumeric characters"
         raise InvalidArgument(msg)
@@ -95,7 +95,7 @@ def check_name(name: str) -> None:
 
 
 def check_options(options: Mapping[str, str]) -> None:
-    """Accept the driver's options: none, or a device with its type and mount options.
+    """Validate the driver's options: none, or a device with its type and mount options.
 
     Errors:  InvalidArgument on an unknown or a missing one.
     """
@@ -118,12 +118,12 @@ def plan_mount(options: Mapping[str, str]) -> MountPlan | None:
         return None
     flags = 0
     data: list[str] = []
-    for word in filter(None, options.get("o", "").split(",")):
-        if word in _FLAGS:
-            to_set, to_clear = _FLAGS[word]
+    for option in filter(None, options.get("o", "").split(",")):
+        if option in _FLAGS:
+            to_set, to_clear = _FLAGS[option]
             flags = (flags | to_set) & ~to_clear
         else:
-            data.append(word)
+            data.append(option)
     return MountPlan(options.get("type", ""), options["device"], flags, ",".join(data))
 
 
@@ -135,8 +135,8 @@ def server_of(plan: MountPlan) -> str:
     keys = _ADDRESS_OPTIONS.get(plan.fstype)
     if keys is None:
         return ""
-    for word in plan.data.split(","):
-        key, _, value = word.partition("=")
+    for option in plan.data.split(","):
+        key, _, value = option.partition("=")
         if key in keys and value:
             return value
     if plan.device.startswith("//"):
@@ -148,8 +148,10 @@ def server_of(plan: MountPlan) -> str:
 def with_server_address(plan: MountPlan, address: str) -> MountPlan:
     """Return the plan with the server's address as an option: the kernel does not resolve names."""
     keys = _ADDRESS_OPTIONS[plan.fstype]
-    kept = [word for word in plan.data.split(",") if word and word.partition("=")[0] not in keys]
-    return replace(plan, data=",".join([*kept, f"{keys[0]}={address}"]))
+    others = [
+        option for option in plan.data.split(",") if option and option.partition("=")[0] not in keys
+    ]
+    return replace(plan, data=",".join([*others, f"{keys[0]}={address}"]))
 
 
 def without_secrets(data: str) -> str:

@@ -10,6 +10,6 @@ PRUNE_KEYS = frozenset({"all", "label", "label!"})
 
 
 def matches_name(filters: Filters, name: str) -> bool:
-    """Return whether a name matches any of the wanted patterns; without any it does."""
+    """Return whether a name matches any `name` filter; True if there is none."""
     patterns = filters.get("name", ())
     return not patterns or fits_any(name, patterns)

@@ -1,1 +1,1 @@
-"""Ports: the protocols that the engine's verbs depend on; engine/adapters implements them."""
+"""Ports: the protocols that operations depend on; engine/adapters implements them."""

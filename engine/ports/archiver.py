@@ -1,4 +1,4 @@
-"""The file trees of containers, as the containers themselves see them."""
+"""Read and write a container's rootfs as tar archives, for cp, export, diff and commit."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from engine.core.runtime.id_maps import IdMaps
 
 @dataclass(frozen=True, slots=True)
 class RunningRootfs:
-    """The tree that the processes of a running container see.
+    """The rootfs as the processes of a running container see it.
 
     `root` is its path on the host; `hidden` are the kernel's mounts (/proc) to leave out; `ids` are
     the maps of its user namespace, if any: owners are then ids inside it.
@@ -35,7 +35,7 @@ class BindMount:
 
 @dataclass(frozen=True, slots=True)
 class StoppedRootfs:
-    """The mounted tree of a stopped container, and its further mounts, outer before inner.
+    """The mounted rootfs of a stopped container, and its other mounts, outer before inner.
 
     `ids` as in `RunningRootfs`.
     """
@@ -74,9 +74,9 @@ class ExtractRequest:
 
 @dataclass(frozen=True, slots=True)
 class LayerPaths:
-    """A writable tree, and the layers below it, top first.
+    """A writable layer, and its lower layers, top first.
 
-    `placeholders` are mount points that the engine created itself: they are no changes. `ids` as in
+    `placeholders` are mount points that the engine created itself: not changes. `ids` as in
     `RunningRootfs`.
     """
 
@@ -108,29 +108,29 @@ class Chunks(Protocol):
 
 
 class Archiver(Protocol):
-    """Reads and writes file trees without ever accessing a file outside them."""
+    """Reads and writes a rootfs without ever accessing a file outside it."""
 
     async def stat(self, view: RootfsView, path: str) -> FileInfo:
-        """Return the facts of an absolute path, without following a link at its end.
+        """Stat an absolute path, without following a final symlink.
 
-        Errors:  PathMissing, NotADirectoryPath, ViewGone.
+        Errors:  PathMissing, NotADirectoryPath, Conflict (the container exited).
         """
 
     async def pack(self, view: RootfsView, path: str, name: str) -> tuple[FileInfo, Chunks]:
-        """Return the facts of a path, and a tar of it whose entries begin with `name`.
+        """Return a path's stat result, and a tar of it whose entries start with `name`.
 
         Errors:  as `stat`; the chunks raise Internal if reading fails later.
         """
 
     async def pack_rootfs(self, view: RootfsView) -> Chunks:
-        """Return a tar of the whole tree."""
+        """Return a tar of the whole rootfs."""
 
     async def extract(
-        self, view: RootfsView, order: ExtractRequest, chunks: AsyncIterator[bytes]
+        self, view: RootfsView, request: ExtractRequest, chunks: AsyncIterator[bytes]
     ) -> None:
-        """Unpack a tar (plain or compressed) while it arrives.
+        """Extract a plain or compressed tar as it arrives.
 
-        Errors:  PathMissing, InvalidArgument (no directory, no proper tar), TreeReadOnly, Internal.
+        Errors:  PathMissing, InvalidArgument (not a directory, bad tar), TargetReadOnly, Internal.
         """
 
     async def changes(self, layers: LayerPaths) -> list[FileChange]:

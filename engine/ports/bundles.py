@@ -16,8 +16,8 @@ class Bundles(Protocol):
     async def write(self, container_id: str, spec: Mapping[str, Any]) -> Path:
         """Create a bundle with this OCI configuration, replacing an older one; return its path.
 
-        Errors:  Internal if the disk refuses; RuntimeFailed if /dev, /proc or /sys of the
-                 container's tree is a link, which could lead the runtime to the host.
+        Errors:  Internal on a disk error; RuntimeFailed if /dev, /proc or /sys of the
+                 container's rootfs is a symlink, which could lead the runtime to the host.
         """
 
     async def write_exec(self, container_id: str, exec_id: str, process: Mapping[str, Any]) -> Path:

@@ -8,7 +8,7 @@ from api.types.swarm import SwarmInfo
 
 
 class ClusterProvider(Protocol):
-    """Provided by the program that runs the engine as part of a cluster."""
+    """Provides the node's swarm status; the agent implements it."""
 
     def ping_state(self) -> str:
         """Return the `Swarm` header of GET /_ping."""

@@ -35,7 +35,7 @@ class ContainerFiles(Protocol):
         """Return the containers that have a directory."""
 
     async def missing_paths(self, paths: Sequence[str]) -> list[str]:
-        """Return those host paths that do not exist."""
+        """Return the host paths that do not exist."""
 
     async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
         """Return the real path of each host path that leads to a socket."""
@@ -58,7 +58,7 @@ class ContainerFiles(Protocol):
         """Return a small file of the host, "" if it cannot be read."""
 
     def find_init_binary(self) -> str:
-        """Return the path of a static init program for containers, "" if the host has none."""
+        """Return the path of a static init binary for containers, "" if the host has none."""
 
     def hostname(self) -> str:
         """Return the host's name."""

@@ -1,4 +1,4 @@
-"""Facts about the machine for version and info."""
+"""Host properties for GET /version and GET /info."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Protocol
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ToolVersion:
-    """A program that the engine runs: its version and source revision, "" if unknown."""
+    """A binary that the engine runs: its version and source revision, "" if unknown."""
 
     version: str = ""
     commit: str = ""
@@ -29,7 +29,7 @@ class SupportedLimits:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HostInfo:
-    """Facts that do not change while the daemon runs; memory in bytes.
+    """Host properties that do not change while the daemon runs; memory is in bytes.
 
     `architecture` is the kernel's name (x86_64), `platform` the one of image platforms (amd64).
     """
@@ -54,22 +54,22 @@ class HostInfo:
 
 
 class Host(Protocol):
-    """The machine of the engine."""
+    """The host that the engine runs on."""
 
     async def info(self) -> HostInfo:
-        """Return the facts, gathered at the first call."""
+        """Return the host's properties, gathered at the first call."""
 
     async def runtime_features(self, command: tuple[str, ...]) -> str:
         """Return the JSON document of a runtime's `features` command; "" if it has none."""
 
     def hostname(self) -> str:
-        """Return the host's present name."""
+        """Return the host's current name."""
 
     def is_forwarding(self) -> bool:
         """Return whether the kernel currently forwards IPv4."""
 
     def has_binary(self, path: str) -> bool:
-        """Return whether a program is installed; a name without a slash is searched in PATH."""
+        """Return whether a binary is installed; a name without a slash is searched in PATH."""
 
     def count_open_files(self) -> int:
         """Return the number of descriptors that this process has open."""

@@ -1,4 +1,4 @@
-"""Facts about the kernel that a container's configuration depends on."""
+"""Kernel features and devices that a container's configuration depends on."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from engine.core.runtime.kernel_features import Device, KernelFeatures
 
 
 class Kernel(Protocol):
-    """The kernel's abilities, and the host's devices."""
+    """Reports the kernel's features and the host's devices."""
 
     def features(self) -> KernelFeatures:
-        """Return facts that do not change while the daemon runs; only the first call reads them."""
+        """Return the kernel's features, which are read once and cached."""
 
     def is_slice_active(self, path: str) -> bool:
         """Return whether systemd has created the slice at this path; True without systemd."""
@@ -35,7 +35,7 @@ class Kernel(Protocol):
         """Return the device specifications (CDI) in these directories, in rising precedence."""
 
     async def binfmt_handlers(self) -> Sequence[str]:
-        """Return the files of the kernel's handlers for foreign programs (binfmt_misc)."""
+        """Return the text of each binfmt_misc entry."""
 
     async def propagation(self, path: str) -> tuple[str, str]:
         """Return the mount point above a path, and its propagation: shared, slave or private."""

@@ -1,4 +1,4 @@
-"""Sending logs to servers, and the memory of how far that went."""
+"""Send logs to servers, and checkpoint how much was sent."""
 
 from __future__ import annotations
 
@@ -15,29 +15,30 @@ class LogConnection(Protocol):
     """A connection to a log server."""
 
     async def send(self, messages: deque[bytes]) -> None:
-        """Send all, taking out each one that the server's side has.
+        """Send all messages, removing each from the queue once it is delivered.
 
-        Errors:  Unavailable; what is left was not sent, or not wholly. The link is of no use then.
+        Errors:  Unavailable; the remaining messages were not sent completely, and the connection
+                 can no longer be used.
         """
 
     def close(self) -> None:
-        """End the connection; what was sent still arrives."""
+        """Close the connection; messages that were already sent still arrive."""
 
 
 class LogDelivery(Protocol):
-    """What it takes to send a container's log while it grows."""
+    """The connections, notifications and checkpoints needed to forward a growing log."""
 
     async def connect(self, servers: Sequence[LogServer]) -> LogConnection:
-        """Return a link to the first server that answers. Errors: Unavailable, of the last one."""
+        """Connect to the first reachable server. Errors: Unavailable, for the last server."""
 
     def watch_growth(self, log: Path) -> asyncio.Future[None]:
         """Return a future of the next growth or rotation; it may complete early.
 
-        One at a time for a log; cancel it to stop waiting.
+        Each log can have only one such future; cancel it to stop waiting.
         """
 
     async def load_checkpoint(self, log: Path) -> bytes:
-        """Return what `save_checkpoint` kept of this log, b"" for nothing."""
+        """Return the log's saved checkpoint, or b"" if there is none."""
 
-    async def save_checkpoint(self, log: Path, mark: bytes) -> None:
-        """Keep a mark beside the log, whole or not at all. Errors: Internal."""
+    async def save_checkpoint(self, log: Path, checkpoint: bytes) -> None:
+        """Atomically save a checkpoint beside the log. Errors: Internal."""

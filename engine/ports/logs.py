@@ -1,4 +1,4 @@
-"""Reading a container's log files, and setting aside what grew too big."""
+"""Read and rotate a container's log files."""
 
 from __future__ import annotations
 
@@ -11,24 +11,24 @@ from msgspec import Struct
 
 
 class FilePosition(Struct, frozen=True, array_like=True):
-    """A place in a log that holds through rotation: a file, by its number, and an offset in it."""
+    """A position in a log that stays valid across rotation: a file's inode, and an offset."""
 
     inode: int
     offset: int
 
 
 class LogCursor(Protocol):
-    """A place in one container's log, which may grow and be rotated meanwhile."""
+    """A reader of one container's log, which may grow and be rotated meanwhile."""
 
     async def seek_tail(self, lines: int) -> None:
         """Go to the first of the last `lines` lines that are in the log now."""
 
     async def seek(self, position: FilePosition) -> None:
-        """Go to a place of an earlier cursor, or to the oldest record if its file is gone."""
+        """Seek to an earlier cursor's position, or to the oldest record if that file is gone."""
 
     @property
     def position(self) -> FilePosition | None:
-        """Return where the next read goes on, None before the first."""
+        """The position of the next read; None before the first."""
 
     async def read(self, render: Callable[[bytes], bytes]) -> bytes | None:
         """Return the next block after `render`; None if there is no more yet.
@@ -37,10 +37,10 @@ class LogCursor(Protocol):
         """
 
     async def wait_for_change(self, timeout_s: float | None) -> None:
-        """Return once there may be more to read, after `wake`, or when the time is over."""
+        """Return once there may be more to read, after `wake`, or at the timeout."""
 
     def wake(self) -> None:
-        """End the present or the next wait of `wait_for_change`."""
+        """Interrupt the current or the next `wait_for_change`."""
 
     def close(self) -> None:
         """Close the files."""
@@ -68,16 +68,16 @@ class LogRotator(Protocol):
         """Return a future of the next growth; cancel it to stop waiting. It may complete early."""
 
     async def size(self, path: Path) -> int:
-        """Return the bytes of the present log, 0 if there is none."""
+        """Return the bytes of the current log, 0 if there is none."""
 
     async def rotate(self, path: Path) -> None:
-        """Rename `X` to `X.1` and the older ones out of its way. Errors: Internal."""
+        """Shift the numbers of the rotated files, and rename `X` to `X.1`. Errors: Internal."""
 
     async def is_reopen_pending(self, path: Path) -> bool:
-        """Return whether a log was set aside and its monitor has not made a new one yet."""
+        """Return whether a log was rotated and its monitor has not yet opened a new file."""
 
     async def prune(self, path: Path, keep: int, *, compress: bool) -> None:
-        """Keep the newest `keep` rotated files, compressed if asked. Errors: Internal."""
+        """Keep only the newest `keep` rotated files, optionally compressed. Errors: Internal."""
 
     async def finish(self, path: Path, max_files: int) -> None:
-        """Complete a rotation that the monitor's end interrupted. Errors: Internal."""
+        """Complete a rotation that the monitor's exit interrupted. Errors: Internal."""

@@ -10,9 +10,9 @@ class ProcessLister(Protocol):
     """Lists processes; process ids are the host's."""
 
     async def list_pids(self, pid: int) -> frozenset[int]:
-        """Return the processes in the container whose first process is `pid`.
+        """Return the processes in the container whose init process is `pid`.
 
-        Includes nested control groups; empty if the process is gone.
+        Includes nested cgroups; empty if the process is gone.
         """
 
     async def run_ps(self, arguments: Sequence[str]) -> str:

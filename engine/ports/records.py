@@ -26,7 +26,7 @@ RecordKind = Literal[
 SYNCED_KINDS: Final[frozenset[RecordKind]] = frozenset(
     {"container", "image", "reference", "index", "network", "volume"}
 )
-"""Objects that users made. The other kinds are caches, or are rebuilt after a reboot."""
+"""Objects that users created. The other kinds are caches, or are rebuilt after a reboot."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Access to a container's file tree from the host; links cannot lead out of it."""
+"""Access to a container's rootfs from the host; symlinks cannot lead out of it."""
 
 from __future__ import annotations
 

@@ -75,10 +75,10 @@ class MonitorStream(Protocol):
         """Return (stream, payload), None at the end; stream 1 is stdout or a tty, 2 stderr."""
 
     async def write(self, data: bytes) -> None:
-        """Send to stdin; return once the data is handed over. An ended process ignores it."""
+        """Send to stdin; return once the data is handed over. An exited process ignores it."""
 
     def write_eof(self) -> None:
-        """Close stdin, unless the order has `leave_stdin_open`."""
+        """Close stdin, unless the spec has `leave_stdin_open`."""
 
     def close(self) -> None:
         """Disconnect; the process continues."""
@@ -87,16 +87,16 @@ class MonitorStream(Protocol):
 class Monitor(Protocol):
     """Starts monitors (conmon) and communicates with them."""
 
-    async def create(self, order: MonitorSpec) -> MonitoredProcess:
+    async def create(self, spec: MonitorSpec) -> MonitoredProcess:
         """Create a container, ready for `OciRuntime.start`.
 
         Errors:  RuntimeFailed with the runtime's message; only the bundle is left then.
         """
 
-    async def exec(self, order: ExecSpec) -> tuple[MonitoredProcess, MonitorStream | None]:
+    async def exec(self, spec: ExecSpec) -> tuple[MonitoredProcess, MonitorStream | None]:
         """Run a process in a container; the stream is connected before its first output.
 
-        After the process ends, the stream continues while its children write, for at most 2 s.
+        After the process exits, the stream continues while its children write, for at most 2 s.
         Errors:  RuntimeFailed (126 not executable, 127 not found, as in Docker).
         """
 
@@ -107,18 +107,18 @@ class Monitor(Protocol):
         """Set the terminal's size in characters."""
 
     def reopen_log(self, directory: Path) -> None:
-        """Order the monitor to reopen its log file, after a rotation has renamed it."""
+        """Make the monitor reopen its log file, after a rotation has renamed it."""
 
     def has_unread_commands(self, directory: Path) -> bool:
-        """Return whether the monitor has not yet read an order of `resize` or `reopen_log`."""
+        """Return whether the monitor has not yet read a command from `resize` or `reopen_log`."""
 
     def adopt(self, directory: Path) -> MonitoredProcess | None:
         """Find the monitor that an earlier daemon started; None if it is gone."""
 
     async def wait(self, monitored: MonitoredProcess) -> MonitorExit:
-        """Return once the process has ended and the log holds all its output.
+        """Return once the process has exited and the log holds all its output.
 
-        Several callers may wait at once.
+        Several callers may wait concurrently.
         """
 
     def last_exit(self, directory: Path) -> MonitorExit | None:
@@ -126,7 +126,7 @@ class Monitor(Protocol):
 
 
 class OciRuntime(Protocol):
-    """The OCI runtime's own verbs (runc)."""
+    """The commands of an OCI runtime such as runc."""
 
     async def start(self, runtime: RuntimeBinary, container_id: str) -> None:
         """Let a created container's process run. Errors: RuntimeFailed."""
@@ -146,10 +146,10 @@ class OciRuntime(Protocol):
         """Set a running container's limits, in the runtime's format. Errors: RuntimeFailed."""
 
     def signal(self, pid: int, number: int) -> None:
-        """Send a signal to a container's first process, if it still exists."""
+        """Send a signal to a container's init process, if it still exists."""
 
     def kill_group(self, pid: int) -> None:
-        """Kill an executed process and its children, if they exist."""
+        """Kill an exec's process and its children, if they exist."""
 
     async def list_ids(self) -> set[str]:
         """Return the ids of all containers for which the runtime has state."""

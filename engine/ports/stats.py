@@ -1,4 +1,4 @@
-"""The kernel's counters of containers, unparsed: core/runtime/stats interprets them."""
+"""The kernel's counters of containers, unparsed: core/containers/stats.py interprets them."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Protocol
 
 @dataclass(frozen=True, slots=True)
 class StatsTarget:
-    """A container to read; `pid` is its first process."""
+    """A container to read; `pid` is its init process."""
 
     container_id: str
     pid: int
@@ -17,10 +17,9 @@ class StatsTarget:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Counters:
-    """The kernel's files as text: the control group's by name, the network's, and all CPUs'.
+    """The kernel's files as text: the cgroup's by name, the network's, and all CPUs'.
 
-    `version` is that of the control groups. `files` lacks those that do not exist. `read_ns` is
-    since the epoch.
+    `version` is the cgroup version. Missing files are omitted. `read_ns` is since the epoch.
     """
 
     version: int

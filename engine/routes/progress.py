@@ -41,7 +41,7 @@ class ProgressFeed:
         self._append(status_line(status, item))
 
     def report_step(self, status: str, item: str) -> None:
-        """Send the present step of a layer."""
+        """Send the current step of a layer."""
         self._bars.pop(item, None)
         self._updated_ns.pop(item, None)
         self._append(step_line(status, item))

@@ -30,17 +30,17 @@ class FakeMonitor:
             MonitorExit(exit_code, oom_killed=False, finished_ns=finished_ns)
         )
 
-    async def create(self, order: MonitorSpec) -> MonitoredProcess:
+    async def create(self, spec: MonitorSpec) -> MonitoredProcess:
         """Create a container's process."""
-        return self._begin(order.bundle)
+        return self._begin(spec.bundle)
 
-    async def exec(self, order: ExecSpec) -> tuple[MonitoredProcess, MonitorStream | None]:
+    async def exec(self, spec: ExecSpec) -> tuple[MonitoredProcess, MonitorStream | None]:
         """Run a process in a container."""
-        self.execs.append(order)
+        self.execs.append(spec)
         if self.failure is not None:
             raise self.failure
-        monitored = self._begin(order.directory)
-        stream = await self.attach(order.directory)
+        monitored = self._begin(spec.directory)
+        stream = await self.attach(spec.directory)
         self._begun.set()
         return monitored, stream
 

@@ -35,7 +35,7 @@ from engine.adapters.images import docker_layout
 from engine.adapters.images.disk_usage import usage_of
 from engine.adapters.images.unlisted import is_settled, settle
 from engine.adapters.images.unpack_process import UnpackProcesses
-from engine.adapters.mounts import detach, own_mounts, own_working_directory
+from engine.adapters.mounts import detach, unshare_mounts, unshare_working_directory
 from engine.adapters.runtime.mount_namespace import in_own_thread
 from engine.adapters.trash import Trash
 from engine.core.errors import NoSpaceLeft
@@ -113,7 +113,7 @@ class OverlaySnapshotter:
             chain = chain_id(parent, found.diff_id)
             self._link_by_chain[chain] = await self._run(self._commit, staging, chain)
         except BaseException:
-            await run_to_completion(self._run(self._trash.take, staging))
+            await run_to_completion(self._run(self._trash.discard, staging))
             raise
         return Layer(found.diff_id, chain, found.size)
 
@@ -238,7 +238,7 @@ class OverlaySnapshotter:
             if self._unsettled.isdisjoint(links):
                 return  # another container came first
             self._enter()
-            own_mounts()
+            unshare_mounts()
             for at in reversed(range(len(links))):
                 if links[at] in self._unsettled:
                     below = links[at + 1 :]
@@ -249,7 +249,7 @@ class OverlaySnapshotter:
                     self._unsettled.discard(links[at])
 
     def _enter(self) -> None:
-        own_working_directory()
+        unshare_working_directory()
         os.chdir(self._layers)
 
     def _read_layers(self) -> dict[str, str]:
@@ -259,7 +259,7 @@ class OverlaySnapshotter:
                 link = (directory / "link").read_text()
                 if not link:  # a power cut came before its files reached the disk
                     log.warning("storage.layer_incomplete", path=str(directory))
-                    self._trash.take(directory)
+                    self._trash.discard(directory)
                     continue
                 found[f"sha256:{directory.name}"] = link
                 if not is_settled(directory):
@@ -288,14 +288,14 @@ class OverlaySnapshotter:
             except FileExistsError:
                 continue
         (staging / "link").write_text(link)
-        self._trash.take(final)
+        self._trash.discard(final)
         staging.rename(final)
         if not is_settled(final):
             self._unsettled.add(link)
         return link
 
     def _drop_layer(self, chain: str, link: str) -> None:
-        self._trash.take(self._layers / chain.removeprefix("sha256:"))
+        self._trash.discard(self._layers / chain.removeprefix("sha256:"))
         (self._links / link).unlink(missing_ok=True)
 
     def _make_tree(
@@ -312,7 +312,7 @@ class OverlaySnapshotter:
             if durable:  # the next start removes a container that has no tree
                 fsync_paths(self._roots)
         except OSError:
-            self._trash.take(staging)
+            self._trash.discard(staging)
             raise
 
     def _stage_tree(self, tree: Path, links: Sequence[str], marks: Sequence[str]) -> None:
@@ -381,14 +381,14 @@ class OverlaySnapshotter:
 
     def _drop_tree(self, container_id: str) -> None:
         detach(self.root(container_id))
-        self._trash.take(self._roots / container_id)
+        self._trash.discard(self._roots / container_id)
 
     def _sweep_staging(self) -> None:
         self._trash.sweep()
         self._mend_links()
         for path in (*self._layers.iterdir(), *self._roots.iterdir()):
             if path.name.startswith(_STAGING):
-                self._trash.take(path)
+                self._trash.discard(path)
         for link in self._links.iterdir():
             if not link.exists():
                 link.unlink()

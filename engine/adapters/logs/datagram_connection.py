@@ -1,4 +1,4 @@
-"""Messages to a log server, one in a datagram."""
+"""Send messages to a log server, one per datagram."""
 
 from __future__ import annotations
 
@@ -21,44 +21,44 @@ from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
 
-_AT_ONCE = 1000
-# A server that reads has room again within this time; for others no thread waits.
+_BATCH_SIZE = 1000
+# A thread waits this long for a full queue; longer waits happen on the event loop.
 _BUSY_MS = 20
-_FULL_S = 10.0
+_WRITE_TIMEOUT_S = 10.0
 _SEALS = fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW | fcntl.F_SEAL_WRITE | fcntl.F_SEAL_SEAL
 
 
 class DatagramConnection:
-    """Implements `LogLink` for udp and unixgram; a message that fits no datagram is left out."""
+    """Implements `LogConnection` for udp and unixgram; oversized messages are dropped."""
 
     def __init__(
-        self, server: LogServer, connected: socket.socket, lane: ThreadPoolExecutor
+        self, server: LogServer, connected: socket.socket, executor: ThreadPoolExecutor
     ) -> None:
         self._server = server
         self._socket = connected
-        self._lane = lane
-        self._room = select.poll()
-        self._room.register(connected, select.POLLOUT)
+        self._executor = executor
+        self._poller = select.poll()
+        self._poller.register(connected, select.POLLOUT)
 
     @classmethod
-    async def connect(cls, server: LogServer, lane: ThreadPoolExecutor) -> DatagramConnection:
-        """Return a link that sends in the threads of `lane`. Errors: OSError."""
+    async def connect(cls, server: LogServer, executor: ThreadPoolExecutor) -> DatagramConnection:
+        """Return a connection that sends in the threads of `executor`. Errors: OSError."""
         if server.network == "unixgram":
-            return cls(server, _socket(socket.AF_UNIX, server.path), lane)
-        found = await asyncio.get_running_loop().getaddrinfo(
+            return cls(server, _open_socket(socket.AF_UNIX, server.path), executor)
+        addresses = await asyncio.get_running_loop().getaddrinfo(
             server.host, server.port, type=socket.SOCK_DGRAM
         )
-        family, _, _, _, address = found[0]
-        return cls(server, _socket(family, address), lane)
+        family, _, _, _, address = addresses[0]
+        return cls(server, _open_socket(family, address), executor)
 
     async def send(self, messages: deque[bytes]) -> None:
-        """Send all, taking out each one that was sent. Errors: Unavailable."""
+        """Send all messages, removing each from the queue once it is sent. Errors: Unavailable."""
         loop = asyncio.get_running_loop()
         try:
             while messages:
-                filling = loop.run_in_executor(self._lane, self._fill, messages)
-                if await run_to_completion(filling):
-                    await self._writable()
+                batch = loop.run_in_executor(self._executor, self._send_batch, messages)
+                if await run_to_completion(batch):
+                    await self._wait_writable()
         except OSError as error:
             reason = (error.strerror or "i/o timeout").lower()
             raise Unavailable(f"write {self._server}: {reason}") from error
@@ -67,17 +67,17 @@ class DatagramConnection:
         """Close the socket."""
         self._socket.close()
 
-    def _fill(self, messages: deque[bytes]) -> bool:
-        """Send some; return whether the server's queue is full, and stays so."""
-        for _ in range(min(len(messages), _AT_ONCE)):
+    def _send_batch(self, messages: deque[bytes]) -> bool:
+        """Send a batch of messages; return whether the server's queue remains full."""
+        for _ in range(min(len(messages), _BATCH_SIZE)):
             try:
                 self._socket.send(messages[0])
             except BlockingIOError:
-                if not self._room.poll(_BUSY_MS):
+                if not self._poller.poll(_BUSY_MS):
                     return True
                 continue
             except OSError as error:
-                # A unix socket may call a long message a lack of buffers.
+                # A unix socket may report an oversized message as ENOBUFS.
                 is_long = error.errno == errno.EMSGSIZE
                 if not is_long and not (
                     self._server.accepts_memfd and error.errno == errno.ENOBUFS
@@ -98,23 +98,23 @@ class DatagramConnection:
             rights = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", [file]))
             self._socket.sendmsg([], [rights])
 
-    async def _writable(self) -> None:
-        """Wait until the server has read some. Errors: TimeoutError."""
+    async def _wait_writable(self) -> None:
+        """Wait until the socket is writable. Errors: TimeoutError."""
         loop = asyncio.get_running_loop()
         ready = asyncio.Event()
         loop.add_writer(self._socket, ready.set)
         try:
-            async with asyncio.timeout(_FULL_S):
+            async with asyncio.timeout(_WRITE_TIMEOUT_S):
                 await ready.wait()
         finally:
             loop.remove_writer(self._socket)
 
 
-def _socket(family: int, address: str | tuple[Any, ...]) -> socket.socket:
-    made = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
+def _open_socket(family: int, address: str | tuple[Any, ...]) -> socket.socket:
+    sock = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
     try:
-        made.connect(address)
+        sock.connect(address)
     except OSError:
-        made.close()
+        sock.close()
         raise
-    return made
+    return sock

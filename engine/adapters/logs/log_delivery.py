@@ -1,4 +1,4 @@
-"""Connections to log servers, and marks of how far a log was sent."""
+"""Connections to log servers, and checkpoints of how much of a log was sent."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from engine.ports.log_delivery import LogConnection
 from process.atomic_files import replace_file_unsynced
 from process.tasks import run_to_completion
 
-_CONNECT_S = 10.0
-_LANE_THREADS = 3
+_CONNECT_TIMEOUT_S = 10.0
+_THREADS = 3
 
 T = TypeVar("T")
 
@@ -29,11 +29,11 @@ class LogServers:
     """Implements `LogDelivery`."""
 
     def __init__(self) -> None:
-        self._growth = LogGrowth(notes_moves=True)
-        self._lane = ThreadPoolExecutor(_LANE_THREADS, thread_name_prefix="log-send")
+        self._growth = LogGrowth(includes_renames=True)
+        self._executor = ThreadPoolExecutor(_THREADS, thread_name_prefix="log-send")
 
     async def connect(self, servers: Sequence[LogServer]) -> LogConnection:
-        """Return a link to the first server that answers; see the port."""
+        """Connect to the first reachable server; see the port."""
         for server in servers[:-1]:
             try:
                 return await self._connect(server)
@@ -46,24 +46,24 @@ class LogServers:
         return self._growth.expect(log)
 
     async def load_checkpoint(self, log: Path) -> bytes:
-        """Return what `save_checkpoint` kept of this log, b"" for nothing."""
-        return await self._run(_load, _mark_path(log))
+        """Return the log's saved checkpoint, or b"" if there is none."""
+        return await self._run(_load, _checkpoint_path(log))
 
-    async def save_checkpoint(self, log: Path, mark: bytes) -> None:
-        """Keep a mark beside the log, whole or not at all. Errors: Internal."""
-        await self._run(_save, _mark_path(log), mark)
+    async def save_checkpoint(self, log: Path, checkpoint: bytes) -> None:
+        """Atomically save a checkpoint beside the log. Errors: Internal."""
+        await self._run(_save, _checkpoint_path(log), checkpoint)
 
     def close(self) -> None:
-        """End the kernel's watches and the threads."""
+        """Close the inotify watches and stop the threads."""
         self._growth.close()
-        self._lane.shutdown(wait=False, cancel_futures=True)
+        self._executor.shutdown(wait=False, cancel_futures=True)
 
     async def _connect(self, server: LogServer) -> LogConnection:
         try:
-            async with asyncio.timeout(_CONNECT_S):
+            async with asyncio.timeout(_CONNECT_TIMEOUT_S):
                 if server.network in {"udp", "unixgram"}:
-                    return await DatagramConnection.connect(server, self._lane)
-                tls = await self._run(_context, server.tls) if server.tls else None
+                    return await DatagramConnection.connect(server, self._executor)
+                tls = await self._run(_create_tls_context, server.tls) if server.tls else None
                 return await StreamConnection.connect(server, tls)
         except TimeoutError as error:
             raise Unavailable(f"dial {server}: i/o timeout") from error
@@ -73,12 +73,12 @@ class LogServers:
 
     async def _run(self, work: Callable[..., T], *args: Any) -> T:
         return await run_to_completion(
-            asyncio.get_running_loop().run_in_executor(self._lane, work, *args)
+            asyncio.get_running_loop().run_in_executor(self._executor, work, *args)
         )
 
 
-def _context(options: TlsOptions) -> ssl.SSLContext:
-    """Return the TLS settings of a client. Errors: OSError, which ssl.SSLError is."""
+def _create_tls_context(options: TlsOptions) -> ssl.SSLContext:
+    """Return the TLS settings of a client. Errors: OSError, including ssl.SSLError."""
     context = ssl.create_default_context(cafile=options.ca or None)
     trust_as_named(context)
     if options.cert:
@@ -89,8 +89,8 @@ def _context(options: TlsOptions) -> ssl.SSLContext:
     return context
 
 
-def _mark_path(log: Path) -> Path:
-    # In a directory of its own: readers that follow the log watch the one that it is in.
+def _checkpoint_path(log: Path) -> Path:
+    # In a subdirectory, so that writing it does not wake readers that watch the log's directory.
     return log.with_name(f"{log.name}.sent") / "mark"
 
 
@@ -101,10 +101,10 @@ def _load(path: Path) -> bytes:
         return b""
 
 
-def _save(path: Path, mark: bytes) -> None:
+def _save(path: Path, checkpoint: bytes) -> None:
     try:
         if path.parent.parent.is_dir():  # gone with a removed container
             path.parent.mkdir(mode=0o700, exist_ok=True)
-            replace_file_unsynced(path, mark, temporary=path.with_suffix(".new"))
+            replace_file_unsynced(path, checkpoint, temporary=path.with_suffix(".new"))
     except OSError as error:
         raise Internal(f"cannot write {path}: {error.strerror}") from error

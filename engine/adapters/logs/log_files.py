@@ -21,50 +21,50 @@ from engine.core.logs.log_tail import tail_offset
 from engine.ports.logs import FilePosition, LogCursor
 
 READ_BYTES = 1 << 19
-_LANE_THREADS = 4
+_THREADS = 4
 _UNWATCHED_POLL_S = 0.2
 
 T = TypeVar("T")
 
 
 class DiskLogFiles:
-    """Implements `LogFiles`. Hold `renaming` while renaming the files of a log."""
+    """Implements `LogFiles`. Hold `rename_lock` while renaming the files of a log."""
 
-    def __init__(self, renaming: threading.Lock | None = None) -> None:
-        self._renaming = renaming or threading.Lock()
-        self._lane = ThreadPoolExecutor(_LANE_THREADS, thread_name_prefix="logs")
+    def __init__(self, rename_lock: threading.Lock | None = None) -> None:
+        self._rename_lock = rename_lock or threading.Lock()
+        self._executor = ThreadPoolExecutor(_THREADS, thread_name_prefix="logs")
         self._watch = LogWatch()
 
     async def open(self, path: Path, *, follow: bool) -> LogCursor:
         """Open a log at its oldest record; see the port."""
         watch = self._watch if follow else None
-        cursor = DiskLogCursor(path, self._lane, watch, self._renaming)
+        cursor = DiskLogCursor(path, self._executor, watch, self._rename_lock)
         try:
             await cursor.open()
         except BaseException:
-            cursor.close()  # A client that left meanwhile: what was opened for it is closed.
+            cursor.close()  # The client may have disconnected meanwhile.
             raise
         return cursor
 
     def close(self) -> None:
-        """End the watch and the threads."""
+        """Close the inotify watch and stop the threads."""
         self._watch.close()
-        self._lane.shutdown(wait=False, cancel_futures=True)
+        self._executor.shutdown(wait=False, cancel_futures=True)
 
 
 class DiskLogCursor:
-    """Implements `LogCursor`; file descriptors are touched in the lane only, one call at a time."""
+    """Implements `LogCursor`; only the executor uses the descriptors, one call at a time."""
 
     def __init__(
         self,
         path: Path,
-        lane: ThreadPoolExecutor,
+        executor: ThreadPoolExecutor,
         watch: LogWatch | None,
-        renaming: threading.Lock,
+        rename_lock: threading.Lock,
     ) -> None:
         self._path = path
-        self._renaming = renaming
-        self._lane = lane
+        self._rename_lock = rename_lock
+        self._executor = executor
         self._watch = watch
         self._watched = False
         self._event = asyncio.Event()
@@ -83,16 +83,16 @@ class DiskLogCursor:
         await self._run(lambda: self._seek_tail(lines))
 
     async def seek(self, position: FilePosition) -> None:
-        """Go to a place of an earlier cursor, or to the oldest record if its file is gone."""
+        """Seek to an earlier cursor's position, or to the oldest record if that file is gone."""
         await self._run(lambda: self._seek(position))
 
     @property
     def position(self) -> FilePosition | None:
-        """Return where the next read goes on, None before the first."""
+        """The position of the next read; None before the first."""
         return FilePosition(self._files[0].inode, self._offset) if self._files else None
 
     async def read(self, render: Callable[[bytes], bytes]) -> bytes | None:
-        """Return the next rendered block, None at the present end."""
+        """Return the next rendered block, None at the current end."""
         return await self._run(lambda: self._read(render))
 
     async def wait_for_change(self, timeout_s: float | None) -> None:
@@ -105,11 +105,11 @@ class DiskLogCursor:
         self._event.clear()
 
     def wake(self) -> None:
-        """End the present or the next wait."""
+        """Interrupt the current or the next wait."""
         self._event.set()
 
     def close(self) -> None:
-        """Close the files, after a read that is still under way."""
+        """Close the files, after a read that is still in progress."""
         if self._watch is not None:
             self._watch.remove(self._path.parent, self.wake)
         if self._busy is not None and not self._busy.done():
@@ -118,12 +118,12 @@ class DiskLogCursor:
             self._close_files()
 
     async def _run(self, work: Callable[[], T]) -> T:
-        future = self._lane.submit(work)
+        future = self._executor.submit(work)
         self._busy = future
         return await asyncio.wrap_future(future)
 
     def _open_files(self) -> None:
-        with self._renaming:
+        with self._rename_lock:
             self._files = open_segments(self._path)
 
     def _close_files(self) -> None:
@@ -137,8 +137,8 @@ class DiskLogCursor:
             segment.decompress(self._path.parent)
             size = os.fstat(segment.fd).st_size
             read_at = _reader(segment.fd)
-            self._offset, found = tail_offset(read_at, size, lines, is_continued=is_continued)
-            lines -= found
+            self._offset, count = tail_offset(read_at, size, lines, is_continued=is_continued)
+            lines -= count
             is_continued = is_continued or size > 0
             # The first line of a file may have begun in the one before it.
             if self._offset > 0 or not (is_continued or lines > 0):
@@ -168,30 +168,32 @@ class DiskLogCursor:
                 self._files.pop(0).close()
                 self._offset = 0
             elif os.fstat(self._files[0].fd).st_size < self._offset:
-                self._offset = 0  # Emptied in its place, as logrotate's copytruncate does.
+                self._offset = 0  # Truncated in place, as logrotate's copytruncate does.
             elif not self._open_newer():
                 return None
 
     def _open_newer(self) -> bool:
         """Open the file that has replaced a rotated one, which does not grow any more."""
-        ours = self._files[0]
-        if _is_at(ours, self._path):
+        current = self._files[0]
+        if _is_at(current, self._path):
             return False
-        with self._renaming:
-            found = open_segments(self._path)
-        older = next((n for n in range(len(found) - 1, -1, -1) if found[n].is_same(ours)), -1)
-        for segment in found[: older + 1]:
+        with self._rename_lock:
+            segments = open_segments(self._path)
+        older = next(
+            (n for n in range(len(segments) - 1, -1, -1) if segments[n].is_same(current)), -1
+        )
+        for segment in segments[: older + 1]:
             segment.close()
-        self._files += found[older + 1 :]
-        return len(found) > older + 1
+        self._files += segments[older + 1 :]
+        return len(segments) > older + 1
 
 
 def _is_at(segment: Segment, path: Path) -> bool:
     try:
-        found = path.stat()
+        info = path.stat()
     except FileNotFoundError:
         return False
-    return (found.st_dev, found.st_ino) == (segment.device, segment.inode)
+    return (info.st_dev, info.st_ino) == (segment.device, segment.inode)
 
 
 def _reader(fd: int) -> Callable[[int, int], bytes]:

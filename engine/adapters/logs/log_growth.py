@@ -1,7 +1,7 @@
-"""inotify, one event at a time: learn that a log grew, and pay nothing while it does not.
+"""Wait for the next write to a log with one-shot inotify watches; an idle log costs nothing.
 
-A watch ends with its first event (IN_ONESHOT), so a container that writes as fast as it can wakes
-the daemon only as often as the daemon asks.
+A watch is removed after its first event (IN_ONESHOT), so even a container that writes continuously
+wakes the daemon only once per request.
 Source:  inotify(7).
 """
 
@@ -18,26 +18,26 @@ from engine.adapters.logs.inotify import (
     Inotify,
 )
 
-_UNWATCHED_S = 0.5
+_FALLBACK_POLL_S = 0.5
 
 
 class LogGrowth:
-    """Futures of the next write to a file; where the kernel gives no watch they come by time."""
+    """Provides futures for the next write to a file; falls back to a timer without inotify."""
 
-    def __init__(self, *, notes_moves: bool = False) -> None:
-        """With `notes_moves` the file's renaming counts as a write."""
-        self._mask = IN_MODIFY | IN_ONESHOT | (IN_MOVE_SELF if notes_moves else 0)
+    def __init__(self, *, includes_renames: bool = False) -> None:
+        """With `includes_renames`, renaming the file counts as a write."""
+        self._mask = IN_MODIFY | IN_ONESHOT | (IN_MOVE_SELF if includes_renames else 0)
         self._inotify = Inotify(self._on_events)
         self._waiting: dict[int, asyncio.Future[None]] = {}
 
     def expect(self, path: Path) -> asyncio.Future[None]:
-        """Return a future of the next write; one waiter for a file."""
+        """Return a future for the next write; each file can have only one waiter."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[None] = loop.create_future()
         try:
             watch = self._inotify.add_watch(path, self._mask)
         except OSError:
-            timer = loop.call_later(_UNWATCHED_S, _resolve, future)
+            timer = loop.call_later(_FALLBACK_POLL_S, _resolve, future)
             future.add_done_callback(lambda _: timer.cancel())
             return future
         self._waiting[watch] = future
@@ -45,7 +45,7 @@ class LogGrowth:
         return future
 
     def close(self) -> None:
-        """Give the instance back."""
+        """Close the inotify instance."""
         self._inotify.close()
         self._waiting.clear()
 

@@ -2,7 +2,7 @@
 
 `X.tmp` exists beside `X` from before the rename until the monitor has reopened: conmon opens that
 name, creating it if missing, and renames it to `X`. Creating it in advance keeps a full disk from
-ending the monitor, and its presence marks an interrupted rotation.
+killing the monitor, and its presence marks an interrupted rotation.
 """
 
 from __future__ import annotations
@@ -22,102 +22,104 @@ from engine.adapters.logs.log_segments import compress, rotated_files
 
 T = TypeVar("T")
 
-_LANE_THREADS = 2
+_THREADS = 2
 _LOG_MODE = 0o640
 
 
 class DiskLogRotator:
-    """Implements `LogRotator`; readers that hold `renaming` see the files between two renames."""
+    """Implements `LogRotator`; readers that hold `rename_lock` see a consistent set of files."""
 
-    def __init__(self, renaming: threading.Lock) -> None:
-        self._renaming = renaming
+    def __init__(self, rename_lock: threading.Lock) -> None:
+        self._rename_lock = rename_lock
         self._growth = LogGrowth()
-        self._looks = ThreadPoolExecutor(_LANE_THREADS, thread_name_prefix="log-size")
-        self._folds = ThreadPoolExecutor(_LANE_THREADS, thread_name_prefix="log-fold")
+        self._fast_executor = ThreadPoolExecutor(_THREADS, thread_name_prefix="log-size")
+        self._slow_executor = ThreadPoolExecutor(_THREADS, thread_name_prefix="log-fold")
 
     def watch_growth(self, path: Path) -> asyncio.Future[None]:
         """Return a future of the next growth."""
         return self._growth.expect(path)
 
     async def size(self, path: Path) -> int:
-        """Return the bytes of the present log, 0 if there is none."""
-        return await _run(self._looks, lambda: _size(path))
+        """Return the bytes of the current log, 0 if there is none."""
+        return await _run(self._fast_executor, lambda: _size(path))
 
     async def rotate(self, path: Path) -> None:
-        """Rename `X` to `X.1` and the older ones out of its way. Errors: Internal."""
-        await _run(self._looks, lambda: self._set_aside(path))
+        """Shift the numbers of the rotated files, and rename `X` to `X.1`. Errors: Internal."""
+        await _run(self._fast_executor, lambda: self._rotate(path))
 
     async def is_reopen_pending(self, path: Path) -> bool:
-        """Return whether a log was set aside and its monitor has not made a new one yet."""
-        return await _run(self._looks, lambda: _is_due(path))
+        """Return whether a log was rotated and its monitor has not yet opened a new file."""
+        return await _run(self._fast_executor, lambda: _is_reopen_pending(path))
 
     async def prune(self, path: Path, keep: int, *, compress: bool) -> None:
-        """Delete all but the newest rotated files; compress these if asked. Errors: Internal."""
-        await _run(self._folds, lambda: self._settle(path, keep, is_compressing=compress))
+        """Keep only the newest `keep` rotated files, optionally compressed. Errors: Internal."""
+        await _run(self._slow_executor, lambda: self._prune(path, keep, is_compressing=compress))
 
     async def finish(self, path: Path, max_files: int) -> None:
-        """Complete a rotation that the monitor's end interrupted. Errors: Internal."""
-        await _run(self._folds, lambda: self._finish(path, max_files))
+        """Complete a rotation that the monitor's exit interrupted. Errors: Internal."""
+        await _run(self._slow_executor, lambda: self._finish(path, max_files))
 
     def close(self) -> None:
-        """End the kernel's watches and the threads."""
+        """Close the inotify watches and stop the threads."""
         self._growth.close()
-        for lane in (self._looks, self._folds):
-            lane.shutdown(wait=False, cancel_futures=True)
+        for executor in (self._fast_executor, self._slow_executor):
+            executor.shutdown(wait=False, cancel_futures=True)
 
-    def _set_aside(self, path: Path) -> None:
-        with self._renaming:
-            os.close(os.open(_next(path), os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, _LOG_MODE))
-            aside = rotated_files(path)
-            first_free = next(n for n in range(1, len(aside) + 2) if n not in aside)
+    def _rotate(self, path: Path) -> None:
+        with self._rename_lock:
+            os.close(
+                os.open(_temporary_path(path), os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, _LOG_MODE)
+            )
+            rotated = rotated_files(path)
+            first_free = next(n for n in range(1, len(rotated) + 2) if n not in rotated)
             for number in range(first_free - 1, 0, -1):
-                aside[number].rename(_numbered(path, aside[number], number + 1))
+                rotated[number].rename(_numbered_path(path, rotated[number], number + 1))
             path.rename(path.with_name(f"{path.name}.1"))
 
-    def _settle(self, path: Path, keep: int, *, is_compressing: bool) -> None:
+    def _prune(self, path: Path, keep: int, *, is_compressing: bool) -> None:
         if path.exists():
-            _next(path).unlink(missing_ok=True)
-        kept = self._drop_oldest(path, keep)
-        for each in kept if is_compressing else ():
-            if each.suffix != ".gz":
-                compress(each, self._renaming)
+            _temporary_path(path).unlink(missing_ok=True)
+        remaining = self._drop_oldest(path, keep)
+        for file in remaining if is_compressing else ():
+            if file.suffix != ".gz":
+                compress(file, self._rename_lock)
 
     def _finish(self, path: Path, max_files: int) -> None:
-        with self._renaming:
-            # Take the monitor's step, unless the empty file would displace the only one with lines.
-            if max_files > 1 and _is_due(path):
-                _next(path).rename(path)
+        with self._rename_lock:
+            # Rename as the monitor would, unless the empty file would displace the only log file.
+            if max_files > 1 and _is_reopen_pending(path):
+                _temporary_path(path).rename(path)
         for unfinished in path.parent.glob(f"{path.name}*.tmp"):
             unfinished.unlink(missing_ok=True)
         self._drop_oldest(path, max_files - path.exists())
 
     def _drop_oldest(self, path: Path, keep: int) -> list[Path]:
-        """Delete all aside but the newest, which are returned."""
-        with self._renaming:
-            aside = rotated_files(path)
-            row = [aside[number] for number in sorted(aside)]
-            for each in row[keep:]:
-                each.unlink(missing_ok=True)
-        return row[:keep]
+        """Delete all but the newest `keep` rotated files, and return those that remain."""
+        with self._rename_lock:
+            rotated = rotated_files(path)
+            ordered = [rotated[number] for number in sorted(rotated)]
+            for file in ordered[keep:]:
+                file.unlink(missing_ok=True)
+        return ordered[:keep]
 
 
-async def _run(lane: ThreadPoolExecutor, work: Callable[[], T]) -> T:
+async def _run(executor: ThreadPoolExecutor, work: Callable[[], T]) -> T:
     try:
-        return await asyncio.get_running_loop().run_in_executor(lane, work)
+        return await asyncio.get_running_loop().run_in_executor(executor, work)
     except OSError as error:
         raise Internal(f"log {error.filename}: {error.strerror}") from error
 
 
-def _next(path: Path) -> Path:
+def _temporary_path(path: Path) -> Path:
     return path.with_name(f"{path.name}.tmp")
 
 
-def _is_due(path: Path) -> bool:
-    return _next(path).exists() and not path.exists()
+def _is_reopen_pending(path: Path) -> bool:
+    return _temporary_path(path).exists() and not path.exists()
 
 
-def _numbered(path: Path, aside: Path, number: int) -> Path:
-    ending = ".gz" if aside.suffix == ".gz" else ""
+def _numbered_path(path: Path, rotated: Path, number: int) -> Path:
+    ending = ".gz" if rotated.suffix == ".gz" else ""
     return path.with_name(f"{path.name}.{number}{ending}")
 
 

@@ -1,4 +1,4 @@
-"""The files of one log: the present `X`, and the rotated `X.1`, `X.2.gz` and so on.
+"""The files of one log: the current `X`, and the rotated `X.1`, `X.2.gz` and so on.
 
 A compressed file has in its gzip header (FNAME) the inode of the original file, so that a reader
 with that file open can find its position in the sequence.
@@ -43,7 +43,7 @@ class Segment:
         os.close(self.fd)
 
     def decompress(self, directory: Path) -> None:
-        """Decompress into a nameless file; a damaged rest is left out. Errors: OSError."""
+        """Decompress into an anonymous file, ignoring a corrupt tail. Errors: OSError."""
         if not self.is_compressed:
             return
         plain = os.open(directory, os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC, 0o600)
@@ -61,25 +61,25 @@ class Segment:
 
 
 def rotated_files(path: Path) -> dict[int, Path]:
-    """Return the files that were set aside by number, 1 is the newest; a plain one wins."""
-    found: dict[int, Path] = {}
+    """Return the rotated files by number, 1 being the newest; uncompressed ones take priority."""
+    by_number: dict[int, Path] = {}
     with contextlib.suppress(FileNotFoundError), os.scandir(path.parent) as entries:
         for entry in entries:
             stem, is_compressed = entry.name.removesuffix(".gz"), entry.name.endswith(".gz")
             base, _, number = stem.rpartition(".")
             if base != path.name or not number.isdecimal():
                 continue
-            if not is_compressed or int(number) not in found:
-                found[int(number)] = path.with_name(entry.name)
-    return found
+            if not is_compressed or int(number) not in by_number:
+                by_number[int(number)] = path.with_name(entry.name)
+    return by_number
 
 
 def open_segments(path: Path) -> list[Segment]:
     """Open all files of a log, oldest first."""
-    aside = rotated_files(path)
+    rotated = rotated_files(path)
     opened: list[Segment] = []
-    for each in [*(aside[number] for number in sorted(aside, reverse=True)), path]:
-        segment = open_segment(each)
+    for file in [*(rotated[number] for number in sorted(rotated, reverse=True)), path]:
+        segment = open_segment(file)
         if segment is not None:
             opened.append(segment)
     return opened
@@ -94,38 +94,38 @@ def open_segment(path: Path) -> Segment | None:
     except OSError as error:
         log.warning("log.unreadable", path=str(path), errno=error.errno)
         return None
-    found = os.fstat(fd)
-    if not stat.S_ISREG(found.st_mode):
+    info = os.fstat(fd)
+    if not stat.S_ISREG(info.st_mode):
         os.close(fd)
         return None
     is_compressed = path.suffix == ".gz"
-    inode = _told_inode(fd) if is_compressed else found.st_ino
-    return Segment(fd, found.st_dev, inode, is_compressed)
+    inode = _original_inode(fd) if is_compressed else info.st_ino
+    return Segment(fd, info.st_dev, inode, is_compressed)
 
 
-def compress(path: Path, renaming: threading.Lock) -> None:
+def compress(path: Path, rename_lock: threading.Lock) -> None:
     """Replace a rotated file by `path`.gz. Errors: OSError."""
     unfinished = path.with_name(f"{path.name}.gz.tmp")
     try:
-        _pack(path, unfinished)
+        _write_gzip(path, unfinished)
     except OSError:
         unfinished.unlink(missing_ok=True)  # on a full disk every block counts
         raise
-    with renaming:
+    with rename_lock:
         unfinished.rename(path.with_name(f"{path.name}.gz"))
         path.unlink()
 
 
-def _pack(path: Path, target: Path) -> None:
+def _write_gzip(path: Path, target: Path) -> None:
     with path.open("rb") as plain, target.open("wb") as out:
-        found = os.fstat(plain.fileno())
+        info = os.fstat(plain.fileno())
         os.fchmod(out.fileno(), 0o640)
-        with gzip.GzipFile(str(found.st_ino), "wb", _LEVEL, out, int(found.st_mtime)) as packed:
+        with gzip.GzipFile(str(info.st_ino), "wb", _LEVEL, out, int(info.st_mtime)) as packed:
             while chunk := plain.read(_CHUNK):
                 packed.write(chunk)
 
 
-def _told_inode(fd: int) -> int:
+def _original_inode(fd: int) -> int:
     head = os.pread(fd, 64, 0)
     if len(head) < _HEADER_BYTES or not head[3] & _FNAME_FLAG:
         return 0

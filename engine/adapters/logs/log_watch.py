@@ -1,7 +1,8 @@
-"""inotify: learn that a log grew or was rotated, without polling.
+"""Notify log readers of writes and rotations through inotify, without polling.
 
-One inotify instance serves all readers (a user may have but 128); it watches the log's directory,
-so that a new file in the place of a rotated one is seen as well.
+One inotify instance serves all readers, since a user may have only 128. It watches the log's
+directory, so that it also sees the new file after a rotation.
+
 Source:  inotify(7).
 """
 
@@ -27,7 +28,7 @@ _MASK = IN_MODIFY | IN_CREATE | IN_MOVED_TO
 
 
 class LogWatch:
-    """Calls back when a file in a directory changes; falls silent where inotify is exhausted."""
+    """Calls listeners when a file in a directory changes."""
 
     def __init__(self) -> None:
         self._inotify = Inotify(self._on_events)
@@ -35,7 +36,7 @@ class LogWatch:
         self._directories: dict[Path, int] = {}
 
     def add(self, directory: Path, listener: Callable[[], None]) -> bool:
-        """Call `listener` at each change from now on; False when the kernel gives no watch."""
+        """Call `listener` at every change; return False if inotify watches are exhausted."""
         watch = self._directories.get(directory)
         if watch is None:
             try:
@@ -49,7 +50,7 @@ class LogWatch:
         return True
 
     def remove(self, directory: Path, listener: Callable[[], None]) -> None:
-        """Stop calling, if added."""
+        """Remove a listener, if it was added."""
         watch = self._directories.get(directory)
         if watch is None:
             return
@@ -60,7 +61,7 @@ class LogWatch:
             self._inotify.remove_watch(watch)
 
     def close(self) -> None:
-        """Give the instance back."""
+        """Close the inotify instance."""
         self._inotify.close()
         self._listeners.clear()
         self._directories.clear()
@@ -78,7 +79,7 @@ class LogWatch:
                 listener()
 
     def _forget(self, watch: int) -> None:
-        """Drop an ended watch; notify its listeners once more through the caller's loop."""
+        """Drop a removed watch; notify its listeners once more through the caller's loop."""
         for listener in self._listeners.pop(watch, ()):
             listener()
         self._directories = {

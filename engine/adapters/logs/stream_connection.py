@@ -1,4 +1,4 @@
-"""Messages to a log server over a connection."""
+"""Send messages to a log server over a stream socket."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from api.errors import Unavailable
 from engine.core.logs.log_server import LogServer
 from process.streams import send
 
-_PIECE_BYTES = 1 << 16
-_TAKE_S = 30.0
+_BATCH_BYTES = 1 << 16
+_WRITE_TIMEOUT_S = 30.0
 
 
 class StreamConnection:
@@ -26,7 +26,7 @@ class StreamConnection:
 
     @classmethod
     async def connect(cls, server: LogServer, tls: ssl.SSLContext | None) -> StreamConnection:
-        """Return a link. Errors: OSError."""
+        """Connect to the server. Errors: OSError."""
         if server.network == "unix":
             reader, writer = await asyncio.open_unix_connection(server.path)
         else:
@@ -36,13 +36,13 @@ class StreamConnection:
         return cls(server, reader, writer)
 
     async def send(self, messages: deque[bytes]) -> None:
-        """Send all, taking out what the kernel, or the server, has. Errors: Unavailable."""
+        """Send all messages, removing each once written or acknowledged. Errors: Unavailable."""
         try:
             while messages:
                 if self._reader.at_eof():
                     raise ConnectionResetError(0, "closed by the server")
-                count, data = _piece(messages)
-                async with asyncio.timeout(_TAKE_S):
+                count, data = _next_batch(messages)
+                async with asyncio.timeout(_WRITE_TIMEOUT_S):
                     await send(self._writer, data)
                     await self._reader.readexactly(count * self._server.reply_bytes)
                 for _ in range(count):
@@ -56,13 +56,13 @@ class StreamConnection:
         self._writer.close()
 
 
-def _piece(messages: deque[bytes]) -> tuple[int, bytes]:
-    """Return how many messages to write at once, and these in one piece."""
-    chosen = []
+def _next_batch(messages: deque[bytes]) -> tuple[int, bytes]:
+    """Return the number of messages in the next write, and their bytes."""
+    batch = []
     size = 0
     for message in messages:
-        chosen.append(message)
+        batch.append(message)
         size += len(message)
-        if size >= _PIECE_BYTES:
+        if size >= _BATCH_BYTES:
             break
-    return len(chosen), b"".join(chosen)
+    return len(batch), b"".join(batch)

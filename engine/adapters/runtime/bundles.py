@@ -61,20 +61,20 @@ def _write_bundle(directory: Path, spec: Mapping[str, Any]) -> None:
 
 
 def _refuse_links(rootfs: str) -> None:
-    """Refuse a tree whose system directories are links or files.
+    """Reject a rootfs whose system directories are links or files.
 
     Runtimes without the fix of CVE-2026-41579 follow a linked /dev and create device links on the
-    host. The check cannot be evaded: only the container writes to its tree, and it does not run
-    yet.
+    host. The check cannot be evaded: only the container writes to its rootfs, and it is not
+    running yet.
     """
     for name in ("dev", "proc", "sys"):
         try:
-            found = os.lstat(f"{rootfs}/{name}")
+            info = os.lstat(f"{rootfs}/{name}")
         except FileNotFoundError:
             continue
         except OSError as error:
             raise Internal(f"cannot look at {rootfs}: {error.strerror}") from error
-        if not stat.S_ISDIR(found.st_mode):
+        if not stat.S_ISDIR(info.st_mode):
             raise RuntimeFailed(f"the container's /{name} is not a directory: refused")
 
 
@@ -90,6 +90,6 @@ def _write(directory: Path, name: str, content: Mapping[str, Any]) -> None:
 
 def _names(root: Path) -> set[str]:
     try:
-        return {each.name for each in root.iterdir()}
+        return {entry.name for entry in root.iterdir()}
     except FileNotFoundError:
         return set()

@@ -12,12 +12,12 @@ from engine.core.runtime.cdi import CdiSpec, is_valid
 
 log = structlog.get_logger(__name__)
 
-_LONGEST_BYTES = 16 << 20
+_MAX_BYTES = 16 << 20
 
 
 def read_specs(directories: Iterable[Path]) -> list[CdiSpec]:
     """Return the specifications, those of a later directory last; a bad file is logged."""
-    found = []
+    specs = []
     for directory in directories:
         try:
             files = sorted(directory.iterdir())
@@ -26,8 +26,8 @@ def read_specs(directories: Iterable[Path]) -> list[CdiSpec]:
         for file in files:
             spec = _read(file)
             if spec is not None:
-                found.append(spec)
-    return found
+                specs.append(spec)
+    return specs
 
 
 def _read(file: Path) -> CdiSpec | None:
@@ -50,4 +50,4 @@ def _read(file: Path) -> CdiSpec | None:
 
 def _content(file: Path) -> bytes:
     with file.open("rb") as opened:
-        return opened.read(_LONGEST_BYTES)
+        return opened.read(_MAX_BYTES)

@@ -1,4 +1,4 @@
-"""The control group of a process, in version 1 and 2 of the interface."""
+"""Find a process's cgroup, under cgroup v1 and v2."""
 
 from __future__ import annotations
 
@@ -11,61 +11,61 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 MOUNT = Path("/sys/fs/cgroup")
-# The kernel's fast state lasts at least 10 ms; a runtime needs it 10 to 25 ms after its start.
-_EXTENDED_S = 0.008
+# Migrations stay fast for at least 10 ms; a runtime migrates 10 to 25 ms after its start.
+_WARMUP_GAP_S = 0.008
 
 
 class MigrationWarmup:
-    """Speeds up the moves of processes between control groups that a runtime makes.
+    """Speeds up the runtime's migration of a process into a container's cgroup.
 
-    After a pause, the kernel delays the first move by a grace period of 6 to 16 ms, but not the
-    moves that follow soon. So while a runtime is still starting, we move ourselves to our present
-    group: the delay then passes during its start.
+    After an idle period, the kernel delays the first migration by a grace period of 6 to 16 ms, but
+    not the migrations that follow soon after. So while the runtime is still starting, the daemon
+    migrates itself to its current cgroup, and the delay overlaps with the runtime's start.
     """
 
     def __init__(self) -> None:
-        self._lane = ThreadPoolExecutor(1, thread_name_prefix="cgroup")
-        self._going: asyncio.Future[None] | None = None
+        self._executor = ThreadPoolExecutor(1, thread_name_prefix="cgroup")
+        self._running: asyncio.Future[None] | None = None
 
     def prepare(self) -> None:
         """Start in the background; one preparation at a time serves all callers."""
-        if self._going is None or self._going.done():
+        if self._running is None or self._running.done():
             loop = asyncio.get_running_loop()
-            self._going = loop.run_in_executor(self._lane, _stay_twice)
+            self._running = loop.run_in_executor(self._executor, _migrate_self_twice)
 
     async def done(self) -> None:
         """Return once no preparation is running."""
-        if self._going is not None:
-            await self._going
+        if self._running is not None:
+            await self._running
 
 
-def _stay_twice() -> None:
+def _migrate_self_twice() -> None:
     # If the host does not permit this, starts are only slower.
     with contextlib.suppress(OSError):
-        members = _own_members()
+        procs_file = _own_procs_file()
         own_pid = str(os.getpid())
-        members.write_text(own_pid)
-        time.sleep(_EXTENDED_S)
-        members.write_text(own_pid)
+        procs_file.write_text(own_pid)
+        time.sleep(_WARMUP_GAP_S)
+        procs_file.write_text(own_pid)
 
 
-def _own_members() -> Path:
-    """Return the file that lists the processes of one of our groups. Errors: OSError."""
+def _own_procs_file() -> Path:
+    """Return the cgroup.procs file of one of this process's cgroups. Errors: OSError."""
     for line in Path("/proc/self/cgroup").read_text().splitlines():
         _, controllers, path = line.split(":", 2)
-        members = Path(f"{MOUNT}/{controllers.removeprefix('name=')}{path}", "cgroup.procs")
-        if members.exists():
-            return members
+        procs_file = Path(f"{MOUNT}/{controllers.removeprefix('name=')}{path}", "cgroup.procs")
+        if procs_file.exists():
+            return procs_file
     raise FileNotFoundError(MOUNT)
 
 
 def is_unified(mount: Path = MOUNT) -> bool:
-    """Return whether the machine has version 2 of the interface."""
+    """Return whether the host uses cgroup v2."""
     return (mount / "cgroup.controllers").exists()
 
 
 def hierarchies(mount: Path = MOUNT) -> Iterator[Path]:
-    """Yield the hierarchy of version 2, or each one of version 1 once."""
+    """Yield the cgroup v2 hierarchy, or each v1 hierarchy once."""
     if is_unified(mount):
         yield mount
         return
@@ -75,7 +75,7 @@ def hierarchies(mount: Path = MOUNT) -> Iterator[Path]:
 
 
 def memory_cgroup(pid: int) -> str:
-    """Return the directory of the group that accounts a process's memory, "" if there is none."""
+    """Return the directory of the cgroup that accounts a process's memory, "" if there is none."""
     try:
         lines = Path(f"/proc/{pid}/cgroup").read_text().splitlines()
     except OSError:
@@ -91,7 +91,7 @@ def memory_cgroup(pid: int) -> str:
 
 
 def has_oom_kill(directory: str) -> bool:
-    """Return whether the kernel killed a process of this group because memory ran out."""
+    """Return whether the kernel killed a process of this cgroup because memory ran out."""
     for name in ("memory.oom_control", "memory.events"):
         try:
             lines = Path(directory, name).read_text().splitlines()

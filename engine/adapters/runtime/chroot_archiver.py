@@ -1,4 +1,4 @@
-"""Containers' file trees: examined in a thread, read and written by a process locked into them."""
+"""Read and write a container's rootfs from a chroot: small jobs in a thread, others in a worker."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import TypeVar
 
 from api.errors import Conflict, Internal, InvalidArgument, SkepError
-from engine.adapters.mounts import own_working_directory
+from engine.adapters.mounts import unshare_working_directory
 from engine.adapters.runtime.mount_namespace import (
     ContainerGone,
     OpenView,
@@ -50,80 +50,81 @@ from process.tasks import run_to_completion
 Result = TypeVar("Result")
 
 _CHUNK = 1 << 20
-# Limits of copies without a separate process: reading or writing them takes milliseconds.
-_SMALL = 512 << 10
-_FEW_ENTRIES = 500
-# Clients send pieces of 32 KiB; fewer and larger ones wake the process less often.
-_WRITE = 256 << 10
-_END_S = 10.0
-_CHANGES_S = 600.0
+# Copies within these limits take milliseconds, and need no worker process.
+_MAX_THREAD_BYTES = 512 << 10
+_MAX_THREAD_ENTRIES = 500
+# Clients send chunks of 32 KiB; fewer and larger ones wake the process less often.
+_WRITE_BYTES = 256 << 10
+_KILL_TIMEOUT_S = 10.0
+_CHANGES_TIMEOUT_S = 600.0
 
 
 class ChrootArchiver:
-    """Implements `Trees`. `rootfs` creates mount points in stopped containers."""
+    """Implements `Archiver`. `rootfs` creates mount points in stopped containers."""
 
     def __init__(self, rootfs: RootfsFiles) -> None:
         self._rootfs = rootfs
         self._zstd = find_package_path("zstandard")
 
     async def stat(self, view: RootfsView, path: str) -> FileInfo:
-        """Return the facts of an absolute path, without following a link at its end."""
-        opened, facts = await self._within(view, path, lambda: _facts(path))
+        """Stat an absolute path, without following a final symlink."""
+        opened, info = await self._run_in_rootfs(view, path, lambda: _lstat(path))
         opened.close()
-        return facts
+        return info
 
     async def pack(self, view: RootfsView, path: str, name: str) -> tuple[FileInfo, Chunks]:
-        """Return the facts of a path, and a tar of it whose entries begin with `name`."""
-        opened, (facts, content) = await self._within(
-            view, path, lambda: (_facts(path), _pack_small(path, name, view.ids))
+        """Return a path's stat result, and a tar of it whose entries start with `name`."""
+        opened, (info, content) = await self._run_in_rootfs(
+            view, path, lambda: (_lstat(path), _pack_small(path, name, view.ids))
         )
         if content is None:
-            words = _text(view.ids), str(opened.root), path, name
-            return facts, await _packing(opened, "pack", *words)
+            args = _ids_argument(view.ids), str(opened.root), path, name
+            return info, await _stream_worker(opened, "pack", *args)
         opened.close()
-        return facts, _Kept(content)
+        return info, _MemoryChunks(content)
 
     async def pack_rootfs(self, view: RootfsView) -> Chunks:
-        """Return a tar of the whole tree."""
-        opened, _ = await self._within(view, "/", lambda: None)
-        return await _packing(opened, "tree", _text(view.ids), str(opened.root))
+        """Return a tar of the whole rootfs."""
+        opened, _ = await self._run_in_rootfs(view, "/", lambda: None)
+        return await _stream_worker(opened, "tree", _ids_argument(view.ids), str(opened.root))
 
     async def extract(
-        self, view: RootfsView, order: ExtractRequest, chunks: AsyncIterator[bytes]
+        self, view: RootfsView, request: ExtractRequest, chunks: AsyncIterator[bytes]
     ) -> None:
-        """Unpack a tar (plain or compressed) while it arrives.
+        """Extract a plain or compressed tar as it arrives.
 
         In a running container with a user namespace, this has only the privileges of the
-        container's own root: the container may exchange links meanwhile, and see files of the host
+        container's own root: the container may swap symlinks meanwhile, and see files of the host
         that it may not write to.
         """
-        head = await _first(chunks)
+        head = await _read_head(chunks)
         error: str | None
-        is_watched = isinstance(view, RunningRootfs) and view.ids is not None
-        if len(head) <= _SMALL and compression(head) == "" and not is_watched:
-            opened, error = await self._within(
-                view, order.path, lambda: _place_small(order, head, view.ids)
+        needs_user_namespace = isinstance(view, RunningRootfs) and view.ids is not None
+        if len(head) <= _MAX_THREAD_BYTES and compression(head) == "" and not needs_user_namespace:
+            opened, error = await self._run_in_rootfs(
+                view, request.path, lambda: _extract_small(request, head, view.ids)
             )
             opened.close()
         else:
-            error = await self._place_large(view, order, _joined(head, chunks))
+            error = await self._extract_large(view, request, _prepend(head, chunks))
         if error is not None:
-            raise _translated(error, order.path)
+            raise _translate_worker_error(error, request.path)
 
-    async def _place_large(
-        self, view: RootfsView, order: ExtractRequest, chunks: AsyncIterator[bytes]
+    async def _extract_large(
+        self, view: RootfsView, request: ExtractRequest, chunks: AsyncIterator[bytes]
     ) -> str | None:
-        opened, _ = await self._within(view, order.path, lambda: None)
+        opened, _ = await self._run_in_rootfs(view, request.path, lambda: None)
         try:
-            owner = "{}:{}".format(*order.owner) if order.owner else ""
+            owner = "{}:{}".format(*request.owner) if request.owner else ""
             namespace = "" if opened.user is None else f"{NAMESPACE}{opened.user}"
-            process = await _start(
-                opened, "place", namespace or _text(view.ids), str(opened.root), order.path,
-                "1" if order.no_overwrite_dir_non_dir else "0", owner, self._zstd, stdin=PIPE,
+            process = await _start_worker(
+                opened, "place", namespace or _ids_argument(view.ids), str(opened.root),
+                request.path, "1" if request.no_overwrite_dir_non_dir else "0", owner, self._zstd,
+                stdin=PIPE,
             )  # fmt: skip
             try:
                 await _feed(process, chunks)
-                return await _ending(process)
+                return await _wait_for_error(process)
             except BaseException:
                 await run_to_completion(_kill(process))
                 raise
@@ -132,9 +133,9 @@ class ChrootArchiver:
 
     async def changes(self, layers: LayerPaths) -> list[FileChange]:
         """Return the differences from the layers below, parents first."""
-        chunks = await _packing(None, "changes", *_arguments(layers))
+        chunks = await _stream_worker(None, "changes", *_layer_arguments(layers))
         try:
-            async with asyncio.timeout(_CHANGES_S):
+            async with asyncio.timeout(_CHANGES_TIMEOUT_S):
                 text = b"".join([chunk async for chunk in chunks])
         finally:
             await chunks.aclose()
@@ -148,24 +149,26 @@ class ChrootArchiver:
         is_done = await in_own_thread(lambda: _write_small_layer(layers, file), lambda _: None)
         if is_done:
             return
-        process = await _start(None, "layer", _text(layers.ids), *_arguments(layers), stdout=file)
+        process = await _start_worker(
+            None, "layer", _ids_argument(layers.ids), *_layer_arguments(layers), stdout=file
+        )
         try:
-            error = await _ending(process)
+            error = await _wait_for_error(process)
         finally:
             await run_to_completion(_kill(process))
         if error is not None:
             if error.splitlines()[-1].startswith("space "):
                 raise NoSpaceLeft("the data root cannot take the image")
-            raise _translated(error, "")
+            raise _translate_worker_error(error, "")
 
-    async def _within(
+    async def _run_in_rootfs(
         self, view: RootfsView, path: str, work: Callable[[], Result]
     ) -> tuple[OpenView, Result]:
-        """Open a tree, and run quick work in a thread whose root it is; return both.
+        """Open a rootfs, and run quick work in a thread chrooted to it; return both results.
 
         The work must not import modules: they would come from the container.
         """
-        await self._make_places(view)
+        await self._create_mount_points(view)
 
         def run() -> tuple[OpenView, Result]:
             opened = open_view(view)
@@ -178,9 +181,9 @@ class ChrootArchiver:
         try:
             return await in_own_thread(run, lambda result: result[0].close())
         except OSError as error:
-            raise _refusal(error, path) from error
+            raise _translate_os_error(error, path) from error
 
-    async def _make_places(self, view: RootfsView) -> None:
+    async def _create_mount_points(self, view: RootfsView) -> None:
         """Create the mount points, as a start would, in a container that never started."""
         if isinstance(view, StoppedRootfs):
             for bind in view.binds:
@@ -188,13 +191,13 @@ class ChrootArchiver:
                 await self._rootfs.make_mount_point(view.root, bind.destination, is_file=is_file)
 
 
-class _Kept:
+class _MemoryChunks:
     """Chunks of bytes in memory."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content
 
-    def __aiter__(self) -> _Kept:
+    def __aiter__(self) -> _MemoryChunks:
         return self
 
     async def __anext__(self) -> bytes:
@@ -208,14 +211,14 @@ class _Kept:
         self._content = b""
 
 
-class _Output:
-    """The stdout of a process; closing it ends the process and releases the mounts."""
+class _WorkerOutput:
+    """The stdout of a worker; closing it kills the worker and releases the mounts."""
 
     def __init__(self, process: Process, view: OpenView | None) -> None:
         self._process = process
         self._view = view
 
-    def __aiter__(self) -> _Output:
+    def __aiter__(self) -> _WorkerOutput:
         return self
 
     async def __anext__(self) -> bytes:
@@ -223,14 +226,14 @@ class _Output:
         chunk = await self._process.stdout.read(_CHUNK)
         if chunk:
             return chunk
-        error = await _ending(self._process)
+        error = await _wait_for_error(self._process)
         await self.aclose()
         if error is not None:
-            raise _translated(error, "")
+            raise _translate_worker_error(error, "")
         raise StopAsyncIteration
 
     async def aclose(self) -> None:
-        """End the process, unless it has ended."""
+        """Kill the worker, unless it has exited."""
         try:
             await run_to_completion(_kill(self._process))
         finally:
@@ -239,23 +242,23 @@ class _Output:
                 view.close()
 
 
-async def _packing(view: OpenView | None, *words: str) -> Chunks:
+async def _stream_worker(view: OpenView | None, *args: str) -> Chunks:
     try:
-        return _Output(await _start(view, *words), view)
+        return _WorkerOutput(await _start_worker(view, *args), view)
     except BaseException:
         if view is not None:
             view.close()
         raise
 
 
-async def _start(
-    view: OpenView | None, *words: str, stdin: int = DEVNULL, stdout: int = PIPE
+async def _start_worker(
+    view: OpenView | None, *args: str, stdin: int = DEVNULL, stdout: int = PIPE
 ) -> Process:
-    held = (view.root, view.user) if view is not None else ()
-    passed = [each for each in held if each is not None]
+    descriptors = (view.root, view.user) if view is not None else ()
+    passed = [descriptor for descriptor in descriptors if descriptor is not None]
     try:
         return await asyncio.create_subprocess_exec(
-            *worker_command("archive", *words),
+            *worker_command("archive", *args),
             stdin=stdin, stdout=stdout, stderr=PIPE, pass_fds=passed, limit=2 * _CHUNK,
         )  # fmt: skip
     except OSError as error:
@@ -263,26 +266,26 @@ async def _start(
 
 
 async def _feed(process: Process, chunks: AsyncIterator[bytes]) -> None:
-    """Send the tar to the process; if it ends early, its error output has the reason."""
+    """Send the tar to the worker; if it exits early, its stderr has the reason."""
     assert process.stdin is not None
-    gathered: list[bytes] = []
+    buffer: list[bytes] = []
     size = 0
     try:
         async for chunk in chunks:
-            gathered.append(chunk)
+            buffer.append(chunk)
             size += len(chunk)
-            if size >= _WRITE:
-                await send(process.stdin, *gathered)
-                gathered, size = [], 0
-        await send(process.stdin, *gathered)
+            if size >= _WRITE_BYTES:
+                await send(process.stdin, *buffer)
+                buffer, size = [], 0
+        await send(process.stdin, *buffer)
     except (BrokenPipeError, ConnectionResetError):
         return
     finally:
         process.stdin.close()
 
 
-async def _ending(process: Process) -> str | None:
-    """Wait for the end of a process; return its error, None if there is none."""
+async def _wait_for_error(process: Process) -> str | None:
+    """Wait for a worker to exit; return its error, or None on success."""
     assert process.stderr is not None
     stderr = await process.stderr.read(1 << 16)
     return None if await process.wait() == 0 else parse_worker_error(stderr).strip()
@@ -294,19 +297,19 @@ async def _kill(process: Process) -> None:
     with contextlib.suppress(ProcessLookupError):
         process.kill()
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(_END_S):
+        async with asyncio.timeout(_KILL_TIMEOUT_S):
             await process.wait()
 
 
-def _facts(path: str) -> FileInfo:
-    found = os.lstat(path)
-    target = os.path.realpath(path) if stat.S_ISLNK(found.st_mode) else ""
-    return FileInfo(found.st_size, found.st_mode, found.st_mtime_ns, target)
+def _lstat(path: str) -> FileInfo:
+    info = os.lstat(path)
+    target = os.path.realpath(path) if stat.S_ISLNK(info.st_mode) else ""
+    return FileInfo(info.st_size, info.st_mode, info.st_mtime_ns, target)
 
 
 def _pack_small(path: str, name: str, ids: IdMaps | None) -> bytes | None:
     """Return the tar of a path; None if it is too large, or if the worker must report an error."""
-    output = MemoryOutput(_SMALL)
+    output = MemoryOutput(_MAX_THREAD_BYTES)
     try:
         Packer(output, ids).path(path, os.fsencode(name))
         return output.content()
@@ -317,39 +320,41 @@ def _pack_small(path: str, name: str, ids: IdMaps | None) -> bytes | None:
 def _write_small_layer(layers: LayerPaths, file: int) -> bool:
     """Write the tar of a layer; False if it is too large, or the worker must report an error.
 
-    Call it in a separate thread: it is locked into the layer, like the worker.
+    Call it in a separate thread: it chroots into the layer, like the worker.
     """
     opened: list[int] = []
     try:
-        own_working_directory()
+        unshare_working_directory()
         for path in (layers.upper, *layers.lowers):
             opened.append(os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC))
         chroot_into(opened[0])
-        scanner = ChangeScanner(frozenset(map(os.fsencode, layers.placeholders)), _FEW_ENTRIES)
+        scanner = ChangeScanner(
+            frozenset(map(os.fsencode, layers.placeholders)), _MAX_THREAD_ENTRIES
+        )
         scanner.scan(opened[0], opened[1:])
-        output = MemoryOutput(_SMALL)
+        output = MemoryOutput(_MAX_THREAD_BYTES)
         pack_changes(Packer(output, layers.ids), opened[0], scanner)
         content = output.content()
     except (SizeLimitExceeded, OSError):
         return False
     finally:
-        for each in opened:
-            os.close(each)
+        for descriptor in opened:
+            os.close(descriptor)
     with open(file, "wb", closefd=False) as written:
         written.write(content)
     return True
 
 
-def _place_small(order: ExtractRequest, content: bytes, ids: IdMaps | None) -> str | None:
+def _extract_small(request: ExtractRequest, content: bytes, ids: IdMaps | None) -> str | None:
     """Unpack a small tar; return an error in the worker's form."""
     os.umask(0)  # of this thread only, like its root
     source = StreamSource(iter((content,)))
     try:
         extract(
             source,
-            order.path,
-            no_overwrite_dir_non_dir=order.no_overwrite_dir_non_dir,
-            owner=order.owner,
+            request.path,
+            no_overwrite_dir_non_dir=request.no_overwrite_dir_non_dir,
+            owner=request.owner,
             ids=ids,
         )
     except (OSError, ValueError) as error:
@@ -357,31 +362,31 @@ def _place_small(order: ExtractRequest, content: bytes, ids: IdMaps | None) -> s
     return None
 
 
-async def _first(chunks: AsyncIterator[bytes]) -> bytes:
-    """Return a small upload completely, of a larger one slightly more than the limit."""
+async def _read_head(chunks: AsyncIterator[bytes]) -> bytes:
+    """Read a small upload completely; of a larger one, read just past the limit."""
     head = bytearray()
     async for chunk in chunks:
         head += chunk
-        if len(head) > _SMALL:
+        if len(head) > _MAX_THREAD_BYTES:
             break
     return bytes(head)
 
 
-async def _joined(head: bytes, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+async def _prepend(head: bytes, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     yield head
     async for chunk in chunks:
         yield chunk
 
 
-def _text(ids: IdMaps | None) -> str:
+def _ids_argument(ids: IdMaps | None) -> str:
     return ids.text() if ids else ""
 
 
-def _arguments(layers: LayerPaths) -> list[str]:
+def _layer_arguments(layers: LayerPaths) -> list[str]:
     return ["\n".join(layers.placeholders), str(layers.upper), *map(str, layers.lowers)]
 
 
-def _refusal(error: OSError, path: str) -> SkepError:
+def _translate_os_error(error: OSError, path: str) -> SkepError:
     if isinstance(error, ContainerGone):
         return Conflict("the container ended meanwhile")
     if error.errno in {errno.ENOENT, errno.ELOOP}:
@@ -393,9 +398,9 @@ def _refusal(error: OSError, path: str) -> SkepError:
     return Internal(f"cannot enter the container's files: {error}")
 
 
-def _translated(words: str, path: str) -> SkepError:
+def _translate_worker_error(output: str, path: str) -> SkepError:
     """Return the error for the worker's last line."""
-    kind, _, text = words.splitlines()[-1].partition(" ")
+    kind, _, text = output.splitlines()[-1].partition(" ")
     match kind:
         case "missing":
             return PathMissing(path) if text.startswith(f"{path}:") else InvalidArgument(text)

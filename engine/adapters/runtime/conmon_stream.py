@@ -3,7 +3,7 @@
 Every packet from the monitor is a stream number (2 stdout, 3 stderr) and up to 8 KiB; packets to it
 are stdin, at most 32 KiB each. The monitor is one thread that blocks on a slow reader: its log and
 its other readers would wait too. So this reads ahead up to a limit, and only then slows down the
-process. After the process's end it reads everything, which is little (the content of the pipes), so
+process. After the process exits, it reads the little that remains in the pipes, so
 that a stalled reader cannot delay the exit.
 """
 
@@ -18,13 +18,13 @@ from pathlib import Path
 
 from api.errors import Internal
 from engine.adapters.runtime.late_output import LateOutput
-from engine.adapters.runtime.pidfd import has_ended, resolve_future
+from engine.adapters.runtime.pidfd import has_exited, resolve_future
 
 _PACKET = 65536
 _STDIN_PACKET = 32768
 _CHUNK = 256 * 1024
-_AHEAD = 1 << 20
-_CHECK_S = 0.5
+_READ_AHEAD_BYTES = 1 << 20
+_POLL_S = 0.5
 _CONNECT_TIMEOUT_S = 10.0
 # Packets waiting in the kernel: the default size holds too few of 8 KiB.
 _SOCKET_BUFFER = 1 << 20
@@ -38,7 +38,7 @@ class ConmonStream:
         self._process = -1
         self._loop = asyncio.get_running_loop()
         self._chunks: deque[tuple[int, list[bytes]]] = deque()
-        self._held = 0
+        self._buffered_bytes = 0
         self._at_end = False
         self._was_reset = False
         self._is_closed = False
@@ -47,15 +47,15 @@ class ConmonStream:
         self._timer: asyncio.TimerHandle | None = None
         self._writer: asyncio.Future[None] | None = None
         self._late: LateOutput | None = None
-        self._loop.add_reader(connection.fileno(), self._take)
+        self._loop.add_reader(connection.fileno(), self._on_readable)
 
     def watch(self, pid: int) -> None:
-        """Set the process of this stream: after its end the limit does not apply."""
+        """Set the process of this stream: after its exit the read-ahead limit does not apply."""
         with contextlib.suppress(OSError):
             self._process = os.pidfd_open(pid)
 
     def follow(self, late: LateOutput) -> None:
-        """Continue with the output of child processes after the monitor's end."""
+        """Continue with the output of child processes after the monitor exits."""
         self._late = late
 
     async def read(self) -> tuple[int, bytes] | None:
@@ -70,26 +70,26 @@ class ConmonStream:
                 self._arrival = None
         stream, parts = self._chunks.popleft()
         payload = parts[0] if len(parts) == 1 else b"".join(parts)
-        self._held -= len(payload)
-        if self._is_paused and self._held < _AHEAD // 2:
+        self._buffered_bytes -= len(payload)
+        if self._is_paused and self._buffered_bytes < _READ_AHEAD_BYTES // 2:
             self._resume()
         return stream, payload
 
     async def write(self, data: bytes) -> None:
-        """Send to stdin; an ended process ignores it."""
+        """Send to stdin; an exited process ignores it."""
         view = memoryview(data)
         while view and not self._is_closed:
             try:
                 self._socket.send(view[:_STDIN_PACKET])
             except BlockingIOError:
-                await self._writable()
+                await self._wait_writable()
             except OSError:
                 return
             else:
                 view = view[_STDIN_PACKET:]
 
     def write_eof(self) -> None:
-        """Close stdin, unless the order has `leave_stdin_open`."""
+        """Close stdin, unless the spec has `leave_stdin_open`."""
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_WR)
 
@@ -112,9 +112,9 @@ class ConmonStream:
         if self._writer is not None:
             resolve_future(self._writer)
 
-    def _take(self) -> None:
-        taken = 0
-        while taken < _CHUNK:
+    def _on_readable(self) -> None:
+        received = 0
+        while received < _CHUNK:
             packet = self._receive()
             if packet is None:
                 break
@@ -122,15 +122,15 @@ class ConmonStream:
                 self._finish()
                 break
             self._store(packet)
-            taken += len(packet)
-        if self._held >= _AHEAD and not self._at_end:
+            received += len(packet)
+        if self._buffered_bytes >= _READ_AHEAD_BYTES and not self._at_end:
             self._pause()
         self._wake()
 
     def _receive(self) -> bytes | None:
         """Return the next packet, b"" at the end, None if none is available yet.
 
-        If a monitor ends with unread input, the kernel reports an error once, before the output
+        If a monitor exits with unread input, the kernel reports an error once, before the output
         that is still queued. That error only concerns the input.
         """
         try:
@@ -150,7 +150,7 @@ class ConmonStream:
         payload = packet[1:]
         if not payload:
             return
-        self._held += len(payload)
+        self._buffered_bytes += len(payload)
         if self._chunks and self._chunks[-1][0] == stream and len(self._chunks[-1][1]) < 32:
             self._chunks[-1][1].append(payload)
         else:
@@ -163,17 +163,17 @@ class ConmonStream:
     def _pause(self) -> None:
         self._is_paused = True
         self._loop.remove_reader(self._socket.fileno())
-        self._timer = self._loop.call_later(_CHECK_S, self._check)
+        self._timer = self._loop.call_later(_POLL_S, self._poll_exit)
 
-    def _check(self) -> None:
-        """Ignore the limit once the process has ended: the rest is small."""
-        if self._process < 0 or has_ended(self._process):
+    def _poll_exit(self) -> None:
+        """Ignore the limit once the process has exited: the rest is small."""
+        if self._process < 0 or has_exited(self._process):
             self._is_paused = False
-            self._loop.add_reader(self._socket.fileno(), self._take_rest)
+            self._loop.add_reader(self._socket.fileno(), self._drain)
         else:
-            self._timer = self._loop.call_later(_CHECK_S, self._check)
+            self._timer = self._loop.call_later(_POLL_S, self._poll_exit)
 
-    def _take_rest(self) -> None:
+    def _drain(self) -> None:
         packet = self._receive()
         if packet is None:
             return
@@ -189,13 +189,13 @@ class ConmonStream:
             self._timer.cancel()
             self._timer = None
         if not self._at_end and not self._is_closed:
-            self._loop.add_reader(self._socket.fileno(), self._take)
+            self._loop.add_reader(self._socket.fileno(), self._on_readable)
 
     def _wake(self) -> None:
         if self._arrival is not None:
             resolve_future(self._arrival)
 
-    async def _writable(self) -> None:
+    async def _wait_writable(self) -> None:
         self._writer = self._loop.create_future()
         writer = self._writer
         descriptor = self._socket.fileno()
@@ -211,7 +211,7 @@ class ConmonStream:
 async def connect(directory: Path) -> ConmonStream:
     """Connect to the monitor of a directory.
 
-    Errors:  Internal if it is gone or does not answer.
+    Errors:  Internal if it is gone or does not respond.
     """
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     connection.settimeout(0)

@@ -24,16 +24,18 @@ log = structlog.get_logger(__name__)
 
 _ID = re.compile(r"[0-9a-f]{64}")
 # Files in a container's directory, besides its log. Other engines' directories contain other files.
-_CONTENT = frozenset({"hosts", "hostname", "resolv.conf", "shm"})
-# Only static programs: the container's image lacks the libraries of others.
-INIT_PROGRAMS = ("docker-init", "catatonit", "tini-static")
+_OWN_FILES = frozenset({"hosts", "hostname", "resolv.conf", "shm"})
+# Only static binaries: the container's image lacks the libraries of others.
+INIT_BINARIES = ("docker-init", "catatonit", "tini-static")
 # A container can write to its files; larger ones than this stay unchanged.
-_LONGEST_EDITED = 1 << 20
-_PROGRAM_PATH = "/usr/libexec/docker:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_MAX_EDIT_BYTES = 1 << 20
+_INIT_SEARCH_PATH = (
+    "/usr/libexec/docker:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+)
 
 
 class DiskContainerFiles:
-    """Implements engine.ports.container_files.ContainerFiles under `<data root>/containers`."""
+    """Implements `ContainerFiles` under `<data root>/containers`."""
 
     def __init__(
         self,
@@ -83,12 +85,12 @@ class DiskContainerFiles:
 
     async def list_ids(self) -> set[str]:
         """Return the containers that have a directory; foreign directories are logged."""
-        return await asyncio.to_thread(_known, self._root)
+        return await asyncio.to_thread(_list_ids, self._root)
 
     async def missing_paths(self, paths: Sequence[str]) -> list[str]:
-        """Return those host paths that do not exist."""
+        """Return the host paths that do not exist."""
         return await asyncio.to_thread(
-            lambda: [each for each in paths if not os.path.lexists(each)]
+            lambda: [path for path in paths if not os.path.lexists(path)]
         )
 
     async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
@@ -114,34 +116,34 @@ class DiskContainerFiles:
 
     def host_resolv_conf(self) -> str:
         """Return the host's resolver configuration, "" if it has none."""
-        return _text(self._resolv_conf)
+        return _read_text(self._resolv_conf)
 
     def host_hosts(self) -> str:
         """Return the host's /etc/hosts, "" if it has none."""
-        return _text(self._hosts)
+        return _read_text(self._hosts)
 
     def read_text(self, path: Path) -> str:
         """Return a small file of the host, "" if it cannot be read."""
-        return _text(path)
+        return _read_text(path)
 
     def find_init_binary(self) -> str:
-        """Return the path of a static init program for containers, "" if the host has none."""
-        found = (shutil.which(name, path=_PROGRAM_PATH) for name in INIT_PROGRAMS)
-        return next((path for path in found if path), "")
+        """Return the path of a static init binary for containers, "" if the host has none."""
+        paths = (shutil.which(name, path=_INIT_SEARCH_PATH) for name in INIT_BINARIES)
+        return next((path for path in paths if path), "")
 
     def hostname(self) -> str:
         """Return the host's name."""
         return socket.gethostname()
 
 
-def _known(root: Path) -> set[str]:
+def _list_ids(root: Path) -> set[str]:
     try:
         names = set(os.listdir(root))
     except FileNotFoundError:
         return set()
-    ours = {each for each in names if _is_ours(root / each)}
-    for stranger in sorted(names - ours):
-        log.warning("container.unknown_files_kept", path=str(root / stranger))
+    ours = {name for name in names if _is_ours(root / name)}
+    for foreign in sorted(names - ours):
+        log.warning("container.unknown_files_kept", path=str(root / foreign))
     return ours
 
 
@@ -149,7 +151,7 @@ def _is_ours(directory: Path) -> bool:
     if not _ID.fullmatch(directory.name) or not directory.is_dir():
         return False
     own_log = f"{directory.name}.log"
-    return all(each in _CONTENT or each.startswith(own_log) for each in os.listdir(directory))
+    return all(name in _OWN_FILES or name.startswith(own_log) for name in os.listdir(directory))
 
 
 def _mount_shm(path: Path, size: int, owner: tuple[int, int]) -> None:
@@ -170,7 +172,7 @@ def _is_socket(path: str) -> bool:
         return False
 
 
-def _text(path: Path) -> str:
+def _read_text(path: Path) -> str:
     try:
         return path.read_text(errors="replace")
     except OSError:
@@ -202,9 +204,9 @@ def _edit(path: Path, change: Callable[[str], str]) -> None:
     try:
         descriptor = os.open(path, os.O_RDWR | os.O_NOFOLLOW | os.O_CLOEXEC)
         with os.fdopen(descriptor, "r+", errors="surrogateescape") as file:
-            before = file.read(_LONGEST_EDITED)
+            before = file.read(_MAX_EDIT_BYTES)
             after = change(before)
-            if after != before and len(before) < _LONGEST_EDITED:
+            if after != before and len(before) < _MAX_EDIT_BYTES:
                 file.seek(0)
                 file.write(after)
                 file.truncate()
@@ -213,18 +215,18 @@ def _edit(path: Path, change: Callable[[str], str]) -> None:
 
 
 def _make_directories(paths: Sequence[str], owner: tuple[int, int]) -> None:
-    for each in paths:
+    for path in paths:
         try:
-            if not os.path.lexists(each):
-                _make_directory(Path(each), owner)
+            if not os.path.lexists(path):
+                _make_directory(Path(path), owner)
         except OSError as error:
             raise Internal(
-                f"error while creating mount source path '{each}': mkdir {each}: {error.strerror}"
+                f"error while creating mount source path '{path}': mkdir {path}: {error.strerror}"
             ) from error
 
 
 def _make_directory(path: Path, owner: tuple[int, int]) -> None:
-    missing = [each for each in (path, *path.parents) if not each.exists()]
-    for each in reversed(missing):
-        each.mkdir(mode=0o755, exist_ok=True)
-        os.chown(each, *owner)
+    missing = [directory for directory in (path, *path.parents) if not directory.exists()]
+    for directory in reversed(missing):
+        directory.mkdir(mode=0o755, exist_ok=True)
+        os.chown(directory, *owner)

@@ -1,4 +1,4 @@
-"""Freeze and thaw a control group as the runtime does, without starting the runtime.
+"""Freeze and thaw a cgroup as the runtime does, without starting the runtime.
 
 The runtime asks the kernel whether a container is paused and stores nothing itself, so both ways
 can be mixed.
@@ -10,36 +10,36 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
-_PATIENCE_S = 1.0
-_STEP_S = 0.001
+_TIMEOUT_S = 1.0
+_POLL_S = 0.001
 
 
-def set_frozen(groups: Mapping[str, str], *, frozen: bool) -> bool:
-    """Freeze or thaw, and return once it is done; False if the kernel does not comply.
+def set_frozen(cgroups: Mapping[str, str], *, frozen: bool) -> bool:
+    """Freeze or thaw, and return once it is done; False on failure or timeout.
 
-    `groups` are directories by controller, "" for the single group of version 2. Blocks for at most
-    a second. If freezing fails, the group is thawed again.
+    `cgroups` are directories by controller, "" for the single cgroup of v2. Blocks for at most
+    a second. If freezing fails, the cgroup is thawed again.
     """
-    if directory := groups.get("freezer"):
-        return _old(Path(directory), frozen=frozen)
-    if directory := groups.get(""):
-        return _new(Path(directory), frozen=frozen)
+    if directory := cgroups.get("freezer"):
+        return _set_frozen_v1(Path(directory), frozen=frozen)
+    if directory := cgroups.get(""):
+        return _set_frozen_v2(Path(directory), frozen=frozen)
     return False
 
 
-def _old(group: Path, *, frozen: bool) -> bool:
-    word = "FROZEN" if frozen else "THAWED"
-    state = group / "freezer.state"
-    deadline = time.monotonic() + _PATIENCE_S
+def _set_frozen_v1(cgroup: Path, *, frozen: bool) -> bool:
+    target = "FROZEN" if frozen else "THAWED"
+    state = cgroup / "freezer.state"
+    deadline = time.monotonic() + _TIMEOUT_S
     try:
         while True:
-            # A new process can escape the first order, so it is repeated.
-            state.write_text(word)
-            if state.read_text().strip() == word:
+            # A new process can escape the first write, so it is repeated.
+            state.write_text(target)
+            if state.read_text().strip() == target:
                 return True
             if time.monotonic() > deadline:
                 break
-            time.sleep(_STEP_S)
+            time.sleep(_POLL_S)
         if frozen:
             state.write_text("THAWED")
     except OSError:
@@ -47,16 +47,16 @@ def _old(group: Path, *, frozen: bool) -> bool:
     return False
 
 
-def _new(group: Path, *, frozen: bool) -> bool:
-    wanted = f"frozen {int(frozen)}"
-    deadline = time.monotonic() + _PATIENCE_S
+def _set_frozen_v2(cgroup: Path, *, frozen: bool) -> bool:
+    expected = f"frozen {int(frozen)}"
+    deadline = time.monotonic() + _TIMEOUT_S
     try:
-        (group / "cgroup.freeze").write_text(str(int(frozen)))
-        while wanted not in (group / "cgroup.events").read_text().splitlines():
+        (cgroup / "cgroup.freeze").write_text(str(int(frozen)))
+        while expected not in (cgroup / "cgroup.events").read_text().splitlines():
             if time.monotonic() > deadline:
-                (group / "cgroup.freeze").write_text("0")
+                (cgroup / "cgroup.freeze").write_text("0")
                 return False
-            time.sleep(_STEP_S)
+            time.sleep(_POLL_S)
     except OSError:
         return False
     return True

@@ -1,8 +1,8 @@
-"""Output of an ended command's children.
+"""Read the output that an exec's children write after the exec has exited.
 
-A monitor ends with its command, and the pipes that it reads would end with it: the last lines of
-`exec > >(tee log)` would be lost. So we keep the same pipes open, and read them for a while after
-the monitor's end. The time is limited, since a child may be a service that never closes them.
+A monitor exits with its command and closes the pipes that it reads, so the last lines of
+`exec > >(tee log)` would be lost. The daemon therefore keeps the same pipes open, and reads them
+for a short time afterwards. The time is limited because a child may never close them.
 """
 
 from __future__ import annotations
@@ -28,22 +28,22 @@ class LateOutput:
         """Take ownership of two descriptors: stdout, stderr."""
         self._pipes = dict(enumerate(pipes, _STDOUT))
         self._loop = asyncio.get_running_loop()
-        self._until_s: float | None = None
+        self._deadline_s: float | None = None
 
     async def read(self) -> tuple[int, bytes] | None:
-        """Return (stream, payload); None once all pipes are closed, or the time is over."""
-        if self._until_s is None:
-            self._until_s = self._loop.time() + TIMEOUT_S
+        """Return (stream, payload); None once all pipes are closed, or at the timeout."""
+        if self._deadline_s is None:
+            self._deadline_s = self._loop.time() + TIMEOUT_S
         while self._pipes:
-            left_s = self._until_s - self._loop.time()
+            remaining_s = self._deadline_s - self._loop.time()
             for number, descriptor in list(self._pipes.items()):
                 data = _read(descriptor)
-                if data == b"" or left_s <= 0:
+                if data == b"" or remaining_s <= 0:
                     self._drop(number)
                 if data:
                     return number, data
             if self._pipes:
-                await self._readable(left_s)
+                await self._wait_readable(remaining_s)
         return None
 
     def close(self) -> None:
@@ -56,7 +56,7 @@ class LateOutput:
         self._loop.remove_reader(descriptor)
         os.close(descriptor)
 
-    async def _readable(self, timeout_s: float) -> None:
+    async def _wait_readable(self, timeout_s: float) -> None:
         arrival: asyncio.Future[None] = self._loop.create_future()
         for descriptor in self._pipes.values():
             self._loop.add_reader(descriptor, resolve_future, arrival)
@@ -74,16 +74,20 @@ def open_output_pipes(monitor_pid: int, others: Collection[int], *, stdin: bool)
     those that we gave it (`others`). Returns [] if its descriptors look different: late output is
     lost then.
     """
-    known = {os.fstat(each).st_ino for each in others}
+    inherited = {os.fstat(descriptor).st_ino for descriptor in others}
     device = os.fstat(next(iter(others))).st_dev
-    found: dict[int, str] = {}
+    pipes: dict[int, str] = {}
     for path in _descriptors(monitor_pid):
         # The monitor continues meanwhile, and closes the command's ends.
         with suppress(FileNotFoundError):
-            seen = os.stat(path)
-            if stat.S_ISFIFO(seen.st_mode) and seen.st_dev == device and seen.st_ino not in known:
-                found.setdefault(seen.st_ino, path)
-    return _open(list(found.values())[stdin:]) if len(found) == 2 + stdin else []
+            info = os.stat(path)
+            if (
+                stat.S_ISFIFO(info.st_mode)
+                and info.st_dev == device
+                and info.st_ino not in inherited
+            ):
+                pipes.setdefault(info.st_ino, path)
+    return _open(list(pipes.values())[stdin:]) if len(pipes) == 2 + stdin else []
 
 
 def _descriptors(pid: int) -> list[str]:
@@ -101,8 +105,8 @@ def _open(paths: list[str]) -> list[int]:
         for path in paths:
             opened.append(os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC))
     except OSError:
-        for each in opened:
-            os.close(each)
+        for descriptor in opened:
+            os.close(descriptor)
         return []
     return opened
 

@@ -1,6 +1,6 @@
-"""A separate control group for monitors, which survives the end of the daemon's group.
+"""Move monitors to a separate cgroup, so that they outlive the daemon's cgroup.
 
-Kubernetes kills all processes in a pod's group with the pod; systemd, with KillMode=process, does
+Kubernetes kills all processes in a pod's cgroup with the pod; systemd, with KillMode=process, does
 not.
 """
 
@@ -13,19 +13,19 @@ from engine.adapters.runtime.cgroup import MOUNT, hierarchies
 _INHERITED = ("cpuset.cpus", "cpuset.mems")
 
 
-def move_to_cgroup(group: str, pid: int, mount: Path = MOUNT) -> None:
-    """Move a process into a group, which is created if missing. Errors: OSError."""
+def move_to_cgroup(cgroup: str, pid: int, mount: Path = MOUNT) -> None:
+    """Move a process into a cgroup, which is created if missing. Errors: OSError."""
     for hierarchy in hierarchies(mount):
         directory = hierarchy
-        for name in Path(group.strip("/")).parts:
+        for name in Path(cgroup.strip("/")).parts:
             directory = directory / name
             directory.mkdir(exist_ok=True)
-            _inherit(directory)
+            _inherit_cpuset(directory)
         (directory / "cgroup.procs").write_text(str(pid))
 
 
-def _inherit(directory: Path) -> None:
-    """Copy the parent's processors to a group of version 1: it accepts no process without any."""
+def _inherit_cpuset(directory: Path) -> None:
+    """Copy the parent's cpuset to a v1 cgroup, which accepts no process while it is empty."""
     for name in _INHERITED:
         own = directory / name
         if (directory / "tasks").exists() and own.exists() and not own.read_text().strip():

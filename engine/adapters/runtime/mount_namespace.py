@@ -2,7 +2,7 @@
 
 After unshare(2) a thread has its own root and mounts, so the daemon's other threads are not
 affected. Two descriptors remain: the namespace, which keeps the mounts alive, and its root, into
-which a helper process is locked.
+which a worker process chroots.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from engine.adapters.mounts import own_mounts
+from engine.adapters.mounts import unshare_mounts
 from engine.adapters.openat2 import open_in_root
 from engine.ports.archiver import BindMount, RootfsView, RunningRootfs, StoppedRootfs
 from process import linux
@@ -28,12 +28,12 @@ _NOT_MOUNTED = frozenset({errno.EINVAL, errno.ENOENT, errno.ENOTDIR})
 
 
 class ContainerGone(OSError):
-    """The container ended before its tree was entered."""
+    """The container exited before its rootfs was entered."""
 
 
 @dataclass(frozen=True, slots=True)
 class OpenView:
-    """A tree with its mounts, held until closed.
+    """A rootfs with its mounts, held until closed.
 
     `user` is the user namespace of a running container, if it has its own.
     """
@@ -51,19 +51,19 @@ class OpenView:
 
 
 def open_view(view: RootfsView) -> OpenView:
-    """Make the tree the calling thread's root, and return descriptors of it.
+    """Make the rootfs the calling thread's root, and return descriptors of it.
 
     Call it only in a separate thread (`in_own_thread`), since it cannot be reversed.
-    Errors:  OSError, ViewGone.
+    Errors:  OSError, ContainerGone.
     """
     proc = os.open("/proc", os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     user = None
     try:
         if isinstance(view, RunningRootfs):
-            user = _namespace(view.pid, "user") if view.ids else None
-            _enter(view)
+            user = _open_namespace(view.pid, "user") if view.ids else None
+            _enter_running(view)
         else:
-            _assemble(view)
+            _enter_stopped(view)
         flags = os.O_CLOEXEC
         namespace = os.open("thread-self/ns/mnt", os.O_RDONLY | flags, dir_fd=proc)
         return OpenView(os.open("/", os.O_PATH | os.O_DIRECTORY | flags), namespace, user)
@@ -75,67 +75,66 @@ def open_view(view: RootfsView) -> OpenView:
         os.close(proc)
 
 
-def _namespace(pid: int, kind: str) -> int:
+def _open_namespace(pid: int, kind: str) -> int:
     try:
         return os.open(f"/proc/{pid}/ns/{kind}", os.O_RDONLY | os.O_CLOEXEC)
     except OSError as error:
         raise ContainerGone(errno.ESRCH, "the container is gone") from error
 
 
-def _enter(view: RunningRootfs) -> None:
+def _enter_running(view: RunningRootfs) -> None:
     """Copy a container's mounts into a private namespace, without the hidden ones.
 
     Mounts from a user namespace are locked in the copy. Hidden ones are covered instead, by the
-    directory in the container's tree at that path.
+    directory in the container's rootfs at that path.
     """
     device = os.stat(view.root).st_dev
-    covers = {place: _picked(view.root, place) for place in view.hidden} if view.ids else {}
-    namespace = _namespace(view.pid, "mnt")
+    covers = {path: _clone_mount(view.root, path) for path in view.hidden} if view.ids else {}
+    namespace = _open_namespace(view.pid, "mnt")
     try:
         linux.unshare(linux.CLONE_FS)
         linux.setns(namespace, linux.CLONE_NEWNS)
     finally:
         os.close(namespace)
     if os.stat("/").st_dev != device:
-        raise ContainerGone(
-            errno.ESRCH, "the container is gone"
-        )  # another process has reused its pid
-    own_mounts()
-    for place, cover in covers.items():
+        # Another process has reused the container's pid.
+        raise ContainerGone(errno.ESRCH, "the container is gone")
+    unshare_mounts()
+    for path, cover in covers.items():
         if cover is not None:
-            linux.move_mount(cover, place)
+            linux.move_mount(cover, path)
             os.close(cover)
-    for place in view.hidden if not covers else ():
+    for path in view.hidden if not covers else ():
         try:
-            linux.umount2(place, linux.MNT_DETACH | linux.UMOUNT_NOFOLLOW)
+            linux.umount2(path, linux.MNT_DETACH | linux.UMOUNT_NOFOLLOW)
         except OSError as error:
             if error.errno not in _NOT_MOUNTED:
                 raise
 
 
-def _picked(root: Path, place: str) -> int | None:
-    """Return a detached mount of a directory in a tree, None if it does not exist."""
+def _clone_mount(root: Path, path: str) -> int | None:
+    """Return a detached mount of a directory in a rootfs, None if it does not exist."""
     base = os.open(root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        found = open_in_root(base, place, os.O_PATH | os.O_DIRECTORY)
+        directory = open_in_root(base, path, os.O_PATH | os.O_DIRECTORY)
     except OSError:
         return None
     finally:
         os.close(base)
     try:
         return linux.open_tree(
-            found, "", linux.OPEN_TREE_CLONE | os.O_CLOEXEC | linux.AT_EMPTY_PATH
+            directory, "", linux.OPEN_TREE_CLONE | os.O_CLOEXEC | linux.AT_EMPTY_PATH
         )
     except OSError as error:
-        error.filename = place
+        error.filename = path
         raise
     finally:
-        os.close(found)
+        os.close(directory)
 
 
-def _assemble(view: StoppedRootfs) -> None:
-    """Add the mounts to a stopped container's tree, and detach the host's mounts."""
-    own_mounts()
+def _enter_stopped(view: StoppedRootfs) -> None:
+    """Add the mounts to a stopped container's rootfs, and detach the host's mounts."""
+    unshare_mounts()
     if not os.path.ismount(view.root):  # a plain directory: only a mount can become the root
         _mount(str(view.root), str(view.root), linux.MS_BIND)
     os.chdir(view.root)

@@ -1,4 +1,4 @@
-"""Processes by descriptor: wait for their end without a thread, safe against reused pids."""
+"""pidfds: wait for a process to exit without a thread, and safely against pid reuse."""
 
 from __future__ import annotations
 
@@ -40,27 +40,27 @@ def open_process(pid: int, started: int) -> int | None:
         descriptor = os.pidfd_open(pid)
     except OSError:
         return None
-    if start_time(pid) != started and not has_ended(descriptor):
+    if start_time(pid) != started and not has_exited(descriptor):
         os.close(descriptor)
         return None
     return descriptor
 
 
-def has_ended(descriptor: int) -> bool:
-    """Return whether the process ended."""
+def has_exited(descriptor: int) -> bool:
+    """Return whether the process has exited."""
     poller = select.poll()
     poller.register(descriptor, select.POLLIN)
     return bool(poller.poll(0))
 
 
 async def wait_and_reap(descriptor: int) -> None:
-    """Return once the process has ended; a child of ours is reaped. The descriptor stays open."""
+    """Wait for the process to exit, and reap it if it is our child. The descriptor stays open."""
     await wait_for_exit(descriptor)
     reap(descriptor)
 
 
 async def wait_for_exit(descriptor: int) -> None:
-    """Return when the process has ended, without reaping it."""
+    """Wait for the process to exit, without reaping it."""
     loop = asyncio.get_running_loop()
     future: asyncio.Future[None] = loop.create_future()
     loop.add_reader(descriptor, resolve_future, future)
@@ -77,13 +77,13 @@ def resolve_future(future: asyncio.Future[None]) -> None:
 
 
 def exit_code(descriptor: int) -> int:
-    """Reap an ended child of ours; return its exit code, or the negative signal that killed it."""
-    found = os.waitid(os.P_PIDFD, descriptor, os.WEXITED)
-    assert found is not None
-    return found.si_status if found.si_code == os.CLD_EXITED else -found.si_status
+    """Reap an exited child; return its exit code, or the negated signal that killed it."""
+    info = os.waitid(os.P_PIDFD, descriptor, os.WEXITED)
+    assert info is not None
+    return info.si_status if info.si_code == os.CLD_EXITED else -info.si_status
 
 
 def reap(descriptor: int) -> None:
-    """Reap an ended process, if it is a child of ours."""
+    """Reap an exited process, if it is our child."""
     with contextlib.suppress(ChildProcessError):
         os.waitid(os.P_PIDFD, descriptor, os.WEXITED | os.WNOHANG)

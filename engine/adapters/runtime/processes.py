@@ -1,4 +1,4 @@
-"""Process lists: membership by control group, columns by the host's `ps`."""
+"""Process lists: membership by cgroup, columns by the host's `ps`."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ _V1_CONTROLLERS = ("pids", "devices", "memory", "cpu")
 
 
 class HostProcesses:
-    """Implements `Processes`."""
+    """Implements `ProcessLister`."""
 
     async def list_pids(self, pid: int) -> frozenset[int]:
-        """Return the processes in the control group of `pid` and below."""
-        return await asyncio.to_thread(_members, pid)
+        """Return the processes in the cgroup of `pid` and below."""
+        return await asyncio.to_thread(_list_pids, pid)
 
     async def run_ps(self, arguments: Sequence[str]) -> str:
         """Return the output of `ps`; without `ps` on the host, the default columns only."""
@@ -56,7 +56,7 @@ async def _run_ps(arguments: Sequence[str]) -> str:
     )
     try:
         async with asyncio.timeout(_PS_TIMEOUT_S):
-            output, complaint = await process.communicate()
+            output, error_output = await process.communicate()
     except TimeoutError as error:
         raise Expired(f"ps did not end within {_PS_TIMEOUT_S:g} s") from error
     finally:
@@ -65,27 +65,29 @@ async def _run_ps(arguments: Sequence[str]) -> str:
                 process.kill()
             await process.wait()
     if process.returncode != 0:
-        words = complaint.decode(errors="replace").strip() or f"exit status {process.returncode}"
-        raise InvalidArgument(f"ps: {words}")
+        reason = (
+            error_output.decode(errors="replace").strip() or f"exit status {process.returncode}"
+        )
+        raise InvalidArgument(f"ps: {reason}")
     return output.decode(errors="replace")
 
 
-def _members(pid: int) -> frozenset[int]:
-    group = _group_of(pid)
-    if group is None:
+def _list_pids(pid: int) -> frozenset[int]:
+    cgroup = _cgroup_of(pid)
+    if cgroup is None:
         return frozenset()
     pids: set[int] = set()
-    for directory, _, names in os.walk(group):
+    for directory, _, names in os.walk(cgroup):
         if "cgroup.procs" in names:
-            # a group may be deleted meanwhile, or be threaded (EOPNOTSUPP)
+            # a cgroup may be deleted meanwhile, or be threaded (EOPNOTSUPP)
             with contextlib.suppress(OSError):
                 text = Path(directory, "cgroup.procs").read_text(encoding="ascii")
                 pids.update(int(line) for line in text.split())
     return frozenset(pids)
 
 
-def _group_of(pid: int) -> Path | None:
-    """Return the directory of the control group of a process's container."""
+def _cgroup_of(pid: int) -> Path | None:
+    """Return the directory of the cgroup of a process's container."""
     try:
         lines = (_PROC / str(pid) / "cgroup").read_text(encoding="utf-8").splitlines()
     except (FileNotFoundError, ProcessLookupError):
@@ -107,7 +109,7 @@ def _plain_listing() -> str:
     rows = [" ".join(PLAIN_TITLES)]
     for entry in _PROC.iterdir():
         if entry.name.isdecimal():
-            # a process may end meanwhile
+            # a process may exit meanwhile
             with contextlib.suppress(OSError):
                 rows.append(" ".join(_plain_row(entry, now_s - uptime_s)))
     return "\n".join(rows)
@@ -117,7 +119,7 @@ def _plain_row(process: Path, booted_s: float) -> Iterator[str]:
     stat = (process / "stat").read_text(encoding="utf-8", errors="replace")
     name = stat[stat.index("(") + 1 : stat.rindex(")")]
     fields = stat[stat.rindex(")") + 2 :].split()
-    words = (process / "cmdline").read_bytes().rstrip(b"\0").replace(b"\0", b" ")
+    cmdline = (process / "cmdline").read_bytes().rstrip(b"\0").replace(b"\0", b" ")
     cpu_s = (int(fields[11]) + int(fields[12])) // _TICKS_PER_S
     started = time.localtime(booted_s + int(fields[19]) / _TICKS_PER_S)
     yield _user_name(process.stat().st_uid)
@@ -127,12 +129,12 @@ def _plain_row(process: Path, booted_s: float) -> Iterator[str]:
     yield time.strftime("%H:%M", started)
     yield "?"
     yield f"{cpu_s // 3600:02}:{cpu_s // 60 % 60:02}:{cpu_s % 60:02}"
-    yield _one_line(words.decode(errors="replace") or f"[{name}]")
+    yield _mask_control_characters(cmdline.decode(errors="replace") or f"[{name}]")
 
 
-def _one_line(words: str) -> str:
-    """Return the words with a question mark for each control character, as `ps` prints them."""
-    return "".join(letter if letter.isprintable() else "?" for letter in words)
+def _mask_control_characters(text: str) -> str:
+    """Replace each control character with a question mark, as `ps` does."""
+    return "".join(character if character.isprintable() else "?" for character in text)
 
 
 def _user_name(uid: int) -> str:

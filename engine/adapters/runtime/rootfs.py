@@ -1,4 +1,4 @@
-"""Files in a container's tree; no link can lead outside (openat2, RESOLVE_IN_ROOT)."""
+"""Files in a container's rootfs; no symlink can lead outside (openat2, RESOLVE_IN_ROOT)."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def _read(root: Path, path: str, limit: int) -> bytes:
 def _make_directory(root: Path, path: str, owner: tuple[int, int]) -> None:
     base = os.open(root, _DIRECTORY | os.O_CLOEXEC)
     try:
-        os.close(_descend(base, path, owner))
+        os.close(_open_or_create_all(base, path, owner))
     finally:
         os.close(base)
 
@@ -68,14 +68,14 @@ def _make_mount_point(root: Path, path: str, owner: tuple[int, int], *, is_file:
         return
     base = os.open(root, _DIRECTORY | os.O_CLOEXEC)
     try:
-        parent = _descend(base, posixpath.dirname(path), owner)
+        parent = _open_or_create_all(base, posixpath.dirname(path), owner)
         try:
             flags = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC
-            made = os.open(posixpath.basename(path), flags, 0o644, dir_fd=parent)
+            created = os.open(posixpath.basename(path), flags, 0o644, dir_fd=parent)
             try:
-                os.fchown(made, *owner)
+                os.fchown(created, *owner)
             finally:
-                os.close(made)
+                os.close(created)
         except FileExistsError:
             return
         finally:
@@ -84,28 +84,28 @@ def _make_mount_point(root: Path, path: str, owner: tuple[int, int], *, is_file:
         os.close(base)
 
 
-def _descend(base: int, path: str, owner: tuple[int, int]) -> int:
+def _open_or_create_all(base: int, path: str, owner: tuple[int, int]) -> int:
     """Return a descriptor of the directory; create it and its parents if missing.
 
-    Each step is resolved from the root again, so that a link exchanged meanwhile still ends inside.
+    Each step is resolved from the root again, so that a swapped symlink still resolves inside it.
     """
     walked = "/"
     current = open_in_root(base, walked, _DIRECTORY)
     for name in filter(None, posixpath.normpath("/" + path).split("/")):
         walked = posixpath.join(walked, name)
         try:
-            following = _step(base, current, walked, name, owner)
+            child = _open_or_create(base, current, walked, name, owner)
         except OSError as error:
             if error.errno in {errno.ENOTDIR, errno.EEXIST, errno.ELOOP}:
                 raise InvalidArgument(f"Cannot mkdir: {path} is not a directory") from error
             raise Internal(f"cannot make {path} in the container: {error.strerror}") from error
         finally:
             os.close(current)
-        current = following
+        current = child
     return current
 
 
-def _step(base: int, current: int, walked: str, name: str, owner: tuple[int, int]) -> int:
+def _open_or_create(base: int, current: int, walked: str, name: str, owner: tuple[int, int]) -> int:
     try:
         return open_in_root(base, walked, _DIRECTORY)
     except FileNotFoundError:
@@ -113,20 +113,22 @@ def _step(base: int, current: int, walked: str, name: str, owner: tuple[int, int
             os.mkdir(name, _MODE, dir_fd=current)
         except FileExistsError:
             # A dangling link: create its target, inside the root.
-            return _behind_link(base, current, walked, name, owner)
-        made = os.open(
+            return _create_link_target(base, current, walked, name, owner)
+        created = os.open(
             name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=current
         )
-        os.fchown(made, *owner)
-        os.fchmod(made, _MODE)
-        return made
+        os.fchown(created, *owner)
+        os.fchmod(created, _MODE)
+        return created
 
 
-def _behind_link(base: int, current: int, walked: str, name: str, owner: tuple[int, int]) -> int:
+def _create_link_target(
+    base: int, current: int, walked: str, name: str, owner: tuple[int, int]
+) -> int:
     target = os.readlink(name, dir_fd=current)
     if not target.startswith("/"):
         target = posixpath.join(posixpath.dirname(walked), target)
     if posixpath.normpath(target) == walked:
         raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), walked)
-    os.close(_descend(base, target, owner))
+    os.close(_open_or_create_all(base, target, owner))
     return open_in_root(base, walked, _DIRECTORY)

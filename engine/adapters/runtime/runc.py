@@ -52,12 +52,12 @@ class _State(msgspec.Struct):
     config: _Config = _Config()
 
     def has_hooks(self, name: str) -> bool:
-        """Return whether the container has hooks for this stage of its life cycle."""
+        """Return whether the container has hooks for this stage of its lifecycle."""
         return bool((self.config.Hooks or {}).get(name))
 
 
 class Runc:
-    """Implements `Runtime`, for runc and programs with the same command line (crun)."""
+    """Implements `OciRuntime` for runc and for runtimes with the same command line (crun)."""
 
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
@@ -68,7 +68,7 @@ class Runc:
         if name_of(runtime) == "runc":
             state = _read_state(directory)
             has_hooks = state is not None and state.has_hooks("poststart")
-            if not has_hooks and await _open_gate(directory / "exec.fifo"):
+            if not has_hooks and await _read_exec_fifo(directory / "exec.fifo"):
                 return
         await self._run(runtime, "start", container_id)
 
@@ -77,7 +77,7 @@ class Runc:
         directory = self._directory(runtime, container_id)
         if not directory.exists():
             return
-        if name_of(runtime) == "runc" and await finish_in_thread(_sweep, directory):
+        if name_of(runtime) == "runc" and await finish_in_thread(_delete_directly, directory):
             return
         await self._run(runtime, "delete", "--force", container_id)
 
@@ -95,19 +95,19 @@ class Runc:
         self, runtime: RuntimeBinary, container_id: str, resources: Mapping[str, Any]
     ) -> None:
         """Set a running container's limits. Errors: RuntimeFailed."""
-        with _in_memory(msgspec.json.encode(resources)) as path:
+        with _memory_file(msgspec.json.encode(resources)) as path:
             await self._run(runtime, "update", "--resources", path, container_id)
         state = _read_state(self._directory(runtime, container_id))
         if state is not None and (block := resources.get("blockIO")):
             await finish_in_thread(_limit_devices, state.cgroup_paths, block)
 
     def signal(self, pid: int, number: int) -> None:
-        """Send a signal to a container's first process, if it still exists."""
+        """Send a signal to a container's init process, if it still exists."""
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)
 
     def kill_group(self, pid: int) -> None:
-        """Kill an executed process and its children, if they exist."""
+        """Kill an exec's process and its children, if they exist."""
         # The runtime makes it the leader of a session, and thus of a process group.
         for target in (-pid, pid):
             with contextlib.suppress(ProcessLookupError):
@@ -115,7 +115,7 @@ class Runc:
 
     async def list_ids(self) -> set[str]:
         """Return the ids of all containers for which any runtime has state."""
-        return await asyncio.to_thread(_known, self._settings.current.exec_root / "runtime")
+        return await asyncio.to_thread(_list_ids, self._settings.current.exec_root / "runtime")
 
     async def _set_frozen(self, runtime: RuntimeBinary, container_id: str, *, frozen: bool) -> bool:
         if name_of(runtime) != "runc":
@@ -141,7 +141,7 @@ class Runc:
         )
         try:
             async with asyncio.timeout(_TIMEOUT_S):
-                _, printed = await process.communicate()
+                _, error_output = await process.communicate()
         except TimeoutError as error:
             raise Internal(f"{name_of(runtime)} {command[0]} did not end") from error
         finally:
@@ -150,14 +150,14 @@ class Runc:
                     process.send_signal(signal.SIGKILL)
                 await process.wait()
         if process.returncode:
-            words = last_error(printed, printed.decode(errors="replace").strip())
+            message = last_error(error_output, error_output.decode(errors="replace").strip())
             raise RuntimeFailed(
-                f"OCI runtime {command[0]} failed: {words}: unknown", exit_code_of(words)
+                f"OCI runtime {command[0]} failed: {message}: unknown", exit_code_of(message)
             )
 
 
 @contextlib.contextmanager
-def _in_memory(content: bytes) -> Iterator[str]:
+def _memory_file(content: bytes) -> Iterator[str]:
     """Yield the path of a file in memory that other processes can read."""
     descriptor = os.memfd_create("skep-resources")
     try:
@@ -167,7 +167,7 @@ def _in_memory(content: bytes) -> Iterator[str]:
         os.close(descriptor)
 
 
-async def _open_gate(fifo: Path) -> bool:
+async def _read_exec_fifo(fifo: Path) -> bool:
     """Read the fifo at which a created container waits; return False if that did not start it."""
     try:
         descriptor = os.open(fifo, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -179,17 +179,17 @@ async def _open_gate(fifo: Path) -> bool:
     try:
         async with asyncio.timeout(_START_TIMEOUT_S):
             await ready
-        passed = bool(os.read(descriptor, 1))
+        has_started = bool(os.read(descriptor, 1))
     except (TimeoutError, OSError):
         return False
     finally:
         loop.remove_reader(descriptor)
         os.close(descriptor)
-    if passed:
+    if has_started:
         # The runtime distinguishes "created" from "running" by the existence of the fifo.
         with contextlib.suppress(FileNotFoundError):
             os.unlink(fifo)
-    return passed
+    return has_started
 
 
 def _read_state(directory: Path) -> _State | None:
@@ -199,8 +199,8 @@ def _read_state(directory: Path) -> _State | None:
         return None
 
 
-def _sweep(directory: Path) -> bool:
-    """Delete the cgroups and the state of an ended container; return False if impossible."""
+def _delete_directly(directory: Path) -> bool:
+    """Delete the cgroups and the state of an exited container; return False if impossible."""
     state = _read_state(directory)
     if state is None or state.has_hooks("poststop"):
         return False
@@ -214,17 +214,17 @@ def _sweep(directory: Path) -> bool:
 
 def _limit_devices(paths: Mapping[str, str], block: Mapping[str, Any]) -> None:
     """Set the limits of block devices, which runc before 1.2 does not update."""
-    group = Path(paths.get("blkio") or paths.get("", ""))
+    cgroup = Path(paths.get("blkio") or paths.get("", ""))
     for name, line in cgroup_writes(block, unified="blkio" not in paths):
         try:
-            (group / name).write_text(line)
+            (cgroup / name).write_text(line)
         except OSError as error:
             raise RuntimeFailed(f"cannot limit a device: {name}: {error.strerror}") from error
 
 
 def _remove_cgroups(paths: Mapping[str, str]) -> bool:
     for path in set(paths.values()):
-        # A controller that the container has not joined is listed with its root group.
+        # A controller that the container has not joined is listed with its root cgroup.
         try:
             os.rmdir(path)
         except FileNotFoundError:
@@ -234,12 +234,12 @@ def _remove_cgroups(paths: Mapping[str, str]) -> bool:
     return True
 
 
-def _known(root: Path) -> set[str]:
+def _list_ids(root: Path) -> set[str]:
     return {state.name for runtime in _children(root) for state in _children(runtime)}
 
 
 def _children(directory: Path) -> list[Path]:
     try:
-        return [each for each in directory.iterdir() if each.is_dir()]
+        return [entry for entry in directory.iterdir() if entry.is_dir()]
     except FileNotFoundError:
         return []

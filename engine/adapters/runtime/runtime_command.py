@@ -1,4 +1,4 @@
-"""The command line of an OCI runtime: program, arguments, state directory."""
+"""The command line of an OCI runtime: binary, arguments, state directory."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from engine.settings import RuntimeBinary
 
 @lru_cache(maxsize=64)
 def find_binary(path: str) -> str:
-    """Return the absolute path of a program. Errors: RuntimeFailed if it does not exist."""
-    found = shutil.which(path)
-    if found is None:
+    """Return the absolute path of a binary. Errors: RuntimeFailed if it does not exist."""
+    resolved = shutil.which(path)
+    if resolved is None:
         raise RuntimeFailed(f"{path}: executable file not found in $PATH", 128)
-    return str(Path(found).absolute())
+    return str(Path(resolved).absolute())
 
 
 def name_of(runtime: RuntimeBinary) -> str:

@@ -9,7 +9,7 @@ import os
 import stat
 from contextlib import ExitStack
 
-from engine.adapters.mounts import detach, own_working_directory
+from engine.adapters.mounts import detach, unshare_working_directory
 from process import linux
 
 
@@ -19,16 +19,16 @@ def remount_socket(pid: int, source: str, destination: str, *, read_only: bool) 
     The calling thread stays in that namespace, so it must end afterwards.
     Errors:  OSError.
     """
-    wanted = os.stat(source)
+    source_info = os.stat(source)
     with ExitStack() as descriptors:
         tree = linux.open_tree(linux.AT_FDCWD, source, linux.OPEN_TREE_CLONE | os.O_CLOEXEC)
         descriptors.callback(os.close, tree)
         _enter_container(pid, descriptors)
-        present = os.stat(destination)
-        if os.path.samestat(present, wanted):
+        current = os.stat(destination)
+        if os.path.samestat(current, source_info):
             return
         # The kernel mounts nothing on top of a deleted file.
-        if stat.S_ISSOCK(present.st_mode):
+        if stat.S_ISSOCK(current.st_mode):
             detach(destination)
         linux.move_mount(tree, destination, linux.MOVE_MOUNT_T_SYMLINKS)
         linux.mount("", destination, "", linux.MS_PRIVATE, "")
@@ -42,7 +42,7 @@ def _enter_container(pid: int, descriptors: ExitStack) -> None:
     descriptors.callback(os.close, namespace)
     root = os.open(f"/proc/{pid}/root", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     descriptors.callback(os.close, root)
-    own_working_directory()
+    unshare_working_directory()
     linux.setns(namespace, linux.CLONE_NEWNS)
     os.fchdir(root)
     os.chroot(".")

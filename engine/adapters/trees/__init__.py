@@ -1,1 +1,1 @@
-"""Read and write trees of containers, in a process that is locked into the tree."""
+"""The archive worker: reads and writes a container's rootfs from inside a chroot."""

@@ -1,6 +1,6 @@
-"""Unpack a tar's entries into a directory of a container, with the rules of `docker cp`.
+"""Extract a tar into a container's directory, with the rules of `docker cp`.
 
-The process is locked into the container's tree, so no path, link or `..` leads out of it.
+The process is chrooted to the container's rootfs, so no path, link or `..` leads out of it.
 """
 
 from __future__ import annotations
@@ -63,5 +63,5 @@ def _check_kind(path: bytes, entry: TarEntry) -> None:
     if is_directory == becomes_directory:
         return
     kinds = ("directory", "non-directory") if is_directory else ("non-directory", "directory")
-    shown = path[:200].decode(errors="replace")
-    raise OverwriteRefused(f'cannot overwrite {kinds[0]} "{shown}" with {kinds[1]} "{shown}"')
+    name = path[:200].decode(errors="replace")
+    raise OverwriteRefused(f'cannot overwrite {kinds[0]} "{name}" with {kinds[1]} "{name}"')

@@ -15,16 +15,16 @@ from engine.core.runtime.file_capabilities import capability_to_container
 from engine.core.runtime.id_maps import IdMaps
 
 DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-_FOLLOWING = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+_DIRECTORY_FOLLOW = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 _READ = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY
 _MAX_DEPTH = 900
-_FOREIGN = ("trusted.", "user.overlay.", "system.", "security.selinux", "security.ima")
+_EXCLUDED_XATTRS = ("trusted.", "user.overlay.", "system.", "security.selinux", "security.ima")
 _CAPABILITY = "security.capability"
-_PASSING = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO, errno.ESTALE})
+_RACE_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO, errno.ESTALE})
 
 
 class Packer:
-    """Writes entries of trees; files with several names are written once, then as hard links.
+    """Writes entries of trees; a hard-linked file's content is written only once.
 
     With `ids`, owners are written as ids inside a user namespace with these maps.
     """
@@ -36,15 +36,15 @@ class Packer:
 
     def path(self, path: str, name: bytes) -> None:
         """Write a path without following a link at its end; entries begin with `name`."""
-        found = os.lstat(path)
-        is_directory = stat.S_ISDIR(found.st_mode)
-        above, _, item = path.rpartition("/")
-        opened = os.open(path if is_directory else above or "/", _FOLLOWING)
+        info = os.lstat(path)
+        is_directory = stat.S_ISDIR(info.st_mode)
+        parent_path, _, item = path.rpartition("/")
+        opened = os.open(path if is_directory else parent_path or "/", _DIRECTORY_FOLLOW)
         try:
             if is_directory:
                 self.tree(opened, name if name.endswith(b"/") else name + b"/")
             else:
-                self.leaf(opened, item, name, found)
+                self.add_leaf(opened, item, name, info)
         finally:
             os.close(opened)
 
@@ -53,10 +53,10 @@ class Packer:
         if depth > _MAX_DEPTH:
             raise OSError(errno.ELOOP, "directories nest too deep", name[:200])
         if name:
-            self.directory(directory, name)
-        for item, found in list_entries(directory):
-            if not stat.S_ISDIR(found.st_mode):
-                self.leaf(directory, item, name + os.fsencode(item), found)
+            self.add_directory(directory, name)
+        for item, info in list_entries(directory):
+            if not stat.S_ISDIR(info.st_mode):
+                self.add_leaf(directory, item, name + os.fsencode(item), info)
                 continue
             below = open_if_present(item, DIRECTORY, directory)
             if below is not None:
@@ -65,90 +65,90 @@ class Packer:
                 finally:
                     os.close(below)
 
-    def directory(self, directory: int, name: bytes) -> None:
+    def add_directory(self, directory: int, name: bytes) -> None:
         """Write the entry of an open directory."""
         member = self._member(name, tarwriter.DIRECTORY, os.fstat(directory))
-        member.xattrs = self._carried(directory)
+        member.xattrs = self._xattrs(directory)
         self._output.add(member)
 
-    def leaf(self, parent: int, item: str, name: bytes, found: os.stat_result) -> None:
+    def add_leaf(self, parent: int, item: str, name: bytes, info: os.stat_result) -> None:
         """Write an entry other than a directory; sockets are skipped, as by tar."""
-        kind = stat.S_IFMT(found.st_mode)
+        kind = stat.S_IFMT(info.st_mode)
         if kind == stat.S_IFSOCK:
             return
-        if found.st_nlink > 1:
-            identity = (found.st_dev, found.st_ino)
+        if info.st_nlink > 1:
+            identity = (info.st_dev, info.st_ino)
             first = self._links.setdefault(identity, name)
             if first is not name:
-                member = self._member(name, tarwriter.HARD_LINK, found)
+                member = self._member(name, tarwriter.HARD_LINK, info)
                 member.link = first
                 self._output.add(member)
                 return
         if kind == stat.S_IFREG:
-            self._file(parent, item, name)
+            self._add_file(parent, item, name)
         else:
-            self._special(parent, item, name, found)
+            self._add_special(parent, item, name, info)
 
-    def whiteout(self, name: bytes, found: os.stat_result) -> None:
+    def add_whiteout(self, name: bytes, info: os.stat_result) -> None:
         """Write an empty file that marks an entry of a lower layer as deleted."""
-        member = self._member(name, tarwriter.REGULAR, found)
+        member = self._member(name, tarwriter.REGULAR, info)
         member.mode = 0
         self._output.add(member)
 
-    def _file(self, parent: int, item: str, name: bytes) -> None:
+    def _add_file(self, parent: int, item: str, name: bytes) -> None:
         opened = open_if_present(item, _READ, parent)
         if opened is None:
             return
         try:
-            found = os.fstat(opened)
-            if stat.S_ISREG(found.st_mode):
-                member = self._member(name, tarwriter.REGULAR, found)
-                member.size = found.st_size
-                member.xattrs = self._carried(opened)
+            info = os.fstat(opened)
+            if stat.S_ISREG(info.st_mode):
+                member = self._member(name, tarwriter.REGULAR, info)
+                member.size = info.st_size
+                member.xattrs = self._xattrs(opened)
                 self._output.add_file(member, opened)
         finally:
             os.close(opened)
 
-    def _special(self, parent: int, item: str, name: bytes, found: os.stat_result) -> None:
-        if stat.S_ISLNK(found.st_mode):
-            member = self._member(name, tarwriter.SYMLINK, found)
+    def _add_special(self, parent: int, item: str, name: bytes, info: os.stat_result) -> None:
+        if stat.S_ISLNK(info.st_mode):
+            member = self._member(name, tarwriter.SYMLINK, info)
             try:
                 member.link = os.fsencode(os.readlink(item, dir_fd=parent))
             except OSError:
                 return
-        elif stat.S_ISFIFO(found.st_mode):
-            member = self._member(name, tarwriter.FIFO, found)
+        elif stat.S_ISFIFO(info.st_mode):
+            member = self._member(name, tarwriter.FIFO, info)
         else:
-            is_char = stat.S_ISCHR(found.st_mode)
+            is_char = stat.S_ISCHR(info.st_mode)
             kind = tarwriter.CHAR if is_char else tarwriter.BLOCK_DEVICE
-            member = self._member(name, kind, found)
-            member.device = os.major(found.st_rdev), os.minor(found.st_rdev)
+            member = self._member(name, kind, info)
+            member.device = os.major(info.st_rdev), os.minor(info.st_rdev)
         self._output.add(member)
 
-    def _member(self, name: bytes, kind: bytes, found: os.stat_result) -> TarMember:
-        member = TarMember(name, kind, found)
+    def _member(self, name: bytes, kind: bytes, info: os.stat_result) -> TarMember:
+        member = TarMember(name, kind, info)
         if self._ids is not None:
-            member.uid, member.gid = self._ids.inside(member.uid, member.gid)
+            member.uid, member.gid = self._ids.to_container(member.uid, member.gid)
         return member
 
-    def _carried(self, descriptor: int) -> dict[str, bytes]:
-        kept = _attributes(descriptor)
-        if self._ids is not None and _CAPABILITY in kept:
-            kept[_CAPABILITY] = capability_to_container(kept[_CAPABILITY], self._ids.root[0])
-        return kept
+    def _xattrs(self, descriptor: int) -> dict[str, bytes]:
+        xattrs = _attributes(descriptor)
+        if self._ids is not None and _CAPABILITY in xattrs:
+            xattrs[_CAPABILITY] = capability_to_container(xattrs[_CAPABILITY], self._ids.root[0])
+        return xattrs
 
 
 def list_entries(directory: int) -> list[tuple[str, os.stat_result]]:
     """Return the entries of an open directory, sorted by the bytes of their names."""
-    found = []
+    entries = []
     with os.scandir(directory) as items:
         for item in items:
             try:
-                found.append((item.name, item.stat(follow_symlinks=False)))
+                entries.append((item.name, item.stat(follow_symlinks=False)))
             except FileNotFoundError:
                 continue
-    found.sort(key=lambda pair: os.fsencode(pair[0]))
-    return found
+    entries.sort(key=lambda pair: os.fsencode(pair[0]))
+    return entries
 
 
 def open_if_present(item: str, flags: int, parent: int) -> int | None:
@@ -156,7 +156,7 @@ def open_if_present(item: str, flags: int, parent: int) -> int | None:
     try:
         return os.open(item, flags, dir_fd=parent)
     except OSError as error:
-        if error.errno in _PASSING:
+        if error.errno in _RACE_ERRNOS:
             return None
         raise
 
@@ -167,11 +167,11 @@ def _attributes(descriptor: int) -> dict[str, bytes]:
         names = os.listxattr(descriptor)
     except OSError:
         return {}
-    kept = {}
+    xattrs = {}
     for name in sorted(names):
-        if not name.startswith(_FOREIGN):
+        if not name.startswith(_EXCLUDED_XATTRS):
             try:
-                kept[name] = os.getxattr(descriptor, name)
+                xattrs[name] = os.getxattr(descriptor, name)
             except OSError:
                 continue
-    return kept
+    return xattrs

@@ -13,7 +13,7 @@ BLOCK = 512
 REGULAR, HARD_LINK, SYMLINK, CHAR, BLOCK_DEVICE, DIRECTORY, FIFO = b"0", b"1", b"2", b"3", b"4", b"5", b"6"  # fmt: skip  # noqa: E501 one row of the standard's table
 
 _HEADER = struct.Struct("100s8s8s8s12s12s8s1s100s8s32s32s8s8s155s12x")
-_NO_SUM = b" " * 8
+_BLANK_CHECKSUM = b" " * 8
 _MAX_ID = 0o7777777
 _MAX_SIZE = 0o77777777777
 _NAME_BYTES = 100
@@ -27,13 +27,13 @@ class TarMember:
         "device", "gid", "kind", "link", "mode", "mtime_s", "name", "size", "uid", "xattrs",
     )  # fmt: skip
 
-    def __init__(self, name: bytes, kind: bytes, found: os.stat_result) -> None:
+    def __init__(self, name: bytes, kind: bytes, info: os.stat_result) -> None:
         self.name = name
         self.kind = kind
-        self.mode = found.st_mode & 0o7777
-        self.uid = found.st_uid
-        self.gid = found.st_gid
-        self.mtime_s = found.st_mtime_ns // 1_000_000_000
+        self.mode = info.st_mode & 0o7777
+        self.uid = info.st_uid
+        self.gid = info.st_gid
+        self.mtime_s = info.st_mtime_ns // 1_000_000_000
         self.size = 0
         self.link = b""
         self.device = (0, 0)
@@ -45,35 +45,35 @@ def encode_header(member: TarMember) -> bytes:
     records = b""
     name, link = member.name, member.link
     if len(name) > _NAME_BYTES:
-        records += _record(b"path", name)
+        records += _pax_record(b"path", name)
     if len(link) > _NAME_BYTES:
-        records += _record(b"linkpath", link)
-    records += _numbers(member)
+        records += _pax_record(b"linkpath", link)
+    records += _overflow_records(member)
     for key, value in member.xattrs.items():
-        records += _record(b"SCHILY.xattr." + os.fsencode(key), value)
+        records += _pax_record(b"SCHILY.xattr." + os.fsencode(key), value)
     packed = _pack(member, name, link)
     if not records:
         return packed
-    about = _pack_extension(len(records))
-    return about + records + bytes(-len(records) % BLOCK) + packed
+    extension = _pack_extension(len(records))
+    return extension + records + bytes(-len(records) % BLOCK) + packed
 
 
-def _numbers(member: TarMember) -> bytes:
+def _overflow_records(member: TarMember) -> bytes:
     records = b""
     if member.uid > _MAX_ID:
-        records += _record(b"uid", b"%d" % member.uid)
+        records += _pax_record(b"uid", b"%d" % member.uid)
     if member.gid > _MAX_ID:
-        records += _record(b"gid", b"%d" % member.gid)
+        records += _pax_record(b"gid", b"%d" % member.gid)
     if member.size > _MAX_SIZE:
-        records += _record(b"size", b"%d" % member.size)
+        records += _pax_record(b"size", b"%d" % member.size)
     if not 0 <= member.mtime_s <= _MAX_SIZE:
-        records += _record(b"mtime", b"%d" % member.mtime_s)
+        records += _pax_record(b"mtime", b"%d" % member.mtime_s)
     return records
 
 
 def _pack(member: TarMember, name: bytes, link: bytes) -> bytes:
     major, minor = member.device
-    return _summed(
+    return _with_checksum(
         _HEADER.pack(
             name[:_NAME_BYTES],
             b"%07o" % member.mode,
@@ -81,7 +81,7 @@ def _pack(member: TarMember, name: bytes, link: bytes) -> bytes:
             b"%07o" % (member.gid if member.gid <= _MAX_ID else 0),
             b"%011o" % (member.size if member.size <= _MAX_SIZE else 0),
             b"%011o" % (member.mtime_s if 0 <= member.mtime_s <= _MAX_SIZE else 0),
-            _NO_SUM,
+            _BLANK_CHECKSUM,
             member.kind,
             link[:_NAME_BYTES],
             b"ustar\x0000",
@@ -95,20 +95,20 @@ def _pack(member: TarMember, name: bytes, link: bytes) -> bytes:
 
 
 def _pack_extension(size: int) -> bytes:
-    return _summed(
+    return _with_checksum(
         _HEADER.pack(
             b"PaxHeaders.0/more", b"%07o" % 0o644, b"%07o" % 0, b"%07o" % 0, b"%011o" % size,
-            b"%011o" % 0, _NO_SUM, b"x", b"", b"ustar\x0000", b"", b"", b"%07o" % 0, b"%07o" % 0,
-            b"",
+            b"%011o" % 0, _BLANK_CHECKSUM, b"x", b"", b"ustar\x0000", b"", b"", b"%07o" % 0,
+            b"%07o" % 0, b"",
         )
     )  # fmt: skip
 
 
-def _summed(packed: bytes) -> bytes:
+def _with_checksum(packed: bytes) -> bytes:
     return packed[:148] + b"%06o\0 " % sum(packed) + packed[156:]
 
 
-def _record(key: bytes, value: bytes) -> bytes:
+def _pax_record(key: bytes, value: bytes) -> bytes:
     """Return a PAX record, which begins with its own length in decimal."""
     bare = len(key) + len(value) + 3
     length = bare + len(str(bare))
@@ -117,7 +117,7 @@ def _record(key: bytes, value: bytes) -> bytes:
 
 
 class SizeLimitExceeded(Exception):
-    """The content exceeds the limit in memory."""
+    """The content is too large to build in memory."""
 
 
 class TarOutput:

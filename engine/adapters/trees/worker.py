@@ -1,6 +1,6 @@
-"""The worker that reads or writes one tree: `archive VERB ROOT ...`.
+"""The worker that reads or writes one rootfs: `archive OPERATION ARGUMENT...`.
 
-The verbs and their arguments:
+The operations and their arguments:
   pack IDS ROOT PATH NAME             the tar of one path on stdout, its entries beginning with NAME
   tree IDS ROOT                       the tar of the whole tree on stdout
   place IDS ROOT PATH KEEP OWNER ZSTD unpack the tar on stdin into PATH; OWNER is uid:gid or ""
@@ -8,7 +8,7 @@ The verbs and their arguments:
   layer IDS PLACEHOLDERS UPPER LOWER...  a layer's tar of the changes on stdout
 IDS is the text of the maps of the tree's user namespace, "" for the host's; for `place` it may be
 ns:N, the descriptor of that namespace, which the process enters as its root. ROOT is a descriptor
-of the directory to be locked into.
+of the directory to chroot into.
 All modules are loaded before the process leaves the host's file system.
 """
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 NAMESPACE = "ns:"
-_MEMORY_BYTES = 1 << 30
+_MAX_MEMORY_BYTES = 1 << 30
 _KINDS = {
     errno.ENOENT: "missing",
     errno.EROFS: "readonly",
@@ -44,7 +44,7 @@ _KINDS = {
 def main(arguments: list[str]) -> str | None:
     """Run the requested operation; return its error, if any."""
     try:
-        _VERBS[arguments[0]](*arguments[1:])
+        _OPERATIONS[arguments[0]](*arguments[1:])
     except BrokenPipeError:
         sys.exit(1)  # The daemon has exited, or stopped reading.
     except (OSError, MemoryError, ValueError) as error:
@@ -63,7 +63,7 @@ def _pack(ids: str, root: str, path: str, name: str) -> None:
     output.finish()
 
 
-def _tree(ids: str, root: str) -> None:
+def _pack_rootfs(ids: str, root: str) -> None:
     from engine.adapters.trees.pack import Packer  # noqa: PLC0415 per operation
     from engine.adapters.trees.tarwriter import TarOutput  # noqa: PLC0415 per operation
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
@@ -74,7 +74,7 @@ def _tree(ids: str, root: str) -> None:
     output.finish()
 
 
-def _place(ids: str, root: str, path: str, keep: str, owner: str, zstd: str) -> None:
+def _extract(ids: str, root: str, path: str, no_overwrite: str, owner: str, zstd: str) -> None:
     import resource  # noqa: PLC0415 only here
 
     from engine.adapters.trees.extract import extract  # noqa: PLC0415 per operation
@@ -85,7 +85,7 @@ def _place(ids: str, root: str, path: str, keep: str, owner: str, zstd: str) -> 
     while len(head) < 6 and (more := os.read(0, source.CHUNK)):
         head += more
     source.load_decompressor(source.compression(head), zstd)
-    resource.setrlimit(resource.RLIMIT_DATA, (_MEMORY_BYTES, _MEMORY_BYTES))
+    resource.setrlimit(resource.RLIMIT_DATA, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
     if ids.startswith(NAMESPACE):
         _become_root_of(int(ids.removeprefix(NAMESPACE)))
         ids = ""
@@ -96,7 +96,7 @@ def _place(ids: str, root: str, path: str, keep: str, owner: str, zstd: str) -> 
     extract(
         source.StreamSource(chunks),
         path,
-        no_overwrite_dir_non_dir=keep == "1",
+        no_overwrite_dir_non_dir=no_overwrite == "1",
         owner=(int(uid), int(gid)) if colon else None,
         ids=IdMaps.from_text(ids),
     )
@@ -115,10 +115,10 @@ def _become_root_of(namespace: int) -> None:
     os.setresuid(0, 0, 0)
 
 
-def _changes(placeholders: str, upper: str, *lowers: str) -> None:
+def _list_changes(placeholders: str, upper: str, *lowers: str) -> None:
     from engine.adapters.trees.changes import ChangeScanner  # noqa: PLC0415 per operation
 
-    scanner = ChangeScanner(_places(placeholders))
+    scanner = ChangeScanner(_parse_placeholders(placeholders))
     scanner.scan(*_open_all(upper, lowers))
     text = b"".join(b"%d%s\0" % (kind, path) for path, kind in scanner.changes)
     view = memoryview(text)
@@ -126,13 +126,13 @@ def _changes(placeholders: str, upper: str, *lowers: str) -> None:
         view = view[os.write(1, view) :]
 
 
-def _layer(ids: str, placeholders: str, upper: str, *lowers: str) -> None:
+def _pack_layer(ids: str, placeholders: str, upper: str, *lowers: str) -> None:
     from engine.adapters.trees import changes  # noqa: PLC0415 per operation
     from engine.adapters.trees.pack import Packer  # noqa: PLC0415 per operation
     from engine.adapters.trees.tarwriter import TarOutput  # noqa: PLC0415 per operation
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
 
-    scanner = changes.ChangeScanner(_places(placeholders))
+    scanner = changes.ChangeScanner(_parse_placeholders(placeholders))
     root, below = _open_all(upper, lowers)
     scanner.scan(root, below)
     output = TarOutput(1)
@@ -140,19 +140,19 @@ def _layer(ids: str, placeholders: str, upper: str, *lowers: str) -> None:
     output.finish()
 
 
-def _places(text: str) -> frozenset[bytes]:
+def _parse_placeholders(text: str) -> frozenset[bytes]:
     return frozenset(os.fsencode(text).split(b"\n"))
 
 
 def _open_all(upper: str, lowers: tuple[str, ...]) -> tuple[int, list[int]]:
     flags = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
-    opened = [os.open(each, flags) for each in (upper, *lowers)]
+    opened = [os.open(path, flags) for path in (upper, *lowers)]
     chroot_into(opened[0])
     return opened[0], opened[1:]
 
 
 def chroot_into(root: int) -> None:
-    """Lock the process, or a thread with its own working directory, into an open directory."""
+    """Chroot the process, or a thread with its own working directory, into an open directory."""
     os.fchdir(root)
     os.chroot(".")
     os.chdir("/")
@@ -160,15 +160,15 @@ def chroot_into(root: int) -> None:
 
 
 def format_error(error: Exception) -> str:
-    """Return the line that reports an error: its kind, a blank, a text."""
+    """Return the line that reports an error: its kind, a space, and a message."""
     if isinstance(error, MemoryError):
         return "invalid the tar needs too much memory to unpack"
     if not isinstance(error, OSError):
         return f"invalid {error}"
-    return f"{_KINDS.get(error.errno or 0, 'io')} {_words(error)}"
+    return f"{_KINDS.get(error.errno or 0, 'io')} {_error_text(error)}"
 
 
-def _words(error: OSError) -> str:
+def _error_text(error: OSError) -> str:
     name = error.filename
     if isinstance(name, bytes):
         name = name[:200].decode(errors="replace")
@@ -176,10 +176,10 @@ def _words(error: OSError) -> str:
     return f"{name}: {text}" if name else text
 
 
-_VERBS: dict[str, Callable[..., None]] = {
+_OPERATIONS: dict[str, Callable[..., None]] = {
     "pack": _pack,
-    "tree": _tree,
-    "place": _place,
-    "changes": _changes,
-    "layer": _layer,
+    "tree": _pack_rootfs,
+    "place": _extract,
+    "changes": _list_changes,
+    "layer": _pack_layer,
 }

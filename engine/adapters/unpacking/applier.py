@@ -107,7 +107,7 @@ class LayerApplier:
         if self._ids is None:
             return
         try:
-            entry.uid, entry.gid = self._ids.outside(entry.uid, entry.gid)
+            entry.uid, entry.gid = self._ids.to_host(entry.uid, entry.gid)
         except NotMapped as error:
             raise TarError(f"{_shown(entry.name)}: {error}") from None
         if _CAPABILITY in entry.xattrs:

@@ -192,7 +192,7 @@ async def _end(process: _Process, bundle: Path) -> None:
     """
     loop = asyncio.get_running_loop()
     until = loop.time() + _PATIENCE_S
-    while not pidfd.has_ended(process.descriptor):
+    while not pidfd.has_exited(process.descriptor):
         if loop.time() > until:
             log.warning("build.runtime_killed", bundle=str(bundle))
             with contextlib.suppress(ProcessLookupError):

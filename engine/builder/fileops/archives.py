@@ -12,7 +12,7 @@ import os
 import resource
 import stat
 
-from engine.adapters.mounts import own_mounts
+from engine.adapters.mounts import unshare_mounts
 from engine.adapters.trees.extract import extract
 from engine.adapters.unpacking import tar
 from engine.adapters.unpacking.source import (
@@ -126,7 +126,7 @@ class Unpacker:
         """Make the tree this process's root, with the layer mounted over what is below it."""
         root = self._upper
         if self._below:
-            own_mounts()
+            unshare_mounts()
             os.chdir(self._scratch)
             os.mkdir("work")
             os.mkdir("root")

@@ -61,8 +61,8 @@ class Look:
         if self._owner is not None:
             return self._owner
         if self._ids and None in {
-            self._ids.users.inside(owner[0]),
-            self._ids.groups.inside(owner[1]),
+            self._ids.users.to_container(owner[0]),
+            self._ids.groups.to_container(owner[1]),
         }:
             return self._ids.root
         return owner

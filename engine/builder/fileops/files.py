@@ -195,7 +195,7 @@ def _owner(spec: str, below: int, ids: IdMaps | None) -> tuple[int, int]:
     )
     owner = resolve_owner(spec, passwd, group)
     try:
-        return ids.outside(*owner) if ids else owner
+        return ids.to_host(*owner) if ids else owner
     except NotMapped as error:
         raise InvalidArgument(str(error)) from error
 

@@ -70,7 +70,7 @@ def copy(
     Errors:  MissingPath, Refused, InvalidArgument, OSError.
     """
     maps = IdMaps.from_text(ids)
-    inside = maps.inside(*owner) if maps and owner else owner
+    inside = maps.to_container(*owner) if maps and owner else owner
     top = Place.top(layer[0], layer[1])
     try:
         copier = Copier(top, Look(owner, ModeChange(mode) if mode else None, maps))

@@ -169,9 +169,9 @@ class StepSnapshotter(OverlaySnapshotter):
         try:
             self._link_by_chain[layer_id] = self._commit(staging, layer_id)
         except OSError:
-            self._trash.take(staging)
+            self._trash.discard(staging)
             raise
-        self._trash.take(tree)
+        self._trash.discard(tree)
         self._rootfs_links.pop(tree_id, None)
 
     def _rename(self, layer_id: str, chain_id: str, link: str) -> None:
@@ -180,7 +180,7 @@ class StepSnapshotter(OverlaySnapshotter):
         )
         fresh = self._links / f"new-{secrets.token_hex(4)}"
         fresh.symlink_to(f"../{after.name}/diff")
-        self._trash.take(after)
+        self._trash.discard(after)
         with self._rename_lock:
             before.rename(after)
             fresh.rename(self._links / link)

@@ -70,7 +70,7 @@ class SourceCache:
 
     def discard_staging(self, staging: Path) -> None:
         """Delete a staging directory."""
-        self._trash.take(staging)
+        self._trash.discard(staging)
 
     async def commit(self, staging: Path, metadata: SourceMetadata) -> None:
         """Turn a staging directory into a cache entry. Errors: OSError."""
@@ -124,7 +124,7 @@ class SourceCache:
         """Delete a replaced or removed entry, unless it is still leased."""
         if name in self._entries and not self._users[name]:
             del self._entries[name], self._users[name]
-            self._trash.take(self._root / name)
+            self._trash.discard(self._root / name)
 
     def _load(self) -> dict[str, SourceMetadata]:
         """Load the entries of earlier runs, and delete incomplete ones."""
@@ -136,7 +136,7 @@ class SourceCache:
                 content = (directory / "about.json").read_bytes()
                 entries[directory.name] = msgspec.json.decode(content, type=SourceMetadata)
             except (OSError, msgspec.MsgspecError):
-                self._trash.take(directory)
+                self._trash.discard(directory)
         return entries
 
 

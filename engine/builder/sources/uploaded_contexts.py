@@ -46,7 +46,7 @@ class UploadedContexts:
         self._trash.sweep()
         for path in root.iterdir():
             if path.name != _TRASH:
-                self._trash.take(path)
+                self._trash.discard(path)
 
     def close(self) -> None:
         """Stop the background deletion; it resumes at the next start."""
@@ -70,7 +70,7 @@ class UploadedContexts:
                 await self._unpack(files, chunks, is_classic)
             yield UploadedClient(files, ignored, credentials)
         finally:
-            self._trash.take(directory)
+            self._trash.discard(directory)
 
     async def _unpack(self, files: Path, chunks: AsyncIterator[bytes], is_classic: bool) -> None:
         head = await _read_head(chunks, BLOCK)

@@ -1,1 +1,1 @@
-"""States and rules of containers, and how they are shown."""
+"""Container states, validation rules and status texts."""

@@ -20,14 +20,14 @@ _PORT_KEYS = frozenset({"expose", "publish"})
 _PRUNE_KEYS = frozenset({"until", "label", "label!"})
 _STATUSES = frozenset(Status)
 _HEALTH = frozenset({"none", "starting", "healthy", "unhealthy"})
-_PORTS = 65536
+_PORT_COUNT = 65536
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FilterAttributes:
     """The attributes of a container that filters compare.
 
-    `images` are the ids of its image and of those that it was made from. `volumes` are names,
+    `images` are the ids of its image and of that image's ancestors. `volumes` are the names,
     sources and destinations of mounts. `exposed` and `published` are container ports, "80/tcp".
     """
 
@@ -48,14 +48,14 @@ class FilterAttributes:
 
 @dataclass(frozen=True, slots=True)
 class ResolvedFilters:
-    """Filter values that name other objects, looked up before: image ids, creation times."""
+    """Filter values that refer to other objects, resolved in advance: the `ancestor` image ids."""
 
     images: Collection[str] = field(default=())
 
 
 def check_list(filters: ContainerFilters) -> None:
-    """Accept the filters of GET /containers/json. Errors: InvalidFilter, InvalidArgument."""
-    _check_keys(filters, _ORDER_KEYS | _PORT_KEYS | _TESTS.keys())
+    """Validate the filters of GET /containers/json. Errors: InvalidFilter, InvalidArgument."""
+    _check_keys(filters, _ORDER_KEYS | _PORT_KEYS | _PREDICATES.keys())
     for value in filters.get("status", ()):
         if value not in _STATUSES:
             raise InvalidArgument(
@@ -66,15 +66,15 @@ def check_list(filters: ContainerFilters) -> None:
         if value not in _HEALTH:
             raise InvalidFilter(f"health={value}")
     for value in filters.get("exited", ()):
-        _number(value, f"exited={value}")
+        _parse_number(value, f"exited={value}")
     for key in _PORT_KEYS:
         for value in filters.get(key, ()):
-            _port_range(value)
-    _wants_tasks(filters.get("is-task", ()))
+            _parse_port_range(value)
+    _parse_is_task(filters.get("is-task", ()))
 
 
 def check_prune(filters: ContainerFilters) -> None:
-    """Accept the filters of POST /containers/prune. Errors: InvalidFilter."""
+    """Validate the filters of POST /containers/prune. Errors: InvalidFilter."""
     _check_keys(filters, _PRUNE_KEYS)
     if len(filters.get("until", ())) > 1:
         raise InvalidArgument("more than one until filter specified")
@@ -85,7 +85,9 @@ def includes_stopped(filters: ContainerFilters) -> bool:
     return bool(filters.get("status"))
 
 
-def matches(facet: FilterAttributes, filters: ContainerFilters, resolved: ResolvedFilters) -> bool:
+def matches(
+    container: FilterAttributes, filters: ContainerFilters, resolved: ResolvedFilters
+) -> bool:
     """Return whether a container matches every key: any value of it, but all values of labels.
 
     As in Docker, `expose` and `publish` count as one key. The caller compares `before` and `since`,
@@ -93,28 +95,28 @@ def matches(facet: FilterAttributes, filters: ContainerFilters, resolved: Resolv
     """
     exposed, published = filters.get("expose", ()), filters.get("publish", ())
     if (exposed or published) and not (
-        _has_port(facet.exposed, exposed) or _has_port(facet.published, published)
+        _has_port(container.exposed, exposed) or _has_port(container.published, published)
     ):
         return False
     return all(
-        _TESTS[key](facet, values, resolved)
+        _PREDICATES[key](container, values, resolved)
         for key, values in filters.items()
-        if values and key in _TESTS
+        if values and key in _PREDICATES
     )
 
 
-def _check_keys(filters: ContainerFilters, known: Collection[str]) -> None:
+def _check_keys(filters: ContainerFilters, allowed: Collection[str]) -> None:
     for key in filters:
-        if key not in known:
+        if key not in allowed:
             raise InvalidFilter(key)
 
 
-def _fits_name(facet: FilterAttributes, patterns: Collection[str]) -> bool:
+def _matches_name(container: FilterAttributes, patterns: Collection[str]) -> bool:
     """Match the name with and without its leading slash."""
-    return fits_any(facet.name, patterns) or fits_any(f"/{facet.name}", patterns)
+    return fits_any(container.name, patterns) or fits_any(f"/{container.name}", patterns)
 
 
-def _fits_id(container_id: str, values: Collection[str]) -> bool:
+def _matches_id(container_id: str, values: Collection[str]) -> bool:
     """Match a prefix or a pattern; plain digits must not select an id by its middle."""
     patterns = [value for value in values if value and not value.isalnum()]
     return _has_prefix([container_id], values) or fits_any(container_id, patterns)
@@ -124,29 +126,29 @@ def _has_prefix(ids: Collection[str], prefixes: Collection[str]) -> bool:
     return any(prefix and full.startswith(prefix) for full in ids for prefix in prefixes)
 
 
-def _wants_tasks(values: Collection[str]) -> bool | None:
+def _parse_is_task(values: Collection[str]) -> bool | None:
     return Filters({"is-task": values}).flag("is-task")
 
 
-def _number(text: str, shown: str) -> int:
+def _parse_number(text: str, label: str) -> int:
     digits = text[1:] if text.startswith(("+", "-")) else text
     if not (digits.isascii() and digits.isdecimal() and len(digits) <= 10):
-        raise InvalidFilter(shown)
+        raise InvalidFilter(label)
     return int(text)
 
 
-def _port_range(text: str) -> tuple[int, int, str]:
+def _parse_port_range(text: str) -> tuple[int, int, str]:
     numbers, _, protocol = text.partition("/")
     first, dash, last = numbers.partition("-")
-    low = _number(first, text)
-    high = _number(last, text) if dash else low
-    if not 0 <= low <= high < _PORTS:
+    low = _parse_number(first, text)
+    high = _parse_number(last, text) if dash else low
+    if not 0 <= low <= high < _PORT_COUNT:
         raise InvalidArgument(f"invalid filter: invalid port range: {text}")
     return low, high, protocol.lower() or "tcp"
 
 
 def _has_port(ports: Collection[str], filters: Collection[str]) -> bool:
-    ranges = [_port_range(each) for each in filters]
+    ranges = [_parse_port_range(text) for text in filters]
     for port in ports:
         number, _, protocol = port.partition("/")
         for low, high, kind in ranges:
@@ -155,22 +157,22 @@ def _has_port(ports: Collection[str], filters: Collection[str]) -> bool:
     return False
 
 
-_Test = Callable[[FilterAttributes, Collection[str], ResolvedFilters], bool]
-_TESTS: Mapping[str, _Test] = {
-    "id": lambda facet, values, _: _fits_id(facet.id, values),
-    "name": lambda facet, values, _: _fits_name(facet, values),
-    "status": lambda facet, values, _: facet.status in values,
-    "exited": lambda facet, values, _: (
-        facet.status in {Status.EXITED, Status.DEAD}
-        and facet.exit_code in {int(each) for each in values}
+_Predicate = Callable[[FilterAttributes, Collection[str], ResolvedFilters], bool]
+_PREDICATES: Mapping[str, _Predicate] = {
+    "id": lambda container, values, _: _matches_id(container.id, values),
+    "name": lambda container, values, _: _matches_name(container, values),
+    "status": lambda container, values, _: container.status in values,
+    "exited": lambda container, values, _: (
+        container.status in {Status.EXITED, Status.DEAD}
+        and container.exit_code in {int(text) for text in values}
     ),
-    "health": lambda facet, values, _: facet.health in values,
-    "label": lambda facet, values, _: has_labels(facet.labels, values),
-    "ancestor": lambda facet, _, resolved: bool(set(facet.images) & set(resolved.images)),
-    "network": lambda facet, values, _: (
-        bool(set(facet.networks) & set(values)) or _has_prefix(facet.network_ids, values)
+    "health": lambda container, values, _: container.health in values,
+    "label": lambda container, values, _: has_labels(container.labels, values),
+    "ancestor": lambda container, _, resolved: bool(set(container.images) & set(resolved.images)),
+    "network": lambda container, values, _: (
+        bool(set(container.networks) & set(values)) or _has_prefix(container.network_ids, values)
     ),
-    "volume": lambda facet, values, _: bool(set(facet.volumes) & set(values)),
+    "volume": lambda container, values, _: bool(set(container.volumes) & set(values)),
     "isolation": lambda *_: True,
-    "is-task": lambda facet, values, _: facet.is_task == _wants_tasks(values),
+    "is-task": lambda container, values, _: container.is_task == _parse_is_task(values),
 }

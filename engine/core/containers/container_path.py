@@ -1,4 +1,4 @@
-"""Paths in containers with the rules of `docker cp`, and their description in the API."""
+"""Container paths under the rules of `docker cp`, and the API's path stat header."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _SPECIAL = ((stat.S_ISUID, _SETUID), (stat.S_ISGID, _SETGID), (stat.S_ISVTX, _ST
 
 
 class PathMissing(NotFound):
-    """A tree has no such path."""
+    """The path does not exist in the rootfs."""
 
     def __init__(self, path: str) -> None:
         super().__init__(f"Could not find the file {path}")
@@ -40,21 +40,21 @@ class NoFileInContainer(NotFound):
 
 
 class NotADirectoryPath(InvalidArgument):
-    """A path continues after a file."""
+    """A parent in the path is not a directory."""
 
     def __init__(self, path: str) -> None:
         super().__init__(f"{path}: not a directory")
 
 
 class TargetReadOnly(Forbidden):
-    """The target cannot be written. The text is for volumes; `RootReadOnly` is for the rest."""
+    """The target is read-only. The message is for volumes; see `RootReadOnly` for the rootfs."""
 
     def __init__(self) -> None:
         super().__init__("mounted volume is marked read-only")
 
 
 class RootReadOnly(Forbidden):
-    """The container's own tree cannot be written."""
+    """The container's rootfs is read-only."""
 
     def __init__(self) -> None:
         super().__init__("container rootfs is marked read-only")
@@ -88,20 +88,20 @@ def absolute_path(path: str) -> str:
 
 
 def base_name(path: str) -> str:
-    """Return the last part of an absolute path, with which the names in its tar begin."""
+    """Return the last component of an absolute path; the entries of its tar start with it."""
     return path.rstrip("/").rpartition("/")[2] or "/"
 
 
 def go_mode(mode: int) -> int:
     """Return st_mode as Go's os.FileMode, which the API uses."""
     bits = mode & 0o777 | _KINDS.get(stat.S_IFMT(mode), 0)
-    for ours, theirs in _SPECIAL:
-        if mode & ours:
-            bits |= theirs
+    for posix_bit, go_bit in _SPECIAL:
+        if mode & posix_bit:
+            bits |= go_bit
     return bits
 
 
 def stat_header(name: str, size: int, mode: int, mtime_ns: int, link_target: str) -> str:
     """Return the header's value: base64 of JSON. `mode` is st_mode."""
-    described = PathStat(name, size, go_mode(mode), f"{format_utc(mtime_ns)}Z", link_target)
-    return base64.b64encode(msgspec.json.encode(described)).decode()
+    path_stat = PathStat(name, size, go_mode(mode), f"{format_utc(mtime_ns)}Z", link_target)
+    return base64.b64encode(msgspec.json.encode(path_stat)).decode()

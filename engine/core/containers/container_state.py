@@ -1,7 +1,8 @@
-"""The life cycle of a container as one table: which event leads from which status to which.
+"""The container state machine: a table of transitions by status and event.
 
-A missing cell is an error, with Docker's message, on which scripts match. Source of statuses:
-Engine API 1.56, ContainerState.Status.
+A missing transition is an error with Docker's message, because scripts match on it.
+
+Source:  Engine API 1.56, ContainerState.Status.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from api.errors import Conflict, NotModified
 
 
 class Status(StrEnum):
-    """The status of a container in its life cycle."""
+    """The status of a container in its lifecycle."""
 
     CREATED = "created"
     RUNNING = "running"
@@ -28,11 +29,11 @@ class Status(StrEnum):
 
 
 class LifecycleEvent(StrEnum):
-    """An event in a container's life cycle.
+    """An event in a container's lifecycle.
 
     `start`: a request to start; `started`: its process runs; `fail`: the start failed; `exit`: it
-    ended; `back_off`: it ended and will be restarted; `give_up`: the pending restart is cancelled;
-    `signal`: a request that needs a running process.
+    exited; `back_off`: it exited and will be restarted; `give_up`: the pending restart is
+    cancelled; `signal`: a request that needs a running process.
     """
 
     START = "start"
@@ -118,10 +119,10 @@ TRANSITIONS: Mapping[tuple[Status, LifecycleEvent], Status] = {
 
 def next_status(status: Status, event: LifecycleEvent, container_id: str) -> Status:
     """Return the next status. Errors: Conflict or NotModified with Docker's message."""
-    found = TRANSITIONS.get((status, event))
-    if found is None:
+    target = TRANSITIONS.get((status, event))
+    if target is None:
         raise transition_error(status, event, container_id)
-    return found
+    return target
 
 
 def apply_event(

@@ -1,4 +1,4 @@
-"""Refuse invalid requests to create a container, before anything is created.
+"""Reject invalid requests to create a container, before anything is created.
 
 Limits and mounts have their own rules (oci_limits, mount_points). Messages are Docker's.
 """
@@ -11,17 +11,17 @@ from engine.core.containers import restart
 from engine.core.containers.signals import parse_signal
 from engine.core.logs.log_options import check_log
 
-_LONGEST_HOST_NAME_BYTES = 64  # sethostname(2)
-# Each is parsed on the event loop.
+_MAX_HOSTNAME_BYTES = 64  # sethostname(2)
+# Bounded because every entry is parsed on the event loop.
 _MOUNT_LIMIT = 2000
 _EXTRA_HOST_LIMIT = 10_000
-_ALIASED = ("", "default")
+_DEFAULT_MODES = ("", "default")
 
 
 def network_mode(host_config: HostConfig) -> str:
-    """Return the network mode, "bridge" for the default; "nat" and "default" mean bridge too."""
+    """Return the network mode, with "" and "default" replaced by "bridge"."""
     mode = host_config.NetworkMode
-    return "bridge" if mode in _ALIASED else mode
+    return "bridge" if mode in _DEFAULT_MODES else mode
 
 
 def joined_container(mode: str) -> str | None:
@@ -31,13 +31,13 @@ def joined_container(mode: str) -> str | None:
 
 
 def check(config: ContainerConfig, host_config: HostConfig) -> None:
-    """Refuse contradictory options. Errors: InvalidArgument."""
+    """Reject contradictory options. Errors: InvalidArgument."""
     _check_counts(host_config)
     _check_config(config)
     restart.check(host_config.RestartPolicy, auto_remove=host_config.AutoRemove)
     _check_network(config, host_config)
     _check_namespaces(config, host_config)
-    _check_missing_parts(host_config)
+    _check_unsupported(host_config)
     _check_links(host_config)
     if "" in (host_config.Annotations or {}):
         raise InvalidArgument(
@@ -57,7 +57,7 @@ def _check_counts(host_config: HostConfig) -> None:
 
 
 def check_remapped(host_config: HostConfig) -> None:
-    """Refuse options that are impossible in a container's own user namespace.
+    """Reject options that are impossible in a container's own user namespace.
 
     Errors:  InvalidArgument.
     """
@@ -78,7 +78,7 @@ def check_remapped(host_config: HostConfig) -> None:
         )
 
 
-def _check_missing_parts(host_config: HostConfig) -> None:
+def _check_unsupported(host_config: HostConfig) -> None:
     if host_config.StorageOpt:
         raise InvalidArgument(
             "--storage-opt is supported only for overlay over xfs with 'pquota' mount option"
@@ -91,27 +91,26 @@ def _check_config(config: ContainerConfig) -> None:
             f"the working directory '{config.WorkingDir}' is invalid, "
             "it needs to be an absolute path"
         )
-    for each in config.Env or []:
-        if not each or each.startswith("="):
-            raise InvalidArgument(f"invalid environment variable: {each}")
-        if "\0" in each:
+    for variable in config.Env or []:
+        if not variable or variable.startswith("="):
+            raise InvalidArgument(f"invalid environment variable: {variable}")
+        if "\0" in variable:
             raise InvalidArgument("invalid environment variable: it contains a NUL character")
-    if any("\0" in word for word in [*(config.Entrypoint or []), *(config.Cmd or [])]):
+    if any("\0" in arg for arg in [*(config.Entrypoint or []), *(config.Cmd or [])]):
         raise InvalidArgument("invalid command: a word contains a NUL character")
     if config.StopSignal:
         parse_signal(config.StopSignal)
-    _check_host_name(config)
+    _check_hostname(config)
     _check_health(config)
 
 
-def _check_host_name(config: ContainerConfig) -> None:
-    """Refuse names that the kernel rejects, or that would break a line of /etc/hosts."""
-    if len(config.Hostname.encode()) > _LONGEST_HOST_NAME_BYTES:
+def _check_hostname(config: ContainerConfig) -> None:
+    """Reject names that the kernel rejects, or that would break a line of /etc/hosts."""
+    if len(config.Hostname.encode()) > _MAX_HOSTNAME_BYTES:
         raise InvalidArgument(
-            f"invalid hostname: {config.Hostname}: "
-            f"it is longer than {_LONGEST_HOST_NAME_BYTES} bytes"
+            f"invalid hostname: {config.Hostname}: it is longer than {_MAX_HOSTNAME_BYTES} bytes"
         )
-    if any(letter in config.Hostname + config.Domainname for letter in "\0\n"):
+    if any(character in config.Hostname + config.Domainname for character in "\0\n"):
         raise InvalidArgument("invalid hostname: it contains a NUL character or a line break")
 
 

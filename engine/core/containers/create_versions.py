@@ -51,11 +51,11 @@ def upgrade_request(
     if version < _CONSOLE_SIZE_SINCE:
         host = replace(host, ConsoleSize=HostConfig().ConsoleSize)
     if version < _STRICT_MOUNTS_SINCE and host.Mounts:
-        host = replace(host, Mounts=[_with_own_options(each) for each in host.Mounts])
+        host = replace(host, Mounts=[_without_foreign_options(mount) for mount in host.Mounts])
     for mount in host.Mounts or []:
         _check_mount(mount, version)
-    host, binding_warnings = _with_bindings(host, version)
-    warnings += [*_deprecations(request, host, version), *binding_warnings]
+    host, binding_warnings = _fill_empty_bindings(host, version)
+    warnings += [*_deprecation_warnings(request, host, version), *binding_warnings]
     return replace(request, HostConfig=host), warnings
 
 
@@ -64,8 +64,8 @@ def _check_endpoints(request: ContainerCreateRequest, version: Version) -> None:
     endpoints = (networking.EndpointsConfig if networking else None) or {}
     mode = network_mode(host)
     if version >= _ENDPOINTS_SINCE:
-        own = endpoints.get(mode)
-        addresses = {request.MacAddress or "", own.MacAddress if own else ""} - {""}
+        primary = endpoints.get(mode)
+        addresses = {request.MacAddress or "", primary.MacAddress if primary else ""} - {""}
         if len({address.lower() for address in addresses}) > 1:
             raise InvalidArgument(
                 "the container-wide MAC address must match the endpoint-specific MAC address for "
@@ -94,7 +94,9 @@ def _check_mount(mount: Mount, version: Version) -> None:
             raise InvalidArgument(f"{feature} needs API v{spell(since)} or newer")
 
 
-def _deprecations(request: ContainerCreateRequest, host: HostConfig, version: Version) -> list[str]:
+def _deprecation_warnings(
+    request: ContainerCreateRequest, host: HostConfig, version: Version
+) -> list[str]:
     warnings = []
     if request.MacAddress and version >= _ENDPOINTS_SINCE:
         warnings.append(
@@ -118,7 +120,7 @@ def _is_volume_without_driver(mount: Mount) -> bool:
     return mount.Type == "volume" and not (driver and driver.Name)
 
 
-def _with_own_options(mount: Mount) -> Mount:
+def _without_foreign_options(mount: Mount) -> Mount:
     """Return a mount without the options of other types, which old versions ignored."""
     return replace(
         mount,
@@ -128,13 +130,13 @@ def _with_own_options(mount: Mount) -> Mount:
     )
 
 
-def _with_bindings(host: HostConfig, version: Version) -> tuple[HostConfig, list[str]]:
-    """Return the ports; an empty list of bindings becomes a binding to any free host port."""
+def _fill_empty_bindings(host: HostConfig, version: Version) -> tuple[HostConfig, list[str]]:
+    """Replace each empty list of port bindings with a binding to any free host port."""
     bindings = host.PortBindings or {}
-    empty = sorted(port for port, wanted in bindings.items() if not wanted)
+    empty = sorted(port for port, requested in bindings.items() if not requested)
     if not empty:
         return host, []
-    filled = {port: wanted or [PortBinding()] for port, wanted in bindings.items()}
+    filled = {port: requested or [PortBinding()] for port, requested in bindings.items()}
     warnings = []
     if version >= _WARNS_OF_EMPTY_BINDINGS_SINCE:
         warnings.append(

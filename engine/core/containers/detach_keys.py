@@ -1,4 +1,4 @@
-r"""Keys that detach from a terminal without ending its process: parse them, and find them in input.
+r"""Parse detach key sequences, and detect them in a terminal's input.
 
 Source: Engine API, `detachKeys`: single characters, or `ctrl-` with one of a-z @ [ \ ] ^ _.
 """
@@ -38,32 +38,32 @@ def parse_detach_keys(text: str) -> bytes:
 class DetachFilter:
     """Searches one terminal's input for the sequence, however the input is split.
 
-    The beginning of a possible sequence is held back until the next keys decide, so that the
-    process never sees the keys that detach.
+    A partial match is held back until more input decides it, so the process never sees the detach
+    keys.
     """
 
     def __init__(self, sequence: bytes) -> None:
         assert sequence
         self._sequence = sequence
-        self._held = b""
+        self._pending = b""
 
     def feed(self, data: bytes) -> tuple[bytes, bool]:
         """Return (input to pass on, whether the sequence was typed); input after it is dropped."""
-        data = self._held + data
+        data = self._pending + data
         end = data.find(self._sequence)
         if end >= 0:
-            self._held = b""
+            self._pending = b""
             return data[:end], True
-        kept = self._beginning_at_end_of(data)
-        self._held = data[len(data) - kept :]
-        return data[: len(data) - kept], False
+        prefix_length = self._partial_match_length(data)
+        self._pending = data[len(data) - prefix_length :]
+        return data[: len(data) - prefix_length], False
 
     def finish(self) -> bytes:
         """Return the input held back so far, at its end."""
-        held, self._held = self._held, b""
+        held, self._pending = self._pending, b""
         return held
 
-    def _beginning_at_end_of(self, data: bytes) -> int:
+    def _partial_match_length(self, data: bytes) -> int:
         for length in range(min(len(self._sequence) - 1, len(data)), 0, -1):
             if data.endswith(self._sequence[:length]):
                 return length

@@ -8,7 +8,7 @@ from ipaddress import IPv6Address, ip_address
 from api.addresses import has_plain_zone
 from api.errors import InvalidArgument
 
-_STUB = "127.0.0.53"
+_SYSTEMD_STUB = "127.0.0.53"
 DEFAULT_NAMESERVERS = ("8.8.8.8", "8.8.4.4")
 HOST_GATEWAY = "host-gateway"
 
@@ -55,24 +55,28 @@ def with_addresses(text: str, hostname: str, domainname: str, addresses: Iterabl
 
 
 def _own_names(hostname: str, domainname: str) -> str:
-    """Return the full name, the host name, and its first label, each once."""
+    """Return the full name, the hostname, and its first label, each once."""
     full = f"{hostname}.{domainname}" if domainname else hostname
     return " ".join(dict.fromkeys([full, hostname, hostname.partition(".")[0]]))
 
 
 def without_addresses(text: str, addresses: Iterable[str]) -> str:
     """Return a hosts file without the lines of these addresses; other lines stay unchanged."""
-    gone = set(addresses)
+    removed = set(addresses)
     lines = text.splitlines(keepends=True)
-    return "".join(line for line in lines if line.split(maxsplit=1)[:1] not in [[a] for a in gone])
+    return "".join(
+        line
+        for line in lines
+        if line.split(maxsplit=1)[:1] not in [[address] for address in removed]
+    )
 
 
 def parse_extra_host(entry: str) -> tuple[str, str]:
     """Return (name, address) of an --add-host entry. Errors: InvalidArgument."""
-    name, found, address = entry.partition("=")
-    if not found:
-        name, found, address = entry.partition(":")
-    if not found or not name or any(letter.isspace() for letter in name):
+    name, separator, address = entry.partition("=")
+    if not separator:
+        name, separator, address = entry.partition(":")
+    if not separator or not name or any(character.isspace() for character in name):
         raise InvalidArgument(f'bad format for add-host: "{entry}"')
     if address == HOST_GATEWAY:
         return name, address
@@ -83,7 +87,7 @@ def parse_extra_host(entry: str) -> tuple[str, str]:
 
 
 def check_etc_entries(extra_hosts: Sequence[str], dns: Sequence[str]) -> None:
-    """Refuse entries that are invalid, or would add words or lines to their file.
+    """Reject entries that are invalid, or would add words or lines to their file.
 
     Errors:  InvalidArgument.
     """
@@ -101,7 +105,7 @@ def uses_only_systemd_stub(host_text: str) -> bool:
 
     Source:  systemd-resolved.service(8): it lists its own upstream servers in another file.
     """
-    return _parse(host_text)[0] == [_STUB]
+    return _parse_resolv_conf(host_text)[0] == [_SYSTEMD_STUB]
 
 
 def resolv_conf(
@@ -116,32 +120,36 @@ def resolv_conf(
     """Return /etc/resolv.conf: the host's, with requested settings in place of its own.
 
     A container with its own network cannot reach a resolver on the host's loopback or in a
-    link-local zone: these are left out, and if none is left, Docker's public defaults are used.
-    The search domain "." means none. With a `resolver` of the engine, that is the only one in the
-    file, and it asks the others (`nameservers`); names without a dot are complete then (ndots:0).
+    link-local zone: these are omitted, and if none is left, Docker's public defaults are used.
+    The search domain "." means none. `resolver` is the embedded DNS server: it is then the only
+    server in the file, forwards to the others (`nameservers`), and needs ndots:0.
     """
-    host_servers, host_search, host_options = _parse(host_text)
+    host_servers, host_search, host_options = _parse_resolv_conf(host_text)
     servers = [resolver] if resolver else list(dns) or host_servers
     if not resolver and not dns and not in_host_mode:
-        servers = [each for each in servers if _is_reachable(each)] or list(DEFAULT_NAMESERVERS)
+        servers = [server for server in servers if _is_reachable(server)] or list(
+            DEFAULT_NAMESERVERS
+        )
     domains = list(search) or host_search
-    words = list(options) or host_options
-    if resolver and not any(each.startswith("ndots:") for each in words):
-        words = [*words, "ndots:0"]
+    resolver_options = list(options) or host_options
+    if resolver and not any(option.startswith("ndots:") for option in resolver_options):
+        resolver_options = [*resolver_options, "ndots:0"]
     lines = [f"nameserver {server}" for server in servers]
     if domains and domains != ["."]:
-        lines.append(f"search {' '.join(each for each in domains if each != '.')}")
-    if words:
-        lines.append(f"options {' '.join(words)}")
+        lines.append(f"search {' '.join(domain for domain in domains if domain != '.')}")
+    if resolver_options:
+        lines.append(f"options {' '.join(resolver_options)}")
     return "\n".join(lines) + "\n"
 
 
 def nameservers(host_text: str, dns: Sequence[str] = ()) -> tuple[str, ...]:
     """Return the upstream servers of the engine's resolver: the requested ones, or the host's.
 
-    These may be on the host's loopback. Addresses with a zone and invalid words are left out.
+    These may be on the host's loopback. Addresses with a zone and invalid entries are omitted.
     """
-    return tuple(each for each in dns or _parse(host_text)[0] if _is_address(each))
+    return tuple(
+        server for server in dns or _parse_resolv_conf(host_text)[0] if _is_address(server)
+    )
 
 
 def _is_address(text: str) -> bool:
@@ -152,7 +160,7 @@ def _is_address(text: str) -> bool:
     return not (isinstance(address, IPv6Address) and address.scope_id)
 
 
-def _parse(text: str) -> tuple[list[str], list[str], list[str]]:
+def _parse_resolv_conf(text: str) -> tuple[list[str], list[str], list[str]]:
     servers: list[str] = []
     search: list[str] = []
     options: list[str] = []
@@ -162,8 +170,8 @@ def _parse(text: str) -> tuple[list[str], list[str], list[str]]:
                 servers.append(address)
             case ["search" | "domain", *names]:
                 search = names
-            case ["options", *words]:
-                options += words
+            case ["options", *values]:
+                options += values
     return servers, search, options
 
 

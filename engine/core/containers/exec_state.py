@@ -1,4 +1,4 @@
-"""The life cycle of an exec instance as a table; a missing cell is an error in Docker's words."""
+"""The state machine of an exec instance; an invalid start gets Docker's error message."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class ExecPhase(StrEnum):
 
 
 class ExecEvent(StrEnum):
-    """An event in an instance's life cycle."""
+    """An event in an instance's lifecycle."""
 
     START = "start"
     STARTED = "started"
@@ -28,7 +28,7 @@ class ExecEvent(StrEnum):
     EXITED = "exited"
 
 
-_TABLE: dict[tuple[ExecPhase, ExecEvent], ExecPhase] = {
+_TRANSITIONS: dict[tuple[ExecPhase, ExecEvent], ExecPhase] = {
     (ExecPhase.CREATED, ExecEvent.START): ExecPhase.STARTING,
     (ExecPhase.STARTING, ExecEvent.STARTED): ExecPhase.RUNNING,
     (ExecPhase.STARTING, ExecEvent.FAILED): ExecPhase.EXITED,
@@ -37,7 +37,7 @@ _TABLE: dict[tuple[ExecPhase, ExecEvent], ExecPhase] = {
 
 
 class ExecState(Struct, frozen=True):
-    """The phase with its details; `exit_code` is None until the process ended."""
+    """The phase with its details; `exit_code` is None until the process exits."""
 
     phase: ExecPhase = ExecPhase.CREATED
     pid: int = 0
@@ -52,7 +52,7 @@ def advance(
     Errors:  Conflict for a second start; AssertionError for an event that the engine itself must
              not cause.
     """
-    phase = _TABLE.get((state.phase, event))
+    phase = _TRANSITIONS.get((state.phase, event))
     if phase is None:
         if event is ExecEvent.START:
             if state.phase is ExecPhase.EXITED:

@@ -19,7 +19,7 @@ _INTERVAL_NS = 30 * _SECOND_NS
 _TIMEOUT_NS = 30 * _SECOND_NS
 _START_INTERVAL_NS = 5 * _SECOND_NS
 _RETRIES = 3
-_KEPT_RESULTS = 5
+_MAX_RESULTS = 5
 _OUTPUT_LIMIT = 4096
 _SHELL = ("/bin/sh", "-c")
 
@@ -53,7 +53,7 @@ class ProbeResult(Struct, frozen=True, kw_only=True):
 
 
 class HealthState(Struct, frozen=True, kw_only=True):
-    """The present health, the number of successive failures, and the last results, oldest first."""
+    """The current health, the failing streak, and the last results, oldest first."""
 
     status: HealthStatus = HealthStatus.STARTING
     failing_streak: int = 0
@@ -78,10 +78,10 @@ def probe_of(config: ContainerConfig) -> Probe | None:
 
 def _command(test: Sequence[str], shell: Sequence[str]) -> list[str]:
     match test:
-        case ["CMD", *words]:
-            return list(words)
-        case ["CMD-SHELL", *words] if words:
-            return [*shell, *words]
+        case ["CMD", *args]:
+            return list(args)
+        case ["CMD-SHELL", *args] if args:
+            return [*shell, *args]
         case _:
             return []
 
@@ -100,17 +100,17 @@ def apply_result(
 
     Failures do not count during the start period, until the first success.
     """
-    results = [*state.results, result][-_KEPT_RESULTS:]
+    results = [*state.results, result][-_MAX_RESULTS:]
     if result.exit_code == 0:
         return HealthState(status=HealthStatus.HEALTHY, results=results)
-    is_excused = (
+    is_in_start_period = (
         state.status is HealthStatus.STARTING
         and result.start_ns - started_ns < probe.start_period_ns
     )
-    streak = state.failing_streak + (not is_excused)
-    is_down = streak >= probe.retries
+    streak = state.failing_streak + (not is_in_start_period)
+    is_unhealthy = streak >= probe.retries
     return HealthState(
-        status=HealthStatus.UNHEALTHY if is_down else state.status,
+        status=HealthStatus.UNHEALTHY if is_unhealthy else state.status,
         failing_streak=streak,
         results=results,
     )
@@ -127,17 +127,17 @@ def truncate_output(output: bytes) -> str:
     return f"{text}..." if len(output) > _OUTPUT_LIMIT else text
 
 
-def timed_out_text(probe: Probe, output: bytes) -> str:
+def timeout_message(probe: Probe, output: bytes) -> str:
     """Return the stored text of a probe that timed out."""
     text = f"Health check exceeded timeout ({format_duration(probe.timeout_ns)})"
     return f"{text}: {truncate_output(output)}" if output else text
 
 
-def format_duration(span_ns: int) -> str:
+def format_duration(duration_ns: int) -> str:
     """Return a duration in Go's format: 1m30s, 1.5s, 300ms."""
-    if span_ns < _SECOND_NS:
-        return f"{span_ns / 1_000_000:g}ms"
-    minutes, rest_ns = divmod(span_ns, 60 * _SECOND_NS)
+    if duration_ns < _SECOND_NS:
+        return f"{duration_ns / 1_000_000:g}ms"
+    minutes, rest_ns = divmod(duration_ns, 60 * _SECOND_NS)
     hours, minutes = divmod(minutes, 60)
     seconds = f"{rest_ns / _SECOND_NS:.9f}".rstrip("0").rstrip(".")
     if hours:

@@ -1,4 +1,4 @@
-"""Links of the default bridge: another container's address and ports as variables.
+"""Legacy links on the default bridge: another container's address and ports as variables.
 
 A link also has a name, which consists of its owner and its alias: `web/db`.
 """
@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from api.types.containers import HostConfig
 
 _DEFAULT_BRIDGE = frozenset({"", "default", "bridge"})
-_NOT_TOLD = ("HOME=", "PATH=")
+_EXCLUDED_VARIABLES = ("HOME=", "PATH=")
 
 
 def parse_link(text: str) -> tuple[str, str]:
@@ -49,25 +49,27 @@ def link_environment(
 ) -> list[str]:
     """Return the environment variables that describe a linked container.
 
-    `ports` have the form "80/tcp"; `variables` are those of the other's configuration.
+    `ports` have the form "80/tcp"; `variables` are the linked container's own.
     """
     prefix = alias.upper().replace("-", "_").replace(".", "_")
-    told = [f"{prefix}_NAME=/{owner}/{alias}"]
+    environment = [f"{prefix}_NAME=/{owner}/{alias}"]
     numbers = sorted(
         (int(number), protocol or "tcp")
-        for number, _, protocol in (each.partition("/") for each in ports)
+        for number, _, protocol in (text.partition("/") for text in ports)
         if number.isdigit()
     )
     for position, (number, protocol) in enumerate(numbers):
         url = f"{protocol}://{address}:{number}"
         if not position:
-            told.append(f"{prefix}_PORT={url}")
+            environment.append(f"{prefix}_PORT={url}")
         name = f"{prefix}_PORT_{number}_{protocol.upper()}"
-        told += [
+        environment += [
             f"{name}={url}",
             f"{name}_ADDR={address}",
             f"{name}_PORT={number}",
             f"{name}_PROTO={protocol}",
         ]
-    told += [f"{prefix}_ENV_{each}" for each in variables if not each.startswith(_NOT_TOLD)]
-    return told
+    environment += [
+        f"{prefix}_ENV_{text}" for text in variables if not text.startswith(_EXCLUDED_VARIABLES)
+    ]
+    return environment

@@ -48,15 +48,15 @@ def merge(request: ContainerConfig, image: ContainerConfig) -> ContainerConfig:
 
 def command_line(config: ContainerConfig) -> tuple[str, list[str]]:
     """Return (path, arguments) of a merged configuration."""
-    words = [*(config.Entrypoint or []), *(config.Cmd or [])]
-    assert words, "merge refuses a configuration without a command"
-    return words[0], words[1:]
+    argv = [*(config.Entrypoint or []), *(config.Cmd or [])]
+    assert argv, "merge refuses a configuration without a command"
+    return argv[0], argv[1:]
 
 
 def merge_env(own: list[str], inherited: list[str]) -> list[str]:
     """Return own variables, then the inherited ones with other names."""
-    names = {each.partition("=")[0] for each in own}
-    return [*own, *(each for each in inherited if each.partition("=")[0] not in names)]
+    names = {variable.partition("=")[0] for variable in own}
+    return [*own, *(variable for variable in inherited if variable.partition("=")[0] not in names)]
 
 
 def _merge_command(

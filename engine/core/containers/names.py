@@ -1,4 +1,4 @@
-"""Names of containers: check requested names, and generate friendly ones."""
+"""Validate container names, and generate random ones."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from api.errors import InvalidArgument
 _NAME = re.compile(r"/?[a-zA-Z0-9][a-zA-Z0-9_.-]+", re.ASCII)
 
 
-def _words(text: str) -> list[str]:
+def _split(text: str) -> list[str]:
     return text.split()
 
 
-_ADJECTIVES = _words(
+_ADJECTIVES = _split(
     "able agile airy amber ample apt azure balmy bold brave breezy bright brisk calm candid "
     "cheery clever cosy crisp curious dapper daring deft eager early earnest easy fair fancy fine "
     "fleet fond frank fresh gentle glad golden grand happy hardy hearty honest humble jolly keen "
@@ -23,7 +23,7 @@ _ADJECTIVES = _words(
     "smart snug solid spry steady sunny sure swift tidy trusty upbeat vivid warm wise witty young "
     "zesty"
 )
-_NOUNS = _words(
+_NOUNS = _split(
     "acorn alder apiary ash aster badger basil beacon beech bee birch bramble brook bumble canyon "
     "cedar cell clover comb coral cove crane crocus daisy dale drone dune elm falcon fern field "
     "finch fjord forager garden glade grove harbor hazel heath hedge heron hive hollow honey ivy "
@@ -50,10 +50,10 @@ def check_name(name: str) -> str:
     return name.removeprefix("/")
 
 
-def random_name(draw: Callable[[int], int], attempt: int = 0) -> str:
+def random_name(randbelow: Callable[[int], int], attempt: int = 0) -> str:
     """Return adjective_noun; after some attempts with a digit, since all pairs may be taken.
 
-    `draw(n)` returns a number from 0 to n-1.
+    `randbelow(n)` returns a number from 0 to n-1.
     """
-    name = f"{_ADJECTIVES[draw(len(_ADJECTIVES))]}_{_NOUNS[draw(len(_NOUNS))]}"
-    return name if attempt < 3 else f"{name}{draw(10 ** min(attempt - 1, 9))}"
+    name = f"{_ADJECTIVES[randbelow(len(_ADJECTIVES))]}_{_NOUNS[randbelow(len(_NOUNS))]}"
+    return name if attempt < 3 else f"{name}{randbelow(10 ** min(attempt - 1, 9))}"

@@ -19,7 +19,7 @@ class ProcessTable(Struct, frozen=True):
 
 
 def check_ps_arguments(arguments: list[str]) -> None:
-    """Refuse arguments that rename the PID column, which identifies the rows.
+    """Reject arguments that rename the PID column, which identifies the rows.
 
     Errors:  InvalidArgument.
     Source:  Docker's check of `ps_args` (`pid=` renames a column).
@@ -37,14 +37,14 @@ def select_processes(listing: str, pids: Collection[int]) -> ProcessTable:
     Rows without a PID (`ps` shows threads as "-") belong to the process above them.
     Errors:  Internal if the listing has no PID column.
     """
-    # Only a newline ends a row: arguments may contain other characters at which `splitlines` cuts.
+    # Only a newline ends a row: arguments may contain other characters that `splitlines` splits at.
     header, *lines = listing.split("\n")
     titles = header.split()
     if "PID" not in titles:
         raise Internal("Couldn't find PID field in ps output")
     column = titles.index("PID")
     rows: list[list[str]] = []
-    kept_above = False
+    is_selected = False
     for line in lines:
         cells = line.split(None, len(titles) - 1)
         if len(cells) <= column:
@@ -52,7 +52,7 @@ def select_processes(listing: str, pids: Collection[int]) -> ProcessTable:
         if cells[column] != "-":
             if not cells[column].isdecimal():
                 raise Internal(f"Unexpected pid '{cells[column]}'")
-            kept_above = int(cells[column]) in pids
-        if kept_above:
+            is_selected = int(cells[column]) in pids
+        if is_selected:
             rows.append(cells)
     return ProcessTable(titles, rows)

@@ -1,4 +1,4 @@
-"""Restart policies: whether an ended container is started again, and when.
+"""Restart policies: whether and when an exited container is restarted.
 
 Source: Docker's documentation of --restart, and its measured back-off: 100 ms, doubling up to a
         minute, and reset after ten seconds of running.
@@ -9,14 +9,14 @@ from __future__ import annotations
 from api.errors import InvalidArgument
 from api.types.containers import RestartPolicy
 
-_FIRST_S = 0.1
-_LONGEST_S = 60.0
-_SETTLED_NS = 10_000_000_000
+_INITIAL_DELAY_S = 0.1
+_MAX_DELAY_S = 60.0
+_RESET_AFTER_NS = 10_000_000_000
 _NAMES = frozenset({"", "no", "always", "unless-stopped", "on-failure"})
 
 
 def check(policy: RestartPolicy, *, auto_remove: bool) -> None:
-    """Refuse an invalid policy. Errors: InvalidArgument."""
+    """Reject an invalid policy. Errors: InvalidArgument."""
     if policy.Name not in _NAMES:
         raise InvalidArgument(
             f"invalid restart policy: unknown policy '{policy.Name}'; use one of 'no', 'always', "
@@ -51,16 +51,18 @@ def should_restart(
 def should_restart_at_boot(
     policy: RestartPolicy, *, exit_code: int, failures: int, stop_requested: bool
 ) -> bool:
-    """Return whether an ended container starts with the daemon: `always` even after a stop."""
-    asked = stop_requested and policy.Name != "always"
-    return should_restart(policy, exit_code=exit_code, failures=failures, stop_requested=asked)
+    """Return whether an exited container starts with the daemon: `always` even after a stop."""
+    stays_stopped = stop_requested and policy.Name != "always"
+    return should_restart(
+        policy, exit_code=exit_code, failures=failures, stop_requested=stays_stopped
+    )
 
 
 def back_off_s(attempt: int) -> float:
     """Return the seconds to wait before successive restart number `attempt`, counted from 0."""
-    return min(_FIRST_S * 2.0 ** min(attempt, 16), _LONGEST_S)
+    return min(_INITIAL_DELAY_S * 2.0 ** min(attempt, 16), _MAX_DELAY_S)
 
 
 def resets_back_off(ran_ns: int) -> bool:
     """Return whether a container ran long enough to reset its back-off."""
-    return ran_ns >= _SETTLED_NS
+    return ran_ns >= _RESET_AFTER_NS

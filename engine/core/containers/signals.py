@@ -9,7 +9,7 @@ from api.errors import InvalidArgument
 KILL = int(signal.SIGKILL)
 TERM = int(signal.SIGTERM)
 _RTMIN, _RTMAX = 34, 64
-_BY_NAME = {each.name.removeprefix("SIG"): int(each) for each in signal.Signals} | {
+_BY_NAME = {member.name.removeprefix("SIG"): int(member) for member in signal.Signals} | {
     "RTMIN": _RTMIN,
     "RTMAX": _RTMAX,
     **{f"RTMIN+{n}": _RTMIN + n for n in range(1, 16)},
@@ -26,7 +26,7 @@ def parse_signal(text: str) -> int:
         number = int(text)
         if 1 <= number <= _RTMAX:
             return number
-    found = _BY_NAME.get(text.upper().removeprefix("SIG"))
-    if found is None:
+    named_number = _BY_NAME.get(text.upper().removeprefix("SIG"))
+    if named_number is None:
         raise InvalidArgument(f"invalid signal: {text}")
-    return found
+    return named_number

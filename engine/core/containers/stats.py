@@ -1,4 +1,4 @@
-"""Convert the kernel's counters of a container, for both versions of control groups.
+"""Parse a container's cgroup v1 or v2 counters into the API's stats.
 
 Source:  Engine API 1.56, ContainerStatsResponse. Files map to fields as in Docker, so that clients'
          own computations agree.
@@ -46,21 +46,21 @@ def parse_sample(
     net_dev: str,
     cpu_stat: str,
     read_ns: int,
-    machine_bytes: int,
+    host_memory_bytes: int,
 ) -> Sample:
     """Return a sample from the texts of the kernel's files; missing values count as 0."""
     cpu, memory, blkio = (_cpu_v2, _memory_v2, _blkio_v2) if version == 2 else _V1
-    system_ns, online = _machine_cpu(cpu_stat)
-    used, throttled = cpu(files)
+    system_ns, online = _host_cpu(cpu_stat)
+    usage, throttled = cpu(files)
     return Sample(
         read_ns=read_ns,
         cpu=CpuStats(
-            cpu_usage=used,
+            cpu_usage=usage,
             system_cpu_usage=system_ns,
             online_cpus=online,
             throttling_data=throttled,
         ),
-        memory=memory(files, machine_bytes),
+        memory=memory(files, host_memory_bytes),
         pids=_pids(files, version),
         blkio=blkio(files),
         networks=parse_net_dev(net_dev),
@@ -69,14 +69,14 @@ def parse_sample(
 
 def parse_net_dev(text: str) -> dict[str, NetworkStats]:
     """Return traffic by interface from /proc/PID/net/dev, without the loopback."""
-    found = {}
+    networks = {}
     for line in text.splitlines():
         name, colon, counters = line.partition(":")
         fields = counters.split()
         if not colon or len(fields) < 12 or name.strip() == "lo":
             continue
-        numbers = [int(each) for each in fields]
-        found[name.strip()] = NetworkStats(
+        numbers = [int(item) for item in fields]
+        networks[name.strip()] = NetworkStats(
             rx_bytes=numbers[0],
             rx_packets=numbers[1],
             rx_errors=numbers[2],
@@ -86,13 +86,13 @@ def parse_net_dev(text: str) -> dict[str, NetworkStats]:
             tx_errors=numbers[10],
             tx_dropped=numbers[11],
         )
-    return found
+    return networks
 
 
-def _machine_cpu(text: str) -> tuple[int, int]:
+def _host_cpu(text: str) -> tuple[int, int]:
     """Return (total CPU time in nanoseconds, number of online CPUs) from /proc/stat."""
     lines = [line.split() for line in text.splitlines() if line.startswith("cpu")]
-    total = sum(int(each) for each in lines[0][1 : _CPU_FIELDS + 1]) * _TICK_NS if lines else 0
+    total = sum(int(item) for item in lines[0][1 : _CPU_FIELDS + 1]) * _TICK_NS if lines else 0
     return total, len(lines) - 1
 
 
@@ -101,7 +101,7 @@ def _pids(files: Mapping[str, str], version: int) -> PidsStats:
     limit = files.get("pids.max", "max").strip()
     no_limit = _NO_LIMIT if version == 2 else UNSET
     return PidsStats(
-        current=_number(files, "pids.current"), limit=no_limit if limit == "max" else int(limit)
+        current=_read_int(files, "pids.current"), limit=no_limit if limit == "max" else int(limit)
     )
 
 
@@ -110,13 +110,13 @@ def _cpu_v1(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
         parse_flat_keyed(files.get("cpuacct.stat", "")),
         parse_flat_keyed(files.get("cpu.stat", "")),
     )
-    used = CpuUsage(
-        total_usage=_number(files, "cpuacct.usage"),
-        percpu_usage=[int(each) for each in files.get("cpuacct.usage_percpu", "").split()],
+    usage = CpuUsage(
+        total_usage=_read_int(files, "cpuacct.usage"),
+        percpu_usage=[int(item) for item in files.get("cpuacct.usage_percpu", "").split()],
         usage_in_kernelmode=ticks.get("system", 0) * _TICK_NS,
         usage_in_usermode=ticks.get("user", 0) * _TICK_NS,
     )
-    return used, ThrottlingData(
+    return usage, ThrottlingData(
         periods=quota.get("nr_periods", 0),
         throttled_periods=quota.get("nr_throttled", 0),
         throttled_time=quota.get("throttled_time", 0),
@@ -125,35 +125,37 @@ def _cpu_v1(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
 
 def _cpu_v2(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
     stat = parse_flat_keyed(files.get("cpu.stat", ""))
-    used = CpuUsage(
+    usage = CpuUsage(
         total_usage=stat.get("usage_usec", 0) * _US_NS,
         usage_in_kernelmode=stat.get("system_usec", 0) * _US_NS,
         usage_in_usermode=stat.get("user_usec", 0) * _US_NS,
     )
-    return used, ThrottlingData(
+    return usage, ThrottlingData(
         periods=stat.get("nr_periods", 0),
         throttled_periods=stat.get("nr_throttled", 0),
         throttled_time=stat.get("throttled_usec", 0) * _US_NS,
     )
 
 
-def _memory_v1(files: Mapping[str, str], machine_bytes: int) -> MemoryStats:
+def _memory_v1(files: Mapping[str, str], host_memory_bytes: int) -> MemoryStats:
     return MemoryStats(
-        usage=_number(files, "memory.usage_in_bytes"),
-        max_usage=_number(files, "memory.max_usage_in_bytes"),
+        usage=_read_int(files, "memory.usage_in_bytes"),
+        max_usage=_read_int(files, "memory.max_usage_in_bytes"),
         stats=parse_flat_keyed(files.get("memory.stat", "")),
-        failcnt=_number(files, "memory.failcnt") or UNSET,
-        limit=min(_number(files, "memory.limit_in_bytes") or machine_bytes, machine_bytes),
+        failcnt=_read_int(files, "memory.failcnt") or UNSET,
+        limit=min(
+            _read_int(files, "memory.limit_in_bytes") or host_memory_bytes, host_memory_bytes
+        ),
     )
 
 
-def _memory_v2(files: Mapping[str, str], machine_bytes: int) -> MemoryStats:
+def _memory_v2(files: Mapping[str, str], host_memory_bytes: int) -> MemoryStats:
     limit = files.get("memory.max", "max").strip()
     return MemoryStats(
-        usage=_number(files, "memory.current"),
+        usage=_read_int(files, "memory.current"),
         stats=parse_flat_keyed(files.get("memory.stat", "")),
         failcnt=parse_flat_keyed(files.get("memory.events", "")).get("oom") or UNSET,
-        limit=machine_bytes if limit == "max" else min(int(limit), machine_bytes),
+        limit=host_memory_bytes if limit == "max" else min(int(limit), host_memory_bytes),
     )
 
 
@@ -176,7 +178,7 @@ def _entries_v1(text: str) -> list[BlkioStatEntry]:
     """Return the rows "8:0 Read 4096", without the last line, which is a total of all devices."""
     rows = (line.split() for line in text.splitlines())
     return [
-        BlkioStatEntry(*_device(device), op, int(value))
+        BlkioStatEntry(*_parse_device(device), op, int(value))
         for device, op, value in (row for row in rows if len(row) == 3)
     ]
 
@@ -188,31 +190,31 @@ def _blkio_v2(files: Mapping[str, str]) -> BlkioStats:
         device, *fields = line.split()
         if ":" not in device:
             continue
-        done = dict(each.split("=", 1) for each in fields if "=" in each)
+        counters = dict(item.split("=", 1) for item in fields if "=" in item)
         for op, key in (("read", "rbytes"), ("write", "wbytes")):
-            if key in done:
-                entries.append(BlkioStatEntry(*_device(device), op, int(done[key])))
+            if key in counters:
+                entries.append(BlkioStatEntry(*_parse_device(device), op, int(counters[key])))
     return BlkioStats(io_service_bytes_recursive=entries)
 
 
-def _device(text: str) -> tuple[int, int]:
+def _parse_device(text: str) -> tuple[int, int]:
     major, _, minor = text.partition(":")
     return int(major), int(minor)
 
 
 def parse_flat_keyed(text: str) -> dict[str, int]:
     """Return the numbers of a file whose lines consist of a name and a number."""
-    return dict(_pairs(text.splitlines()))
+    return dict(_parse_pairs(text.splitlines()))
 
 
-def _pairs(lines: Iterable[str]) -> Iterable[tuple[str, int]]:
+def _parse_pairs(lines: Iterable[str]) -> Iterable[tuple[str, int]]:
     for line in lines:
         name, _, value = line.partition(" ")
         if value.strip().isdecimal():
             yield name, int(value)
 
 
-def _number(files: Mapping[str, str], name: str) -> int:
+def _read_int(files: Mapping[str, str], name: str) -> int:
     text = files.get(name, "").strip()
     return int(text) if text.isdecimal() else 0
 

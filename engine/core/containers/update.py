@@ -13,7 +13,7 @@ from api.types.update import ContainerUpdateRequest
 from api.versions import Version
 
 # 0 and "" leave the limit unchanged.
-_PLAIN = (
+_SCALAR_FIELDS = (
     "BlkioWeight",
     "CpuShares",
     "CpuPeriod",
@@ -29,7 +29,7 @@ _PLAIN = (
 )
 
 # Lists of devices: a missing list leaves the limits unchanged, an empty one removes them.
-_BY_DEVICE = (
+_DEVICE_FIELDS = (
     "BlkioWeightDevice",
     "BlkioDeviceReadBps",
     "BlkioDeviceWriteBps",
@@ -37,70 +37,70 @@ _BY_DEVICE = (
     "BlkioDeviceWriteIOps",
 )
 _PIDS_SINCE = (1, 40)
-_BY_DEVICE_SINCE = (1, 55)
+_DEVICE_FIELDS_SINCE = (1, 55)
 
 
 def without_ignored_fields(
-    asked: ContainerUpdateRequest, version: Version
+    request: ContainerUpdateRequest, version: Version
 ) -> ContainerUpdateRequest:
     """Return the request without fields that its API version ignores."""
     if version < _PIDS_SINCE:
-        asked = replace(asked, PidsLimit=None)
-    if version < _BY_DEVICE_SINCE:
-        asked = replace(asked, **dict.fromkeys(_BY_DEVICE))
-    return asked
+        request = replace(request, PidsLimit=None)
+    if version < _DEVICE_FIELDS_SINCE:
+        request = replace(request, **dict.fromkeys(_DEVICE_FIELDS))
+    return request
 
 
-def apply_update(host: HostConfig, asked: ContainerUpdateRequest) -> HostConfig:
+def apply_update(host: HostConfig, request: ContainerUpdateRequest) -> HostConfig:
     """Return the host configuration after an update, with the same checks as at creation.
 
-    Errors:  Conflict if the change contradicts present limits, InvalidArgument if it contradicts
+    Errors:  Conflict if the change contradicts current limits, InvalidArgument if it contradicts
              itself.
     """
-    _check_cpu(host, asked)
-    _check_memory(host, asked)
-    changes = {name: value for name in _PLAIN if (value := getattr(asked, name))}
-    for name in _BY_DEVICE:
-        if (devices := getattr(asked, name)) is not None:
+    _check_cpu(host, request)
+    _check_memory(host, request)
+    changes = {name: value for name in _SCALAR_FIELDS if (value := getattr(request, name))}
+    for name in _DEVICE_FIELDS:
+        if (devices := getattr(request, name)) is not None:
             changes[name] = devices
-    if asked.PidsLimit is not None:
-        changes["PidsLimit"] = max(asked.PidsLimit, 0)
-    if asked.NanoCpus:
+    if request.PidsLimit is not None:
+        changes["PidsLimit"] = max(request.PidsLimit, 0)
+    if request.NanoCpus:
         # They are stored as period and quota, which must not look like the user's own settings.
         changes |= {"CpuPeriod": 0, "CpuQuota": 0}
-    if asked.RestartPolicy.Name:
-        if host.AutoRemove and asked.RestartPolicy.Name != "no":
+    if request.RestartPolicy.Name:
+        if host.AutoRemove and request.RestartPolicy.Name != "no":
             raise Conflict(
                 "Restart policy cannot be updated because AutoRemove is enabled for the container"
             )
-        changes["RestartPolicy"] = asked.RestartPolicy
+        changes["RestartPolicy"] = request.RestartPolicy
     return replace(host, **changes)
 
 
-def _check_cpu(host: HostConfig, asked: ContainerUpdateRequest) -> None:
-    if host.NanoCpus and not asked.NanoCpus:
-        for name, value in (("Period", asked.CpuPeriod), ("Quota", asked.CpuQuota)):
+def _check_cpu(host: HostConfig, request: ContainerUpdateRequest) -> None:
+    if host.NanoCpus and not request.NanoCpus:
+        for name, value in (("Period", request.CpuPeriod), ("Quota", request.CpuQuota)):
             if value:
                 raise Conflict(
                     f"Conflicting options: CPU {name} cannot be updated "
                     "as NanoCPUs has already been set."
                 )
-    if asked.NanoCpus:
+    if request.NanoCpus:
         for name, value in (("Period", host.CpuPeriod), ("Quota", host.CpuQuota)):
             if value:
                 raise Conflict(
                     "Conflicting options: Nano CPUs cannot be updated "
                     f"as CPU {name} has already been set."
                 )
-        if asked.CpuPeriod or asked.CpuQuota:
-            name = "Period" if asked.CpuPeriod else "Quota"
+        if request.CpuPeriod or request.CpuQuota:
+            name = "Period" if request.CpuPeriod else "Quota"
             raise InvalidArgument(
                 f"Conflicting options: Nano CPUs and CPU {name} cannot both be set."
             )
 
 
-def _check_memory(host: HostConfig, asked: ContainerUpdateRequest) -> None:
-    if asked.Memory and not asked.MemorySwap and 0 < host.MemorySwap < asked.Memory:
+def _check_memory(host: HostConfig, request: ContainerUpdateRequest) -> None:
+    if request.Memory and not request.MemorySwap and 0 < host.MemorySwap < request.Memory:
         raise Conflict(
             "Memory limit should be smaller than already set memoryswap limit, "
             "update the memoryswap at the same time"

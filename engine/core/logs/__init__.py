@@ -1,1 +1,1 @@
-"""Lines of logs: their formats, options and selection."""
+"""Container logs: formats, driver options and selection of lines."""

@@ -1,4 +1,4 @@
-"""The log driver `fluentd`: the forward protocol, one message for a line.
+"""The `fluentd` log driver: the forward protocol, with one message per line.
 
 Source:  Fluentd, "Forward Protocol Specification v1"; Docker's options and fields.
 """
@@ -19,20 +19,20 @@ from engine.core.logs.log_source import LogSource, line_id
 from engine.core.timestamps import parse_timestamp
 from process.durations import duration_ns
 
-_SWITCHES = (
+_BOOL_OPTIONS = (
     "fluentd-async",
     "fluentd-async-connect",
     "fluentd-request-ack",
     "fluentd-sub-second-precision",
 )
-# What they bound is the log file here, which is sent until the server has it.
-_DURATIONS = (
+# Validated but unused: the log file is the buffer, and sending is retried indefinitely.
+_DURATION_OPTIONS = (
     "fluentd-async-reconnect-interval",
     "fluentd-retry-wait",
     "fluentd-read-timeout",
     "fluentd-write-timeout",
 )
-OPTIONS = frozenset(_SWITCHES + _DURATIONS) | {
+OPTIONS = frozenset(_BOOL_OPTIONS + _DURATION_OPTIONS) | {
     "tag", "labels", "labels-regex", "env", "env-regex",
     "fluentd-address", "fluentd-buffer-limit", "fluentd-max-retries",
 }  # fmt: skip
@@ -47,10 +47,10 @@ _REPLY_BYTES = len(msgpack.encode({"ack": "x" * _CHUNK_ID_LENGTH}))
 
 
 def check(options: Mapping[str, str]) -> None:
-    """Refuse values that Docker refuses. Errors: InvalidArgument."""
-    for key in _SWITCHES:
-        _switch(options, key)
-    for key in _DURATIONS:
+    """Reject values that Docker refuses. Errors: InvalidArgument."""
+    for key in _BOOL_OPTIONS:
+        _parse_bool(options, key)
+    for key in _DURATION_OPTIONS:
         if options.get(key) and duration_ns(options[key]) is None:
             raise InvalidArgument(f'{key}: time: invalid duration "{options[key]}"')
     limit = options.get("fluentd-buffer-limit")
@@ -69,48 +69,50 @@ def check(options: Mapping[str, str]) -> None:
 def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
     """Return the server of `host:port`, `tcp://`, `tls://`, `unix://`. Errors: InvalidArgument."""
     address = options.get("fluentd-address") or _DEFAULT
-    whole = address if "://" in address else f"tcp://{address}"
-    whole = "tcp+" + whole if whole.startswith("tls://") else whole
-    server = parse_address(whole, _NETWORKS, _PORT)
+    url = address if "://" in address else f"tcp://{address}"
+    url = "tcp+" + url if url.startswith("tls://") else url
+    server = parse_address(url, _NETWORKS, _PORT)
     if server is None:
         raise InvalidArgument(f"invalid fluentd-address {address}")
-    is_async = _switch(options, "fluentd-async") or _switch(options, "fluentd-async-connect")
-    replies = _REPLY_BYTES if _switch(options, "fluentd-request-ack") else 0
-    tls = TlsOptions() if whole.startswith("tcp+tls:") else None
+    is_async = _parse_bool(options, "fluentd-async") or _parse_bool(
+        options, "fluentd-async-connect"
+    )
+    replies = _REPLY_BYTES if _parse_bool(options, "fluentd-request-ack") else 0
+    tls = TlsOptions() if url.startswith("tcp+tls:") else None
     return (replace(server, tls=tls, is_optional=is_async, reply_bytes=replies),)
 
 
 def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine], list[bytes]]:
-    """Return what makes a message of a line."""
-    same = {
+    """Return a function that encodes a line as a message."""
+    common_fields = {
         "container_id": source.container_id,
         "container_name": f"/{source.name}",
         **source.extra,
     }
-    is_precise = _switch(options, "fluentd-sub-second-precision")
-    is_acknowledged = _switch(options, "fluentd-request-ack")
+    is_precise = _parse_bool(options, "fluentd-sub-second-precision")
+    is_acknowledged = _parse_bool(options, "fluentd-request-ack")
 
     def write(line: LogLine) -> list[bytes]:
         record = {
             "source": line.stream.decode(),
             "log": line.text.decode(errors="replace"),
-            **same,
+            **common_fields,
         }
         if line.ordinal:
-            record |= _piece(source, line)
+            record |= _partial_fields(source, line)
         seconds, nanoseconds = divmod(parse_timestamp(line.timestamp.decode()), _NS)
-        moment: object = seconds
+        event_time: object = seconds
         if is_precise:
-            moment = msgpack.Ext(_EVENT_TIME, struct.pack(">II", seconds, nanoseconds))
+            event_time = msgpack.Ext(_EVENT_TIME, struct.pack(">II", seconds, nanoseconds))
         # The id only has to differ from those of other messages on the same connection.
         chunk = line_id(source, line)[:_CHUNK_ID_LENGTH]
         option = {"chunk": chunk} if is_acknowledged else {}
-        return [msgpack.encode((source.tag, moment, record, option))]
+        return [msgpack.encode((source.tag, event_time, record, option))]
 
     return write
 
 
-def _piece(source: LogSource, line: LogLine) -> dict[str, str]:
+def _partial_fields(source: LogSource, line: LogLine) -> dict[str, str]:
     return {
         "partial_message": "true",
         "partial_id": line_id(source, line),
@@ -119,9 +121,9 @@ def _piece(source: LogSource, line: LogLine) -> dict[str, str]:
     }
 
 
-def _switch(options: Mapping[str, str], key: str) -> bool:
+def _parse_bool(options: Mapping[str, str], key: str) -> bool:
     text = options.get(key)
-    found = read_bool(text) if text else False
-    if found is None:
+    value = read_bool(text) if text else False
+    if value is None:
         raise InvalidArgument(f'{key}: strconv.ParseBool: parsing "{text}": invalid syntax')
-    return found
+    return value

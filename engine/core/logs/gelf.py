@@ -1,4 +1,4 @@
-"""The log driver `gelf`: JSON for Graylog and its kin.
+"""The `gelf` log driver: JSON for Graylog and compatible servers.
 
 Source:  "GELF via UDP, via TCP" of Graylog's documentation; Docker's options and fields.
 """
@@ -25,28 +25,28 @@ OPTIONS = _RETRIES | {
 }  # fmt: skip
 
 _LEVELS = {b"stdout": 6, b"stderr": 3}
-_PACKERS: Mapping[str, Callable[[bytes, int], bytes]] = {
+_COMPRESSORS: Mapping[str, Callable[[bytes, int], bytes]] = {
     "gzip": lambda data, level: gzip.compress(data, level, mtime=0),
     "zlib": zlib.compress,
     "none": lambda data, _: data,
 }
 _FASTEST = "1"
-_PACKING_LEVELS = frozenset(map(str, range(-1, 10)))
+_COMPRESSION_LEVELS = frozenset(map(str, range(-1, 10)))
 _MS = 1_000_000
 
-# A datagram has at most this much of a message, with its head; a message at most so many.
+# The size of a chunk includes its header.
 _CHUNK_BYTES = 1420
-_CHUNK_HEAD = b"\x1e\x0f"
-_CHUNK_HEAD_BYTES = 12
-_MOST_CHUNKS = 128
+_CHUNK_MAGIC = b"\x1e\x0f"
+_CHUNK_HEADER_BYTES = 12
+_MAX_CHUNKS = 128
 
 
 def check(options: Mapping[str, str]) -> None:
-    """Refuse values that Docker refuses. Errors: InvalidArgument."""
+    """Reject values that Docker refuses. Errors: InvalidArgument."""
     network = servers(options)[0].network
     for key, allowed in (
-        ("gelf-compression-type", _PACKERS.keys()),
-        ("gelf-compression-level", _PACKING_LEVELS),
+        ("gelf-compression-type", _COMPRESSORS.keys()),
+        ("gelf-compression-level", _COMPRESSION_LEVELS),
     ):
         value = options.get(key)
         if value is None:
@@ -54,8 +54,8 @@ def check(options: Mapping[str, str]) -> None:
         if network != "udp":
             raise InvalidArgument("compression is only supported on UDP")
         if value not in allowed:
-            why = f'unknown value "{value}" for log opt "{key}" for gelf log driver'
-            raise InvalidArgument(why)
+            message_text = f'unknown value "{value}" for log opt "{key}" for gelf log driver'
+            raise InvalidArgument(message_text)
     for key in sorted(_RETRIES & options.keys()):
         if network != "tcp":
             raise InvalidArgument(f'"{key}" is only valid for TCP')
@@ -77,8 +77,8 @@ def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
 
 
 def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine], list[bytes]]:
-    """Return what makes the messages of a line; an empty line has none."""
-    same = {
+    """Return a function that encodes a line as messages; empty lines are dropped."""
+    common_fields = {
         "_container_id": source.container_id,
         "_container_name": source.name,
         "_image_id": source.image_id,
@@ -88,36 +88,36 @@ def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine],
         "_created": source.created,
         **{f"_{name.removeprefix('_')}": value for name, value in source.extra.items()},
     }
-    by_datagrams = options["gelf-address"].startswith("udp:")
-    pack = _PACKERS[options.get("gelf-compression-type", "gzip")]
+    is_udp = options["gelf-address"].startswith("udp:")
+    compressor = _COMPRESSORS[options.get("gelf-compression-type", "gzip")]
     level = int(options.get("gelf-compression-level", _FASTEST))
 
     def write(line: LogLine) -> list[bytes]:
         if not line.text:
             return []
-        moment_ms = parse_timestamp(line.timestamp.decode()) // _MS
+        time_ms = parse_timestamp(line.timestamp.decode()) // _MS
         message = msgspec.json.encode(
             {
                 "version": "1.1",
                 "host": source.host,
                 "short_message": line.text.decode(errors="replace"),
-                "timestamp": moment_ms / 1000,
+                "timestamp": time_ms / 1000,
                 "level": _LEVELS[line.stream],
-                **same,
+                **common_fields,
             }
         )
-        return _chunks(pack(message, level)) if by_datagrams else [message + b"\0"]
+        return _split_into_chunks(compressor(message, level)) if is_udp else [message + b"\0"]
 
     return write
 
 
-def _chunks(message: bytes) -> list[bytes]:
-    """Cut a long message into numbered datagrams; one that needs too many is left out."""
+def _split_into_chunks(message: bytes) -> list[bytes]:
+    """Split a long message into GELF chunks; drop it if it needs too many."""
     if len(message) <= _CHUNK_BYTES:
         return [message]
-    size = _CHUNK_BYTES - _CHUNK_HEAD_BYTES
-    parts = [message[at : at + size] for at in range(0, len(message), size)]
-    if len(parts) > _MOST_CHUNKS:
+    size = _CHUNK_BYTES - _CHUNK_HEADER_BYTES
+    parts = [message[start : start + size] for start in range(0, len(message), size)]
+    if len(parts) > _MAX_CHUNKS:
         return []
-    head = _CHUNK_HEAD + sha256(message).digest()[:8]
-    return [head + bytes((number, len(parts))) + part for number, part in enumerate(parts)]
+    header = _CHUNK_MAGIC + sha256(message).digest()[:8]
+    return [header + bytes((number, len(parts))) + part for number, part in enumerate(parts)]

@@ -2,7 +2,7 @@
 
 Shape of a message:  `KEY=value` and a newline for each field; a value with newlines is written as
                      KEY, newline, its length (uint64, little-endian), value, newline.
-Source:              systemd, "Native Journal Protocol"; Docker's names of fields.
+Source:              systemd, "Native Journal Protocol"; Docker's field names.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def servers(_: Mapping[str, str]) -> tuple[LogServer, ...]:
 
 
 def writer(source: LogSource, _: Mapping[str, str]) -> Callable[[LogLine], list[bytes]]:
-    """Return what makes a message of a line."""
+    """Return a function that encodes a line as a message."""
     fields = {
         "CONTAINER_ID": source.container_id[:12],
         "CONTAINER_ID_FULL": source.container_id,
@@ -36,19 +36,21 @@ def writer(source: LogSource, _: Mapping[str, str]) -> Callable[[LogLine], list[
         "CONTAINER_TAG": source.tag,
         "IMAGE_NAME": source.image_name,
         "SYSLOG_IDENTIFIER": source.tag,
-        **{_key(name): value for name, value in source.extra.items()},
+        **{_field_name(name): value for name, value in source.extra.items()},
     }
-    same = b"".join(_field(key, value.encode()) for key, value in fields.items() if key)
+    common_fields = b"".join(
+        _encode_field(key, value.encode()) for key, value in fields.items() if key
+    )
 
     def write(line: LogLine) -> list[bytes]:
-        message = b"MESSAGE=" + line.text + b"\n" + _PRIORITIES[line.stream] + same
+        message = b"MESSAGE=" + line.text + b"\n" + _PRIORITIES[line.stream] + common_fields
         message += b"SYSLOG_TIMESTAMP=" + record_timestamp(line.timestamp) + b"Z\n"
-        return [message + _piece(source, line) if line.ordinal else message]
+        return [message + _partial_fields(source, line) if line.ordinal else message]
 
     return write
 
 
-def _piece(source: LogSource, line: LogLine) -> bytes:
+def _partial_fields(source: LogSource, line: LogLine) -> bytes:
     fields = {
         "CONTAINER_PARTIAL_ID": line_id(source, line),
         "CONTAINER_PARTIAL_ORDINAL": str(line.ordinal),
@@ -56,15 +58,15 @@ def _piece(source: LogSource, line: LogLine) -> bytes:
     }
     if not line.is_last:
         fields["CONTAINER_PARTIAL_MESSAGE"] = "true"
-    return b"".join(_field(key, value.encode()) for key, value in fields.items())
+    return b"".join(_encode_field(key, value.encode()) for key, value in fields.items())
 
 
-def _key(name: str) -> str:
+def _field_name(name: str) -> str:
     """Return the name of a label or variable as the journal allows it: `com.x` is COM_X."""
     return re.sub(r"[^A-Z0-9]", "_", name.upper()).lstrip("_")
 
 
-def _field(key: str, value: bytes) -> bytes:
+def _encode_field(key: str, value: bytes) -> bytes:
     if b"\n" not in value:
         return key.encode() + b"=" + value + b"\n"
     return key.encode() + b"\n" + struct.pack("<Q", len(value)) + value + b"\n"

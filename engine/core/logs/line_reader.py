@@ -1,7 +1,7 @@
-"""Whole lines out of the monitor's records, as log servers get them.
+"""Reassemble the monitor's records into lines for remote log drivers.
 
-The monitor writes pieces of a line wherever its buffer ended. They are joined up to 16 KiB; a
-longer line goes out in numbered pieces, as with Docker.
+The monitor splits a line wherever its buffer ends. The parts are joined up to 16 KiB; a longer line
+is sent as numbered partial messages, as in Docker.
 """
 
 from __future__ import annotations
@@ -12,20 +12,20 @@ from msgspec import Struct
 
 MAX_LINE_BYTES = 16 << 10
 
-_STAMP = slice(0, 35)
+_TIMESTAMP = slice(0, 35)
 _STREAM = slice(36, 42)
 _KIND = slice(42, 45)
-_TEXT_AT = 45
-_WHOLE = b" F "
-_KINDS = frozenset({_WHOLE, b" P "})
+_TEXT_OFFSET = 45
+_FULL = b" F "
+_KINDS = frozenset({_FULL, b" P "})
 _STREAMS = frozenset({b"stdout", b"stderr"})
 
 
 class LogLine(NamedTuple):
-    """A line, or a piece of a long one.
+    """A line, or one part of a long line.
 
-    `stream` is b"stdout" or b"stderr". `timestamp` is its time with nanoseconds and zone, the first
-    piece's for all of them. `ordinal` counts pieces from 1, and is 0 for a whole line.
+    `stream` is b"stdout" or b"stderr". `timestamp` has nanoseconds and a zone; all parts carry the
+    timestamp of the first. `ordinal` counts parts from 1, and is 0 for a complete line.
     """
 
     stream: bytes
@@ -36,7 +36,7 @@ class LogLine(NamedTuple):
 
 
 class PartialLine(Struct, frozen=True, array_like=True):
-    """A line without its end; `sent` counts the pieces that went out already."""
+    """An unterminated line; `sent` counts the parts that were already sent."""
 
     timestamp: bytes
     text: bytes
@@ -44,62 +44,66 @@ class PartialLine(Struct, frozen=True, array_like=True):
 
 
 class BufferedOutput(Struct, frozen=True, array_like=True):
-    """Output that was read and is not sent yet: a cut record, and the open line of each stream."""
+    """Output read but not yet sent: an incomplete record, and each stream's partial line."""
 
-    cut: bytes = b""
+    incomplete: bytes = b""
     stdout: PartialLine | None = None
     stderr: PartialLine | None = None
 
 
 class LineReader:
-    """Turns blocks of a log, cut anywhere, into lines; `buffered` lets another one go on."""
+    """Parses arbitrary blocks of a log into lines; another reader can resume from `buffered`."""
 
     def __init__(self, buffered: BufferedOutput | None = None) -> None:
         buffered = buffered or BufferedOutput()
-        self._cut = buffered.cut
-        opened = {b"stdout": buffered.stdout, b"stderr": buffered.stderr}
-        self._open = {stream: line for stream, line in opened.items() if line is not None}
+        self._incomplete = buffered.incomplete
+        partial = {b"stdout": buffered.stdout, b"stderr": buffered.stderr}
+        self._partial = {stream: line for stream, line in partial.items() if line is not None}
 
     @property
     def buffered(self) -> BufferedOutput:
-        """Return what the next reader needs in order to go on."""
-        return BufferedOutput(self._cut, self._open.get(b"stdout"), self._open.get(b"stderr"))
+        """The state that a new reader needs to resume."""
+        return BufferedOutput(
+            self._incomplete, self._partial.get(b"stdout"), self._partial.get(b"stderr")
+        )
 
     def feed(self, block: bytes) -> list[LogLine]:
-        """Return the lines that ended in this block; what is no record is left out."""
-        *records, self._cut = (self._cut + block).split(b"\n")
+        """Return the lines that this block completes. Malformed records are skipped."""
+        *records, self._incomplete = (self._incomplete + block).split(b"\n")
         lines: list[LogLine] = []
         for record in records:
             stream, kind = record[_STREAM], record[_KIND]
             if stream not in _STREAMS or kind not in _KINDS:
                 continue
-            text = record[_TEXT_AT:]
-            if kind == _WHOLE and stream not in self._open and len(text) <= MAX_LINE_BYTES:
-                lines.append(LogLine(stream, record[_STAMP], text))
+            text = record[_TEXT_OFFSET:]
+            if kind == _FULL and stream not in self._partial and len(text) <= MAX_LINE_BYTES:
+                lines.append(LogLine(stream, record[_TIMESTAMP], text))
             else:
-                lines += self._joined(stream, record[_STAMP], text, ends=kind == _WHOLE)
+                lines += self._join(stream, record[_TIMESTAMP], text, is_complete=kind == _FULL)
         return lines
 
     def flush(self) -> list[LogLine]:
-        """Return the lines that were never ended, now that nothing more will come."""
-        buffered, self._open = self._open, {}
+        """Return the unterminated lines, at the end of the log."""
+        buffered, self._partial = self._partial, {}
         return [
             LogLine(stream, line.timestamp, line.text, line.sent and line.sent + 1)
             for stream, line in buffered.items()
             if line.text
         ]
 
-    def _joined(self, stream: bytes, timestamp: bytes, text: bytes, *, ends: bool) -> list[LogLine]:
-        line = self._open.pop(stream, None) or PartialLine(timestamp, b"")
+    def _join(
+        self, stream: bytes, timestamp: bytes, text: bytes, *, is_complete: bool
+    ) -> list[LogLine]:
+        line = self._partial.pop(stream, None) or PartialLine(timestamp, b"")
         text = line.text + text
         sent = line.sent
         lines = []
         while len(text) > MAX_LINE_BYTES:
             sent += 1
-            piece, text = text[:MAX_LINE_BYTES], text[MAX_LINE_BYTES:]
-            lines.append(LogLine(stream, line.timestamp, piece, sent, is_last=False))
-        if ends:
+            part, text = text[:MAX_LINE_BYTES], text[MAX_LINE_BYTES:]
+            lines.append(LogLine(stream, line.timestamp, part, sent, is_last=False))
+        if is_complete:
             lines.append(LogLine(stream, line.timestamp, text, sent and sent + 1))
         else:
-            self._open[stream] = PartialLine(line.timestamp, text, sent)
+            self._partial[stream] = PartialLine(line.timestamp, text, sent)
         return lines

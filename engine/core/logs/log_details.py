@@ -1,4 +1,4 @@
-"""The details that `logs --details` shows: labels and variables that the log options choose."""
+"""The output of `logs --details`: labels and variables that the log options select."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ def log_details(
     """Return `key=value,key=value `, sorted, percent-encoded; a single space when none is chosen.
 
     `options` are the log driver's: labels, labels-regex, env, env-regex. `variables` are the
-    container's NAME=value; `tag` is the option of that name, filled in.
-    Errors:  InvalidArgument when an expression is none.
+    container's NAME=value; `tag` is the expanded `tag` option.
+    Errors:  InvalidArgument for an invalid regular expression.
     Source:  Docker's json-file driver, `--log-opt labels=…`, `env=…`.
     """
-    chosen = extra_attributes(options, labels, variables)
+    attributes = extra_attributes(options, labels, variables)
     if tag:
-        chosen["tag"] = tag
-    pairs = (f"{quote_plus(key)}={quote_plus(value)}" for key, value in sorted(chosen.items()))
+        attributes["tag"] = tag
+    pairs = (f"{quote_plus(key)}={quote_plus(value)}" for key, value in sorted(attributes.items()))
     return ",".join(pairs).encode() + b" "
 
 
@@ -40,23 +40,25 @@ def extra_attributes(
         variable.split("=", 1) for variable in reversed(variables) if "=" in variable
     )
     return {
-        **_chosen(labels, options.get("labels", ""), options.get("labels-regex", "")),
-        **_chosen(environment, options.get("env", ""), options.get("env-regex", "")),
+        **_select(labels, options.get("labels", ""), options.get("labels-regex", "")),
+        **_select(environment, options.get("env", ""), options.get("env-regex", "")),
     }
 
 
-def _chosen(values: Mapping[str, str], names: str, expression: str) -> dict[str, str]:
-    wanted = set(names.split(","))
+def _select(values: Mapping[str, str], names: str, expression: str) -> dict[str, str]:
+    selected_names = set(names.split(","))
     search = compile_pattern(expression) if expression else None
     return {
-        key: value for key, value in values.items() if key in wanted or (search and search(key))
+        key: value
+        for key, value in values.items()
+        if key in selected_names or (search and search(key))
     }
 
 
 def compile_pattern(expression: str) -> Callable[[str], object]:
     """Return the search for a pattern in Go's syntax, which takes linear time.
 
-    Releases also accepted Python's syntax, such as lookaheads, so that is the fallback.
+    Earlier releases accepted Python's syntax, such as lookaheads, so that is the fallback.
     Errors:  InvalidArgument.
     """
     if len(expression) > PATTERN_LIMIT:

@@ -16,9 +16,9 @@ LineWriter = Callable[[LogLine], list[bytes]]
 
 @dataclass(frozen=True, slots=True)
 class LogDriver:
-    """The options that a driver knows, its servers in the order to try them, and its messages.
+    """A remote log driver: its options, its servers in the order to try them, and its encoder.
 
-    `check` raises InvalidArgument for bad values; the other two are called with good ones.
+    `check` raises InvalidArgument for invalid values; the other two assume valid options.
     """
 
     options: frozenset[str]

@@ -1,6 +1,6 @@
-"""Options of log drivers: their meaning, and which are refused.
+"""Validate and interpret log driver options.
 
-Source:  the reference's json-file and local drivers: names, defaults and words.
+Source:  Docker's json-file and local drivers: names, defaults and messages.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from engine.core.logs.log_tag import check_tag
 _DELIVERY = frozenset({"mode", "max-buffer-size"})
 _FILES = frozenset({"max-size", "max-file", "compress"})
 _DETAILS = frozenset({"labels", "labels-regex", "env", "env-regex", "tag"})
-# The file that `docker logs` reads beside a log server; other drivers have these options in vain.
+# Options of the local cache that `docker logs` reads (dual logging); local drivers ignore them.
 _CACHE = frozenset({"cache-disabled", *(f"cache-{key}" for key in _FILES)})
 _OPTIONS: Mapping[str, frozenset[str]] = {
     "json-file": _FILES | _DETAILS | _DELIVERY | _CACHE,
@@ -29,13 +29,13 @@ _OPTIONS: Mapping[str, frozenset[str]] = {
     **{name: driver.options | _DELIVERY | _CACHE for name, driver in REMOTE_DRIVERS.items()},
 }
 DRIVERS = frozenset(_OPTIONS)
-_OTHERS = frozenset({"awslogs", "etwlogs", "gcplogs", "splunk"})
+_UNSUPPORTED_DRIVERS = frozenset({"awslogs", "etwlogs", "gcplogs", "splunk"})
 _LOCAL_MAX_BYTES = 20 << 20
 _LOCAL_MAX_FILES = 5
 
 
 class Rotation(Struct, frozen=True):
-    """Limits of log rotation; `max_files` includes the present file."""
+    """Limits of log rotation; `max_files` includes the current file."""
 
     max_bytes: int
     max_files: int
@@ -43,19 +43,19 @@ class Rotation(Struct, frozen=True):
 
 
 class InvalidLogOption(InvalidArgument):
-    """A value that the driver does not take."""
+    """The driver does not accept the option's value."""
 
-    def __init__(self, why: str) -> None:
-        super().__init__(f"failed to initialize logging driver: {why}")
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"failed to initialize logging driver: {reason}")
 
 
 def check_log(config: LogConfig) -> None:
-    """Refuse an unknown driver, an unknown option, or a value without sense.
+    """Reject unknown drivers, unknown options and invalid values.
 
     Errors:  InvalidArgument.
     """
     driver, options = config.Type, config.Config or {}
-    if driver in _OTHERS:
+    if driver in _UNSUPPORTED_DRIVERS:
         raise InvalidArgument(f"logger: no log driver named '{driver}' is registered")
     if driver not in _OPTIONS:
         raise InvalidArgument(
@@ -64,7 +64,7 @@ def check_log(config: LogConfig) -> None:
     _check_delivery(options)
     for key in options:
         if key not in _OPTIONS[driver]:
-            raise InvalidArgument(_unknown(key, driver))
+            raise InvalidArgument(_unknown_option_message(key, driver))
     if driver in REMOTE_DRIVERS:
         REMOTE_DRIVERS[driver].check(options)
         is_readable(config)
@@ -75,18 +75,20 @@ def check_log(config: LogConfig) -> None:
 
 
 def rotation_of(config: LogConfig) -> Rotation | None:
-    """Return how a log is rotated; None when it grows for ever, or is not kept at all.
+    """Return a log's rotation limits; None if it is unbounded or not stored.
 
     Errors:  InvalidLogOption.
     """
     options = config.Config or {}
     match config.Type:
         case "json-file":
-            return _json_file(options)
+            return _json_file_rotation(options)
         case "local":
-            return _local(options)
+            return _local_rotation(options)
         case driver if driver in REMOTE_DRIVERS:
-            return _local({key.removeprefix("cache-"): value for key, value in options.items()})
+            return _local_rotation(
+                {key.removeprefix("cache-"): value for key, value in options.items()}
+            )
         case _:
             return None
 
@@ -102,17 +104,17 @@ def is_readable(config: LogConfig) -> bool:
     return not is_disabled
 
 
-def _json_file(options: Mapping[str, str]) -> Rotation | None:
+def _json_file_rotation(options: Mapping[str, str]) -> Rotation | None:
     text = options.get("max-size", "")
     max_bytes = 0
     if text:
-        max_bytes = decimal_size(text)
+        max_bytes = parse_decimal_size(text)
         if max_bytes <= 0:
             raise InvalidLogOption("max-size must be a positive number")
-    max_files = _count(options.get("max-file", "1"))
+    max_files = _parse_count(options.get("max-file", "1"))
     if max_files < 1:
         raise InvalidLogOption("max-file cannot be less than 1")
-    compress = _boolean(options.get("compress", "false"))
+    compress = _parse_bool(options.get("compress", "false"))
     if compress and (max_files < 2 or not max_bytes):
         raise InvalidLogOption(
             "compress cannot be true when max-file is less than 2 or max-size is not set"
@@ -120,20 +122,20 @@ def _json_file(options: Mapping[str, str]) -> Rotation | None:
     return Rotation(max_bytes, max_files, compress) if max_bytes else None
 
 
-def _local(options: Mapping[str, str]) -> Rotation | None:
+def _local_rotation(options: Mapping[str, str]) -> Rotation | None:
     max_bytes = _LOCAL_MAX_BYTES
     if text := options.get("max-size", ""):
         try:
-            max_bytes = decimal_size(text)
+            max_bytes = parse_decimal_size(text)
         except InvalidLogOption as error:
-            why = error.message.rpartition("driver: ")[2]
-            raise InvalidLogOption(f"invalid value for max-size: {text}: {why}") from error
-    max_files = _count(options.get("max-file", str(_LOCAL_MAX_FILES)))
+            reason = error.message.rpartition("driver: ")[2]
+            raise InvalidLogOption(f"invalid value for max-size: {text}: {reason}") from error
+    max_files = _parse_count(options.get("max-file", str(_LOCAL_MAX_FILES)))
     try:
-        compress = _boolean(options.get("compress", "true"))
+        compress = _parse_bool(options.get("compress", "true"))
     except InvalidLogOption as error:
-        why = error.message.rpartition("driver: ")[2]
-        raise InvalidLogOption(f"error reading compress log option: {why}") from error
+        reason = error.message.rpartition("driver: ")[2]
+        raise InvalidLogOption(f"error reading compress log option: {reason}") from error
     if compress and max_files < 2:
         raise InvalidLogOption("compression cannot be enabled when max file count is 1")
     if max_files < 1:
@@ -141,12 +143,12 @@ def _local(options: Mapping[str, str]) -> Rotation | None:
     return Rotation(max_bytes, max_files, compress) if max_bytes else None
 
 
-def decimal_size(text: str) -> int:
-    """Return the bytes of "10m" and the like; k is a thousand here. Errors: InvalidLogOption."""
-    found = read_size(text, 1000)
-    if found is None:
+def parse_decimal_size(text: str) -> int:
+    """Parse a size such as "10m" into bytes, with k = 1000. Errors: InvalidLogOption."""
+    value = read_size(text, 1000)
+    if value is None:
         raise InvalidLogOption(f"invalid size: '{text}'")
-    return found
+    return value
 
 
 def _check_delivery(options: Mapping[str, str]) -> None:
@@ -171,7 +173,7 @@ def _check_pattern(pattern: str) -> None:
         raise InvalidLogOption(error.message) from error
 
 
-def _unknown(key: str, driver: str) -> str:
+def _unknown_option_message(key: str, driver: str) -> str:
     if driver == "local":
         return f"unknown log opt '{key}' for log driver local"
     if driver == "gelf":
@@ -179,14 +181,14 @@ def _unknown(key: str, driver: str) -> str:
     return f"unknown log opt '{key}' for {driver} log driver"
 
 
-def _count(text: str) -> int:
+def _parse_count(text: str) -> int:
     if not re.fullmatch(r"[+-]?\d{1,18}", text, re.ASCII):
         raise InvalidLogOption(f'strconv.Atoi: parsing "{text}": invalid syntax')
     return int(text)
 
 
-def _boolean(text: str) -> bool:
-    found = read_bool(text)
-    if found is None:
+def _parse_bool(text: str) -> bool:
+    value = read_bool(text)
+    if value is None:
         raise InvalidLogOption(f'strconv.ParseBool: parsing "{text}": invalid syntax')
-    return found
+    return value

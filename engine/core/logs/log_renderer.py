@@ -2,7 +2,7 @@
 
 Shape of a record:  `2024-01-01T00:00:00.000000000+00:00 stdout F text` and a newline: 35 bytes
                     of time, a space, the stream, a space, F or P, a space, text of any bytes but
-                    newlines. P is a piece of a line that goes on in the stream's next record.
+                    newlines. P marks a partial line, continued in the stream's next record.
 Source:             Kubernetes' CRI log format; conmon's `k8s-file`.
 
 Reading must keep up with disks, so a block is rendered as a whole unless single lines need a
@@ -29,17 +29,17 @@ _ZONE = slice(29, 35)
 _KIND = slice(36, 45)
 _ZONE_KIND = slice(29, 45)
 _UTC = b"+00:00"
-_STAMP_END = b"Z "
-_WHOLE = {b"stdout F ": Stream.STDOUT, b"stderr F ": Stream.STDERR}
-_PIECE = {b"stdout P ": Stream.STDOUT, b"stderr P ": Stream.STDERR}
+_TIMESTAMP_END = b"Z "
+_FULL = {b"stdout F ": Stream.STDOUT, b"stderr F ": Stream.STDERR}
+_PARTIAL = {b"stdout P ": Stream.STDOUT, b"stderr P ": Stream.STDERR}
 
 
 class LogQuery(Struct, frozen=True, kw_only=True):
     """A client's request for a log; times are nanoseconds since the epoch, 0 means none.
 
     `tail` is a number of lines, None means all. `raw` sends text alone, without frames.
-    `details` is put before each line as it is, and lines come whole then. `skip` records of the
-    moment `since_ns` itself are passed over.
+    `details` is a prefix for each line; partial lines are then joined. `skip` is the number of
+    records with the exact time `since_ns` to leave out.
     """
 
     stdout: bool = True
@@ -56,10 +56,10 @@ class LogQuery(Struct, frozen=True, kw_only=True):
 class _Headers(dict[int, bytes]):
     """Frame headers by the length of the record (without its newline)."""
 
-    def __init__(self, stream: Stream, lead_bytes: int = 0) -> None:
+    def __init__(self, stream: Stream, prefix_bytes: int = 0) -> None:
         super().__init__()
         self._stream = stream
-        self._rest_bytes = PREFIX_BYTES - lead_bytes - 1
+        self._rest_bytes = PREFIX_BYTES - prefix_bytes - 1
 
     def __missing__(self, record_bytes: int) -> bytes:
         header = HEADER.pack(self._stream, record_bytes - self._rest_bytes)
@@ -76,10 +76,13 @@ class LogRenderer:
     def __init__(self, query: LogQuery) -> None:
         self.finished = False
         self._query = query
-        self._wanted = {
+        self._streams = {
             stream
-            for stream, wanted in ((Stream.STDOUT, query.stdout), (Stream.STDERR, query.stderr))
-            if wanted
+            for stream, is_selected in (
+                (Stream.STDOUT, query.stdout),
+                (Stream.STDERR, query.stderr),
+            )
+            if is_selected
         }
         self._since = format_utc(query.since_ns).encode() if query.since_ns else b""
         self._until = format_utc(query.until_ns).encode() if query.until_ns else b""
@@ -88,18 +91,18 @@ class LogRenderer:
         self._last_count = 0
         self._carry = b""
         self._midline = {Stream.STDOUT: False, Stream.STDERR: False}
-        self._headers = {kind: _Headers(stream) for kind, stream in _WHOLE.items()}
-        self._stamped_headers = {
-            _UTC + b" " + kind: _Headers(stream, TIMESTAMP_BYTES + len(_STAMP_END))
-            for kind, stream in _WHOLE.items()
+        self._headers = {kind: _Headers(stream) for kind, stream in _FULL.items()}
+        self._timestamped_headers = {
+            _UTC + b" " + kind: _Headers(stream, TIMESTAMP_BYTES + len(_TIMESTAMP_END))
+            for kind, stream in _FULL.items()
         }
         self._joiner = PartialLineJoiner() if query.details and not query.raw else None
-        self._by_block = self._block_renderer()
+        self._render_block = self._block_renderer()
 
     def feed(self, block: bytes) -> bytes:
-        """Return what the records of a block come to; an unfinished record waits for the next.
+        """Render the records of a block; an incomplete record is buffered until the next.
 
-        Records that are no records (a crash of the machine cut them) are left out.
+        Malformed records, such as those truncated by a host crash, are skipped.
         """
         if self.finished:
             return b""
@@ -111,15 +114,15 @@ class LogRenderer:
             self._carry = b""
         if not records:
             return b""
-        self._note(records)
-        if self._by_block is not None and self._wholly_inside(records[0], records[-1]):
-            rendered = self._by_block(records)
+        self._update_position(records)
+        if self._render_block is not None and self._is_block_in_range(records[0], records[-1]):
+            rendered = self._render_block(records)
             if rendered is not None:
                 return rendered
-        return self._one_by_one(records)
+        return self._render_each(records)
 
     def flush(self) -> bytes:
-        """Return what was held back of a line that never ended, when nothing more will come."""
+        """Render the buffered unterminated lines, at the end of the log."""
         if self._joiner is None:
             return b""
         rest, self._joiner = self._joiner.flush(), None
@@ -127,15 +130,15 @@ class LogRenderer:
 
     @property
     def position(self) -> LogPosition | None:
-        """How far the log was read; None where nothing was, or its last record is none."""
+        """How far the log was read; None if nothing was read or the last record is malformed."""
         try:
-            moment_ns = parse_timestamp(self._last.decode("ascii", "replace"))
+            time_ns = parse_timestamp(self._last.decode("ascii", "replace"))
         except InvalidArgument:
             return None
-        return LogPosition(moment_ns, self._last_count)
+        return LogPosition(time_ns, self._last_count)
 
-    def _note(self, records: list[bytes]) -> None:
-        """Note the last record's moment, and how many records in a row have it."""
+    def _update_position(self, records: list[bytes]) -> None:
+        """Store the last record's timestamp, and how many consecutive records share it."""
         last = records[-1][: _ZONE.stop]
         count = 0
         for record in reversed(records):
@@ -147,13 +150,13 @@ class LogRenderer:
 
     def _block_renderer(self) -> Callable[[list[bytes]], bytes | None] | None:
         query = self._query
-        if query.details or len(self._wanted) < 2:
+        if query.details or len(self._streams) < 2:
             return None
         if query.timestamps:
-            return None if query.raw else self._stamped_block
-        return self._raw_block if query.raw else self._framed_block
+            return None if query.raw else self._render_timestamped
+        return self._render_raw if query.raw else self._render_framed
 
-    def _wholly_inside(self, first: bytes, last: bytes) -> bool:
+    def _is_block_in_range(self, first: bytes, last: bytes) -> bool:
         if not self._since and not self._until:
             return True
         if self._skip:
@@ -161,28 +164,28 @@ class LogRenderer:
         inside = first[_ZONE] == last[_ZONE] == _UTC and first[:TIMESTAMP_BYTES] >= self._since
         return inside and (not self._until or last[:TIMESTAMP_BYTES] <= self._until)
 
-    def _framed_block(self, records: list[bytes]) -> bytes | None:
+    def _render_framed(self, records: list[bytes]) -> bytes | None:
         headers = self._headers
         try:
             frames = [
                 headers[record[_KIND]][len(record)] + record[PREFIX_BYTES:] for record in records
             ]
         except KeyError:
-            return None  # a piece of a line, or no record: these need a look one by one
+            return None  # a partial or malformed record: take the slow path
         if any(self._midline.values()):
             self._midline = dict.fromkeys(self._midline, False)
         frames.append(b"")
         return b"\n".join(frames)
 
-    def _stamped_block(self, records: list[bytes]) -> bytes | None:
+    def _render_timestamped(self, records: list[bytes]) -> bytes | None:
         if any(self._midline.values()):
             return None
-        headers = self._stamped_headers
+        headers = self._timestamped_headers
         try:
             frames = [
                 headers[record[_ZONE_KIND]][len(record)]
                 + record[:TIMESTAMP_BYTES]
-                + _STAMP_END
+                + _TIMESTAMP_END
                 + record[PREFIX_BYTES:]
                 for record in records
             ]
@@ -191,42 +194,42 @@ class LogRenderer:
         frames.append(b"")
         return b"\n".join(frames)
 
-    def _raw_block(self, records: list[bytes]) -> bytes | None:
-        if any(record[_KIND] not in _WHOLE for record in records):
+    def _render_raw(self, records: list[bytes]) -> bytes | None:
+        if any(record[_KIND] not in _FULL for record in records):
             return None
         texts = [record[PREFIX_BYTES:] for record in records]
         texts.append(b"")
         return b"\n".join(texts)
 
-    def _one_by_one(self, records: list[bytes]) -> bytes:
+    def _render_each(self, records: list[bytes]) -> bytes:
         parts: list[bytes] = []
         for record in records:
             kind = record[_KIND]
-            stream = _WHOLE.get(kind)
-            whole = stream is not None
+            stream = _FULL.get(kind)
+            is_full = stream is not None
             if stream is None:
-                stream = _PIECE.get(kind)
+                stream = _PARTIAL.get(kind)
             if stream is None:
                 continue
-            midline, self._midline[stream] = self._midline[stream], not whole
+            midline, self._midline[stream] = self._midline[stream], not is_full
             if self._skip and self._is_skipped(record):
                 continue
-            if stream not in self._wanted:
+            if stream not in self._streams:
                 continue
-            if not self._is_in_time(record):
+            if not self._is_in_range(record):
                 if self.finished:
                     break
                 continue
-            text = record[PREFIX_BYTES:] + b"\n" if whole else record[PREFIX_BYTES:]
+            text = record[PREFIX_BYTES:] + b"\n" if is_full else record[PREFIX_BYTES:]
             if not midline:
-                text = self._lead(record) + text
+                text = self._prefix(record) + text
             if not self._query.raw:
                 parts.append(HEADER.pack(stream, len(text)))
             parts.append(text)
         return b"".join(parts)
 
     def _is_skipped(self, record: bytes) -> bool:
-        """Return whether a record is one of those of the first moment that are passed over."""
+        """Return whether a record is among the first `skip` records at the time `since_ns`."""
         timestamp = record_timestamp(record)
         if timestamp != self._since:
             self._skip = self._skip if timestamp < self._since else 0
@@ -234,7 +237,7 @@ class LogRenderer:
         self._skip -= 1
         return True
 
-    def _is_in_time(self, record: bytes) -> bool:
+    def _is_in_range(self, record: bytes) -> bool:
         if not self._since and not self._until:
             return True
         timestamp = record_timestamp(record)
@@ -243,9 +246,9 @@ class LogRenderer:
             return False
         return timestamp >= self._since
 
-    def _lead(self, record: bytes) -> bytes:
+    def _prefix(self, record: bytes) -> bytes:
         if self._query.timestamps:
-            return record_timestamp(record) + _STAMP_END + self._query.details
+            return record_timestamp(record) + _TIMESTAMP_END + self._query.details
         return self._query.details
 
 
@@ -254,7 +257,7 @@ def record_timestamp(record: bytes) -> bytes:
     if record[_ZONE] == _UTC:
         return record[:TIMESTAMP_BYTES]
     try:
-        moment_ns = parse_timestamp(record[: _ZONE.stop].decode("ascii", "replace"))
+        time_ns = parse_timestamp(record[: _ZONE.stop].decode("ascii", "replace"))
     except InvalidArgument:
         return record[:TIMESTAMP_BYTES]
-    return format_utc(moment_ns).encode()
+    return format_utc(time_ns).encode()

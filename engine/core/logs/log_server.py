@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TlsOptions:
-    """Files for a connection over TLS, "" for none; the server is verified unless told not to."""
+    """Paths of TLS files, "" for none, and whether to verify the server."""
 
     ca: str = ""
     cert: str = ""
@@ -18,11 +18,11 @@ class TlsOptions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogServer:
-    """Where lines go: `network` is tcp, udp, unix (a stream) or unixgram, as Go names them.
+    """A log server's address. `network` is tcp, udp, unix (stream) or unixgram, as in Go.
 
-    Messages too long for a unixgram go `accepts_memfd` where the server takes them so. A container
-    starts without a server that `is_optional`. A server that acknowledges answers each message
-    with `reply_bytes`.
+    `accepts_memfd`: a message too long for a datagram can be passed as a file descriptor.
+    `is_optional`: the container starts even if the server is unreachable. `reply_bytes` is the size
+    of the server's acknowledgement of each message, or 0.
     """
 
     network: str
@@ -35,27 +35,27 @@ class LogServer:
     reply_bytes: int = 0
 
     def __str__(self) -> str:
-        """Return it as error messages name it: `tcp 192.0.2.1:514`."""
+        """Format the address for error messages: `tcp 192.0.2.1:514`."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{self.network} {self.path or f'{host}:{self.port}'}"
 
 
 def parse_address(text: str, networks: frozenset[str], default_port: int) -> LogServer | None:
-    """Return the server of `udp://host:514`, `unix:///dev/log` and the like, None for others.
+    """Parse an address such as `udp://host:514` or `unix:///dev/log`; None if it is invalid.
 
     `tcp+tls` gives a tcp server without TLS files: the caller adds them.
     """
     try:
-        found = urlsplit(text)
-        port = found.port
+        url = urlsplit(text)
+        port = url.port
     except ValueError:
         return None
-    if found.scheme not in networks:
+    if url.scheme not in networks:
         return None
-    if found.scheme in {"unix", "unixgram"}:
-        return LogServer(network=found.scheme, path=found.path) if found.path else None
-    if found.path.strip("/"):
+    if url.scheme in {"unix", "unixgram"}:
+        return LogServer(network=url.scheme, path=url.path) if url.path else None
+    if url.path.strip("/"):
         return None
-    host = found.hostname or "127.0.0.1"  # as in Go, no host means this machine
+    host = url.hostname or "127.0.0.1"  # as in Go, no host means this machine
     port = default_port if port is None else port
-    return LogServer(network=found.scheme.removesuffix("+tls"), host=host, port=port)
+    return LogServer(network=url.scheme.removesuffix("+tls"), host=host, port=port)

@@ -1,4 +1,4 @@
-"""What log servers learn about the container that wrote a line."""
+"""The container metadata that log drivers attach to each line."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from engine.core.logs.line_reader import LogLine
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogSource:
-    """A container as its lines name it.
+    """The metadata of the container that wrote a line.
 
-    `tag` is the option of that name, filled in; `extra` are the labels and variables that the
-    options choose. `host` is the machine's name, `pid` the daemon's.
+    `tag` is the expanded `tag` option; `extra` holds the labels and variables that the log options
+    select. `host` is the hostname, and `pid` is the daemon's.
     """
 
     container_id: str
@@ -30,5 +30,5 @@ class LogSource:
 
 
 def line_id(source: LogSource, line: LogLine) -> str:
-    """Return what the pieces of one long line have in common, the same if they are sent again."""
+    """Return the ID shared by all parts of a split line; it is stable across retries."""
     return sha256(source.container_id.encode() + line.stream + line.timestamp).hexdigest()

@@ -43,14 +43,14 @@ class TagContext:
 
 
 class InvalidTag(InvalidArgument):
-    """A template that cannot be filled in."""
+    """The tag template cannot be expanded."""
 
-    def __init__(self, why: str) -> None:
-        super().__init__(f"failed to initialize logging driver: {why}")
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"failed to initialize logging driver: {reason}")
 
 
 def check_tag(template: str) -> None:
-    """Refuse a template that no container could fill in. Errors: InvalidTag."""
+    """Reject a template that would fail for every container. Errors: InvalidTag."""
     if "{{" not in template:
         return
     try:

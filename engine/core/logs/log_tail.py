@@ -22,13 +22,13 @@ def tail_offset(
     if lines <= 0 and not is_continued:
         return size_bytes, 0
     count = 0
-    kept_from = size_bytes
-    for offset, is_piece in _records_backwards(read_at, size_bytes):
-        ends_a_line = not is_piece or (count == 0 and not is_continued)
+    tail_start = size_bytes
+    for offset, is_partial in _records_backwards(read_at, size_bytes):
+        ends_a_line = not is_partial or (count == 0 and not is_continued)
         if ends_a_line and count == lines:
-            return kept_from, count
+            return tail_start, count
         count += ends_a_line
-        kept_from = offset
+        tail_start = offset
     return 0, count
 
 

@@ -1,7 +1,7 @@
-"""Join lines that the monitor wrote in pieces.
+"""Join lines that the monitor wrote as several partial records.
 
 The monitor splits output without a newline (a prompt, a program's buffer) and long lines. Clients
-that take each frame for a line, such as `docker service logs`, must get whole lines.
+that treat each frame as a line, such as `docker service logs`, must get whole lines.
 """
 
 from __future__ import annotations
@@ -10,53 +10,53 @@ MAX_LINE_BYTES = 1 << 18
 
 _KIND = slice(36, 45)
 _STREAM = slice(36, 42)
-_PIECE_AT = 43
-_TEXT_AT = 45
-_PIECES = (b"stdout P ", b"stderr P ")
+_FLAG_OFFSET = 43
+_TEXT_OFFSET = 45
+_PARTIAL_KINDS = (b"stdout P ", b"stderr P ")
 
 
 class PartialLineJoiner:
-    """Makes one record of the pieces of each line, in the place and of the moment of the last.
+    """Merges the parts of each line into one record, with the position and time of the last.
 
-    A line of more than 256 KiB becomes several. Records are those of `logline`.
+    A line of more than 256 KiB becomes several. `log_renderer` describes the record format.
     """
 
     def __init__(self) -> None:
         self._carry = b""
-        self._held: dict[bytes, list[bytes]] = {}
+        self._pending: dict[bytes, list[bytes]] = {}
 
     def feed(self, block: bytes) -> bytes:
-        """Return the records that are whole after a block, which may be cut anywhere."""
+        """Return the records that a block completes; the block may end anywhere."""
         data = self._carry + block
         end = data.rfind(b"\n") + 1
         self._carry = data[end:]
         data = data[:end]
-        if not self._held and b" P " not in data:
+        if not self._pending and b" P " not in data:
             return data
         # Not splitlines: a carriage return, as of a progress bar, ends no record.
         records = (record + b"\n" for record in data.split(b"\n")[:-1])
-        joined = [each for record in records for each in self._take(record)]
+        joined = [part for record in records for part in self._add_record(record)]
         return b"".join(joined)
 
     def flush(self) -> bytes:
-        """Return the lines that were never ended, now that nothing more will come."""
-        held, self._held = self._held, {}
-        return b"".join(_joined([*pieces, b""]) for pieces in held.values())
+        """Return the unterminated lines, at the end of the log."""
+        pending, self._pending = self._pending, {}
+        return b"".join(_join([*parts, b""]) for parts in pending.values())
 
-    def _take(self, record: bytes) -> list[bytes]:
+    def _add_record(self, record: bytes) -> list[bytes]:
         stream = record[_STREAM]
-        pieces = self._held.pop(stream, [])
-        if record[_KIND] not in _PIECES:
-            return [_joined([*pieces, record])] if pieces else [record]
-        pieces.append(record)
-        if sum(map(len, pieces)) > MAX_LINE_BYTES:
-            return [_joined([*pieces, b""])]
-        self._held[stream] = pieces
+        parts = self._pending.pop(stream, [])
+        if record[_KIND] not in _PARTIAL_KINDS:
+            return [_join([*parts, record])] if parts else [record]
+        parts.append(record)
+        if sum(map(len, parts)) > MAX_LINE_BYTES:
+            return [_join([*parts, b""])]
+        self._pending[stream] = parts
         return []
 
 
-def _joined(records: list[bytes]) -> bytes:
-    """Return one record of pieces and what ends them, which may be b"" for nothing."""
+def _join(records: list[bytes]) -> bytes:
+    """Merge partial records and their final record, which is b"" if there is none."""
     last = records[-1] or records[-2]
-    text = b"".join(each[_TEXT_AT:-1] for each in records)
-    return last[:_PIECE_AT] + b"F " + text + b"\n"
+    text = b"".join(part[_TEXT_OFFSET:-1] for part in records)
+    return last[:_FLAG_OFFSET] + b"F " + text + b"\n"

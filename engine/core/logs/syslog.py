@@ -24,7 +24,7 @@ OPTIONS = _TLS | {
 
 _NETWORKS = frozenset({"tcp", "tcp+tls", "udp", "unix", "unixgram"})
 _PORT = 514
-# Where a machine's own syslog server listens.
+# Sockets of the local syslog daemon.
 _LOCAL = ("/dev/log", "/var/run/syslog", "/var/run/log")
 
 _FACILITIES = (
@@ -34,19 +34,19 @@ _FACILITIES = (
 _SEVERITIES = {b"stdout": 6, b"stderr": 3}
 _MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
 
-_Head = Callable[[LogSource, bytes, int], str]
+_HeaderFormat = Callable[[LogSource, bytes, int], str]
 
 
 def check(options: Mapping[str, str]) -> None:
-    """Refuse values that Docker refuses. Errors: InvalidArgument."""
+    """Reject values that Docker refuses. Errors: InvalidArgument."""
     servers(options)
-    _facility(options.get("syslog-facility", ""))
-    if options.get("syslog-format", "") not in _HEADS:
+    _parse_facility(options.get("syslog-facility", ""))
+    if options.get("syslog-format", "") not in _HEADER_FORMATS:
         raise InvalidArgument("Invalid syslog format")
 
 
 def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
-    """Return the servers to try in order: without an address those of the machine itself.
+    """Return the servers to try in order: the local sockets if no address is set.
 
     Errors:  InvalidArgument.
     """
@@ -63,25 +63,27 @@ def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
             f"syslog-address should be in form proto://address, got {address} "
             f"(proto: {', '.join(sorted(_NETWORKS))})"
         )
-    if server.network == "unix":  # Most servers take datagrams there; Docker wants unixgram then.
+    if (
+        server.network == "unix"
+    ):  # Most servers take datagrams there; Docker needs unixgram for that.
         return (replace(server, network="unixgram"), server)
     return (replace(server, tls=_tls(options)) if _has_tls(options) else server,)
 
 
 def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine], list[bytes]]:
-    """Return what makes a message of a line."""
+    """Return a function that encodes a line as a message."""
     name = options.get("syslog-format", "")
-    head = _HEADS[name]
-    first = _facility(options.get("syslog-facility", "")) << 3
-    # Over TLS each message of RFC 5424 is led by its length.
-    is_counted = name.startswith("rfc5424") and _has_tls(options)
+    format_header = _HEADER_FORMATS[name]
+    facility_bits = _parse_facility(options.get("syslog-facility", "")) << 3
+    # Over TLS, each RFC 5424 message is prefixed with its length.
+    has_length_prefix = name.startswith("rfc5424") and _has_tls(options)
 
     def write(line: LogLine) -> list[bytes]:
         if not line.text:  # Docker sends no empty lines
             return []
-        priority = first | _SEVERITIES[line.stream]
-        message = head(source, line.timestamp, priority).encode() + line.text + b"\n"
-        return [b"%d %b" % (len(message), message) if is_counted else message]
+        priority = facility_bits | _SEVERITIES[line.stream]
+        message = format_header(source, line.timestamp, priority).encode() + line.text + b"\n"
+        return [b"%d %b" % (len(message), message) if has_length_prefix else message]
 
     return write
 
@@ -95,17 +97,17 @@ def _rfc3164(source: LogSource, timestamp: bytes, priority: int) -> str:
 
 
 def _rfc5424(source: LogSource, timestamp: bytes, priority: int) -> str:
-    return _long_head(source, timestamp[:19], timestamp[29:], priority)
+    return _rfc5424_header(source, timestamp[:19], timestamp[29:], priority)
 
 
 def _rfc5424micro(source: LogSource, timestamp: bytes, priority: int) -> str:
-    return _long_head(source, timestamp[:26], timestamp[29:], priority)
+    return _rfc5424_header(source, timestamp[:26], timestamp[29:], priority)
 
 
-def _long_head(source: LogSource, time: bytes, zone: bytes, priority: int) -> str:
-    moment = time.decode() + ("Z" if zone == b"+00:00" else zone.decode())
+def _rfc5424_header(source: LogSource, time: bytes, zone: bytes, priority: int) -> str:
+    time_text = time.decode() + ("Z" if zone == b"+00:00" else zone.decode())
     tag = source.tag
-    return f"<{priority}>1 {moment} {source.host} {tag} {source.pid} {tag} - "
+    return f"<{priority}>1 {time_text} {source.host} {tag} {source.pid} {tag} - "
 
 
 def _short_time(timestamp: bytes) -> str:
@@ -114,7 +116,7 @@ def _short_time(timestamp: bytes) -> str:
     return f"{_MONTHS[month - 1]} {day:2} {time}"
 
 
-_HEADS: Mapping[str, _Head] = {
+_HEADER_FORMATS: Mapping[str, _HeaderFormat] = {
     "": _unix,
     "rfc3164": _rfc3164,
     "rfc5424": _rfc5424,
@@ -122,7 +124,7 @@ _HEADS: Mapping[str, _Head] = {
 }
 
 
-def _facility(text: str) -> int:
+def _parse_facility(text: str) -> int:
     """Return the number of a facility: its name, or the number itself. Errors: InvalidArgument."""
     name = text or "daemon"
     if name in _FACILITIES:
@@ -138,7 +140,7 @@ def _has_tls(options: Mapping[str, str]) -> bool:
 
 def _skips_verification(options: Mapping[str, str]) -> bool:
     text = options.get("syslog-tls-skip-verify")
-    skips = read_bool(text or "true")  # Docker asks only whether the option is there.
+    skips = read_bool(text or "true")  # Docker only checks that the option is set.
     if skips is None:
         raise InvalidArgument(f"invalid value for syslog-tls-skip-verify: {text}")
     return skips and text is not None

@@ -20,7 +20,7 @@ def with_data_root_propagation(mount: MountRecord, data_root: str) -> MountRecor
 
 
 def check_data_root_propagation(mount: MountRecord, data_root: str) -> None:
-    """Refuse a bind of the data root that misses the host's unmounts. Errors: InvalidArgument."""
+    """Reject a bind of the data root that misses the host's unmounts. Errors: InvalidArgument."""
     if _overlaps(mount, data_root) and mount.propagation not in {"rslave", "rshared"}:
         raise InvalidArgument(
             'invalid mount config: must use either propagation mode "rslave" or "rshared" when '
@@ -36,6 +36,6 @@ def with_shallow_read_only(mount: MountRecord) -> MountRecord:
 
 
 def _overlaps(mount: MountRecord, data_root: str) -> bool:
-    """Return whether a bind's source is the data root, contains it, or lies in it."""
+    """Return whether a bind's source is the data root, contains it, or is inside it."""
     source, root = PurePosixPath(mount.source), PurePosixPath(data_root)
     return mount.kind == "bind" and (source.is_relative_to(root) or root.is_relative_to(source))

@@ -1,4 +1,4 @@
-"""Block-device limits of a running container, as lines for its control group's files.
+"""Block I/O limits of a running container, as writes to its cgroup's files.
 
 Source:  the kernel's documentation of blkio (version 1) and io (version 2).
 """
@@ -21,23 +21,23 @@ def with_removed_limits(before: Mapping[str, Any], after: Mapping[str, Any]) -> 
     """Return the limits to set, with a rate of 0 for each device whose limit was removed."""
     block = dict(after.get("blockIO", {}))
     for name in _THROTTLES:
-        limited = {(each["major"], each["minor"]) for each in block.get(name, ())}
-        lifted = [
-            {**each, "rate": 0}
-            for each in before.get("blockIO", {}).get(name, ())
-            if (each["major"], each["minor"]) not in limited
+        limited = {(throttle["major"], throttle["minor"]) for throttle in block.get(name, ())}
+        removed = [
+            {**throttle, "rate": 0}
+            for throttle in before.get("blockIO", {}).get(name, ())
+            if (throttle["major"], throttle["minor"]) not in limited
         ]
-        if lifted:
-            block[name] = [*block.get(name, ()), *lifted]
+        if removed:
+            block[name] = [*block.get(name, ()), *removed]
     return {**after, "blockIO": block} if block else dict(after)
 
 
 def cgroup_writes(block: Mapping[str, Any], *, unified: bool) -> Iterator[tuple[str, str]]:
     """Yield (file, line) for each device limit; `unified` means version 2. Rate 0 removes it."""
-    for name, (old_file, key) in _THROTTLES.items():
-        for each in block.get(name, ()):
-            device, rate = f"{each['major']}:{each['minor']}", each["rate"]
+    for name, (v1_file, key) in _THROTTLES.items():
+        for throttle in block.get(name, ()):
+            device, rate = f"{throttle['major']}:{throttle['minor']}", throttle["rate"]
             if unified:
                 yield "io.max", f"{device} {key}={rate or 'max'}"
             else:
-                yield old_file, f"{device} {rate}"
+                yield v1_file, f"{device} {rate}"

@@ -24,7 +24,7 @@ DEFAULT = tuple(f"CAP_{name}" for name in _DEFAULT_NAMES.split())
 def normalize(names: Iterable[str], field: str) -> list[str]:
     """Return names in their full form (CAP_NET_ADMIN); ALL stays.
 
-    Errors:  InvalidArgument naming the field of the request and what is unknown.
+    Errors:  InvalidArgument naming the request field and the unknown capability.
     """
     full = []
     for name in names:
@@ -38,7 +38,7 @@ def normalize(names: Iterable[str], field: str) -> list[str]:
 
 
 def check_available(add: Iterable[str], available: frozenset[str]) -> None:
-    """Refuse capabilities that this process cannot pass on. Errors: InvalidArgument."""
+    """Reject capabilities that this process cannot pass on. Errors: InvalidArgument."""
     for name in normalize(add, "CapAdd"):
         if name != "ALL" and name not in available:
             raise InvalidArgument(
@@ -66,9 +66,9 @@ def resolve(
     if privileged:
         return [name for name in ALL if name in available]
     if "ALL" in added:
-        chosen = set(available) - set(dropped)
+        selected = set(available) - set(dropped)
     else:
-        kept = set() if "ALL" in dropped else set(DEFAULT) - set(dropped)
-        chosen = kept | set(added)
-    # Unavailable defaults are left out, not refused.
-    return [name for name in ALL if name in chosen and (name in available or name in added)]
+        defaults = set() if "ALL" in dropped else set(DEFAULT) - set(dropped)
+        selected = defaults | set(added)
+    # Unavailable defaults are omitted, not refused.
+    return [name for name in ALL if name in selected and (name in available or name in added)]

@@ -46,7 +46,7 @@ class EditMount(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Hook(Struct, frozen=True, kw_only=True, rename="camel"):
-    """A program that the runtime runs at a stage of the container's life cycle."""
+    """An OCI hook, which the runtime runs at a stage of the container's lifecycle."""
 
     hook_name: str
     path: str
@@ -73,7 +73,7 @@ class CdiDevice(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class CdiSpec(Struct, frozen=True, kw_only=True, rename="camel"):
-    """A specification file; its own edits come with any of its devices."""
+    """A CDI spec file; its own edits apply whenever one of its devices is used."""
 
     cdi_version: str
     kind: str
@@ -95,41 +95,41 @@ def select_devices(
     the GPUs of a specification, by number or by name.
     Errors:  InvalidArgument with Docker's message.
     """
-    found: list[tuple[CdiSpec, CdiDevice]] = []
+    selected: list[tuple[CdiSpec, CdiDevice]] = []
     for request in requests:
         names = request.DeviceIDs or [] if request.Driver == _DRIVER else _gpu_names(request, specs)
         for name in names:
-            device = _find(name, specs)
-            if device not in found:
-                found.append(device)
-    return found
+            device = _find_device(name, specs)
+            if device not in selected:
+                selected.append(device)
+    return selected
 
 
-def _find(name: str, specs: Sequence[CdiSpec]) -> tuple[CdiSpec, CdiDevice]:
-    kind, _, wanted = name.partition("=")
+def _find_device(name: str, specs: Sequence[CdiSpec]) -> tuple[CdiSpec, CdiDevice]:
+    kind, _, device_name = name.partition("=")
     for spec in reversed(specs):
         for device in spec.devices:
-            if spec.kind == kind and device.name == wanted:
+            if spec.kind == kind and device.name == device_name:
                 return spec, device
     raise InvalidArgument(f"CDI device injection failed: unresolvable CDI devices {name}")
 
 
 def _gpu_names(request: DeviceRequest, specs: Sequence[CdiSpec]) -> list[str]:
-    asks_for_gpu = any("gpu" in each for each in request.Capabilities or [])
+    requests_gpu = any("gpu" in group for group in request.Capabilities or [])
     kinds = [kind for kind in _GPU_KINDS if any(spec.kind == kind for spec in specs)]
     if request.Driver:
         kinds = [kind for kind in kinds if kind.startswith(f"{request.Driver}.")]
-    if not asks_for_gpu or not kinds:
+    if not requests_gpu or not kinds:
         raise InvalidArgument(
             f'could not select device driver "{request.Driver}" '
-            f"with capabilities: {_listed(request.Capabilities or [])}"
+            f"with capabilities: {_format_capabilities(request.Capabilities or [])}"
         )
     kind = kinds[0]
-    names = [each.name for spec in specs if spec.kind == kind for each in spec.devices]
-    return [f"{kind}={name}" for name in _chosen(request, names)]
+    names = [device.name for spec in specs if spec.kind == kind for device in spec.devices]
+    return [f"{kind}={name}" for name in _select_gpus(request, names)]
 
 
-def _chosen(request: DeviceRequest, names: Sequence[str]) -> list[str]:
+def _select_gpus(request: DeviceRequest, names: Sequence[str]) -> list[str]:
     if request.DeviceIDs:
         return list(request.DeviceIDs)
     if request.Count < 0 and _ALL in names:
@@ -144,10 +144,10 @@ def _chosen(request: DeviceRequest, names: Sequence[str]) -> list[str]:
     return numbered if request.Count < 0 else numbered[: request.Count]
 
 
-def _listed(capabilities: Sequence[Sequence[str]]) -> str:
-    """Return lists of words in Go's format: [[gpu utility] [tpu]]."""
-    lists = (" ".join(each) for each in capabilities)
-    return f"[{' '.join(f'[{each}]' for each in lists)}]"
+def _format_capabilities(capabilities: Sequence[Sequence[str]]) -> str:
+    """Return the capabilities in Go's format: [[gpu utility] [tpu]]."""
+    lists = (" ".join(group) for group in capabilities)
+    return f"[{' '.join(f'[{text}]' for text in lists)}]"
 
 
 def edits_of(devices: Sequence[tuple[CdiSpec, CdiDevice]]) -> list[Edits]:
@@ -163,26 +163,28 @@ def edits_of(devices: Sequence[tuple[CdiSpec, CdiDevice]]) -> list[Edits]:
 
 
 def apply_edits(spec: dict[str, Any], edits: Sequence[Edits]) -> None:
-    """Change config.json accordingly; device nodes must be complete (`oci_node`)."""
+    """Apply the edits to config.json; device nodes must already have their type and numbers."""
     process, linux = spec["process"], spec["linux"]
-    for each in edits:
-        names = {text.partition("=")[0] for text in each.env}
+    for edit in edits:
+        names = {text.partition("=")[0] for text in edit.env}
         process["env"] = [
             text for text in process["env"] if text.partition("=")[0] not in names
-        ] + each.env
+        ] + edit.env
         groups = process["user"].setdefault("additionalGids", [])
-        groups += [gid for gid in each.additional_gids if gid not in groups]
-        for node in each.device_nodes:
-            linux["devices"] = [it for it in linux["devices"] if it["path"] != node.path]
+        groups += [gid for gid in edit.additional_gids if gid not in groups]
+        for node in edit.device_nodes:
+            linux["devices"] = [
+                device for device in linux["devices"] if device["path"] != node.path
+            ]
             linux["devices"].append(_oci_node(node))
-            linux["resources"].setdefault("devices", []).append(_rule(node))
-        spec["mounts"] += [_oci_mount(mount) for mount in each.mounts]
-        for hook in each.hooks:
+            linux["resources"].setdefault("devices", []).append(_cgroup_rule(node))
+        spec["mounts"] += [_oci_mount(mount) for mount in edit.mounts]
+        for hook in edit.hooks:
             spec.setdefault("hooks", {}).setdefault(hook.hook_name, []).append(_oci_hook(hook))
 
 
 def _oci_node(node: DeviceNode) -> dict[str, Any]:
-    made: dict[str, Any] = {
+    result: dict[str, Any] = {
         "path": node.path,
         "type": node.type,
         "major": node.major,
@@ -190,10 +192,10 @@ def _oci_node(node: DeviceNode) -> dict[str, Any]:
         "uid": node.uid or 0,
         "gid": node.gid or 0,
     }
-    return made if node.file_mode is None else made | {"fileMode": node.file_mode}
+    return result if node.file_mode is None else result | {"fileMode": node.file_mode}
 
 
-def _rule(node: DeviceNode) -> dict[str, Any]:
+def _cgroup_rule(node: DeviceNode) -> dict[str, Any]:
     access = node.permissions or "rwm"
     return {
         "allow": True,
@@ -214,5 +216,5 @@ def _oci_mount(mount: EditMount) -> dict[str, Any]:
 
 
 def _oci_hook(hook: Hook) -> dict[str, Any]:
-    made: dict[str, Any] = {"path": hook.path, "args": hook.args, "env": hook.env}
-    return made if hook.timeout is None else made | {"timeout": hook.timeout}
+    result: dict[str, Any] = {"path": hook.path, "args": hook.args, "env": hook.env}
+    return result if hook.timeout is None else result | {"timeout": hook.timeout}

@@ -1,4 +1,4 @@
-"""The well-known paths of Docker's API socket in bind mounts."""
+"""Recognize and replace Docker's API socket in bind mounts."""
 
 from __future__ import annotations
 

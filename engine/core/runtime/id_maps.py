@@ -28,12 +28,12 @@ class IdMap:
     @classmethod
     def of_subordinates(cls, ranges: list[tuple[int, int]]) -> IdMap:
         """Return the map that places ranges of host ids (first, length) one after another."""
-        found = []
+        mapped = []
         inside = 0
         for first, count in ranges:
-            found.append((inside, first, count))
+            mapped.append((inside, first, count))
             inside += count
-        return cls(tuple(found))
+        return cls(tuple(mapped))
 
     def __eq__(self, other: object) -> bool:
         """Return whether the ranges are the same."""
@@ -48,14 +48,14 @@ class IdMap:
         """The number of ids inside; they start at 0."""
         return sum(count for _, _, count in self.ranges)
 
-    def outside(self, number: int) -> int:
+    def to_host(self, number: int) -> int:
         """Return the host id for an id inside. Errors: NotMapped."""
         for inside, outside, count in self.ranges:
             if inside <= number < inside + count:
                 return outside + number - inside
         raise NotMapped(number)
 
-    def inside(self, number: int) -> int | None:
+    def to_container(self, number: int) -> int | None:
         """Return the id inside for a host id, None if it is not mapped."""
         for inside, outside, count in self.ranges:
             if outside <= number < outside + count:
@@ -64,22 +64,22 @@ class IdMap:
 
     def table(self) -> str:
         """Return the lines for uid_map and gid_map."""
-        return "".join("{} {} {}\n".format(*each) for each in self.ranges)
+        return "".join("{} {} {}\n".format(*entry) for entry in self.ranges)
 
 
 class IdMaps:
     """The maps of a namespace's users and groups.
 
-    `keeps_foreign` decides about host ids that are not mapped into the namespace: reading keeps
-    them, or returns the overflow id that the namespace's own processes see.
+    `keeps_unmapped` leaves host ids that are not mapped into the namespace unchanged. Otherwise
+    they become the overflow id, which the namespace's own processes see.
     """
 
-    __slots__ = ("groups", "keeps_foreign", "users")
+    __slots__ = ("groups", "keeps_unmapped", "users")
 
-    def __init__(self, users: IdMap, groups: IdMap, *, keeps_foreign: bool = False) -> None:
+    def __init__(self, users: IdMap, groups: IdMap, *, keeps_unmapped: bool = False) -> None:
         self.users = users
         self.groups = groups
-        self.keeps_foreign = keeps_foreign
+        self.keeps_unmapped = keeps_unmapped
 
     def __eq__(self, other: object) -> bool:
         """Return whether the maps are the same."""
@@ -92,27 +92,27 @@ class IdMaps:
     @property
     def root(self) -> tuple[int, int]:
         """The host ids of the namespace's root. Errors: NotMapped."""
-        return self.users.outside(0), self.groups.outside(0)
+        return self.users.to_host(0), self.groups.to_host(0)
 
-    def outside(self, uid: int, gid: int) -> tuple[int, int]:
+    def to_host(self, uid: int, gid: int) -> tuple[int, int]:
         """Return the host ids of an owner. Errors: NotMapped."""
-        return self.users.outside(uid), self.groups.outside(gid)
+        return self.users.to_host(uid), self.groups.to_host(gid)
 
-    def inside(self, uid: int, gid: int) -> tuple[int, int]:
+    def to_container(self, uid: int, gid: int) -> tuple[int, int]:
         """Return an owner's ids inside the namespace."""
-        return self._inside(self.users, uid), self._inside(self.groups, gid)
+        return self._to_container(self.users, uid), self._to_container(self.groups, gid)
 
-    def foreign_kept(self) -> IdMaps:
-        """Return the same maps with `keeps_foreign`."""
-        return IdMaps(self.users, self.groups, keeps_foreign=True)
+    def keeping_unmapped(self) -> IdMaps:
+        """Return the same maps with `keeps_unmapped`."""
+        return IdMaps(self.users, self.groups, keeps_unmapped=True)
 
     def text(self) -> str:
-        """Return the maps as one word, for a command line."""
+        """Return the maps as one argument, for a command line."""
         parts = [
-            ",".join("{}:{}:{}".format(*each) for each in one.ranges)
-            for one in (self.users, self.groups)
+            ",".join("{}:{}:{}".format(*entry) for entry in id_map.ranges)
+            for id_map in (self.users, self.groups)
         ]
-        return ";".join([*parts, "keep" if self.keeps_foreign else ""])
+        return ";".join([*parts, "keep" if self.keeps_unmapped else ""])
 
     @classmethod
     def from_text(cls, text: str) -> IdMaps | None:
@@ -120,18 +120,18 @@ class IdMaps:
         if not text:
             return None
         users, groups, keep = text.split(";")
-        return cls(_parsed(users), _parsed(groups), keeps_foreign=bool(keep))
+        return cls(_parse_map(users), _parse_map(groups), keeps_unmapped=bool(keep))
 
-    def _inside(self, one: IdMap, number: int) -> int:
-        found = one.inside(number)
-        if found is not None:
-            return found
-        return number if self.keeps_foreign else OVERFLOW_ID
+    def _to_container(self, id_map: IdMap, number: int) -> int:
+        mapped = id_map.to_container(number)
+        if mapped is not None:
+            return mapped
+        return number if self.keeps_unmapped else OVERFLOW_ID
 
 
-def _parsed(text: str) -> IdMap:
+def _parse_map(text: str) -> IdMap:
     ranges = []
-    for each in filter(None, text.split(",")):
-        inside, outside, count = each.split(":")
+    for entry in filter(None, text.split(",")):
+        inside, outside, count = entry.split(":")
         ranges.append((int(inside), int(outside), int(count)))
     return IdMap(tuple(ranges))

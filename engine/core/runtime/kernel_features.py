@@ -1,4 +1,4 @@
-"""Abilities of the kernel that a container's configuration depends on."""
+"""Kernel features that a container's configuration depends on."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class KernelFeatures:
     hugetlb, devices, freezer); `capabilities` are those that this process may pass on, with CAP_.
     `architecture` is the kernel's name (x86_64). `may_raise_limits`: this process has
     CAP_SYS_RESOURCE, without which hard limits cannot be raised nor oom_score_adj lowered.
-    `has_systemd_cgroups`: systemd creates the control groups (paths are slices then).
+    `has_systemd_cgroups`: systemd manages the cgroups (paths are then slices).
     `has_x32`: programs of x86's x32 ABI can run.
     `online_cpus`, `online_mems` are the numbers allowed in a cpuset; `thermal_cpus` the CPUs with
     throttle counters.

@@ -1,4 +1,4 @@
-"""Mounts of a container, from the five ways to request them.
+"""Parse and merge a container's mounts from the five ways to request them.
 
 Binds ("src:dst:opts"), mounts (typed), tmpfs, the volumes of image and request, and other
 containers' mounts. Rules and messages are those of Engine API 1.56 and of Docker.
@@ -39,7 +39,7 @@ class MountRecord(Struct, frozen=True, kw_only=True):
 
     `kind` is bind, volume, tmpfs or image; `source` a host path (bind), an image's reference, or
     ""; `volume` the volume's name or "" (anonymous, until it is created); `subpath` inside the
-    volume or image; `options` for tmpfs (mount(8) words). `image_id` and `chain_ids` (base first)
+    volume or image; `options` for tmpfs (as for mount(8)). `image_id` and `chain_ids` (base first)
     are those of the reference at create. A read-only mount includes all mounts inside it if the
     kernel can (5.12): `shallow_read_only` excludes them, `deep_read_only` requires them.
     `copy_up`: an empty volume gets the image's files. `make_source`: a missing host directory is
@@ -92,21 +92,23 @@ def plan_mounts(
     each of the container's own mounts.
     Errors:  InvalidArgument, DuplicateMount.
     """
-    places: dict[str, MountRecord] = {}
+    by_destination: dict[str, MountRecord] = {}
     for text in host_config.VolumesFrom or []:
-        places.update((each.destination, each) for each in _from_other(text, others))
-    asked = [
+        by_destination.update(
+            (mount.destination, mount) for mount in _parse_volumes_from(text, others)
+        )
+    requested = [
         *(parse_bind(text, host_config.VolumeDriver) for text in host_config.Binds or []),
         *(parse_mount(mount) for mount in host_config.Mounts or []),
-        *(parse_tmpfs(where, how) for where, how in (host_config.Tmpfs or {}).items()),
+        *(parse_tmpfs(path, options) for path, options in (host_config.Tmpfs or {}).items()),
     ]
-    places.update(_without_duplicates(map(adjust, asked)))
+    by_destination.update(_without_duplicates(map(adjust, requested)))
     for destination in volumes or {}:
         # Images may name a volume by a relative path, which starts at the root.
-        path = _absolute(posixpath.join("/", destination), destination)
-        fresh = _anonymous(path, host_config.VolumeDriver)
-        places.setdefault(fresh.destination, fresh)
-    return sorted(places.values(), key=lambda each: each.destination.count("/"))
+        path = _check_destination(posixpath.join("/", destination), destination)
+        anonymous = _anonymous_volume(path, host_config.VolumeDriver)
+        by_destination.setdefault(anonymous.destination, anonymous)
+    return sorted(by_destination.values(), key=lambda mount: mount.destination.count("/"))
 
 
 def with_hidden_files(mounts: Sequence[MountRecord], files: Mapping[str, str]) -> list[MountRecord]:
@@ -119,7 +121,7 @@ def with_hidden_files(mounts: Sequence[MountRecord], files: Mapping[str, str]) -
     hidden = [
         MountRecord(
             kind="bind",
-            destination=_absolute(destination, destination),
+            destination=_check_destination(destination, destination),
             source=source,
             read_only=True,
             propagation="rprivate",
@@ -127,8 +129,8 @@ def with_hidden_files(mounts: Sequence[MountRecord], files: Mapping[str, str]) -
         )
         for destination, source in files.items()
     ]
-    places = _without_duplicates([*mounts, *hidden])
-    return sorted(places.values(), key=lambda each: each.destination.count("/"))
+    by_destination = _without_duplicates([*mounts, *hidden])
+    return sorted(by_destination.values(), key=lambda mount: mount.destination.count("/"))
 
 
 def parse_bind(text: str, volume_driver: str = "") -> MountRecord:
@@ -138,25 +140,29 @@ def parse_bind(text: str, volume_driver: str = "") -> MountRecord:
         raise InvalidArgument(f"invalid volume specification: '{text}'")
     match parts:
         case [destination] if destination:
-            return replace(_anonymous(_absolute(destination, text), volume_driver), mode="z")
+            return replace(
+                _anonymous_volume(_check_destination(destination, text), volume_driver), mode="z"
+            )
         case [source, destination] if source and destination:
             mode = ""
         case [source, destination, mode] if source and destination:
             pass
         case _:
             raise InvalidArgument(f"invalid volume specification: '{text}'")
-    return _with_mode(source, destination, mode, volume_driver, text)
+    return _parse_bind_with_mode(source, destination, mode, volume_driver, text)
 
 
 def parse_mount(mount: Mount) -> MountRecord:
     """Return the mount of one `Mounts` entry. Errors: InvalidArgument."""
     if not mount.Target:
-        raise _bad_mount(mount, "field Target must not be empty")
+        raise _mount_error(mount, "field Target must not be empty")
     if not mount.Target.startswith("/"):
-        raise _bad_mount(mount, f"invalid mount path: '{mount.Target}' mount path must be absolute")
+        raise _mount_error(
+            mount, f"invalid mount path: '{mount.Target}' mount path must be absolute"
+        )
     target = clean_path(mount.Target)
     if target == "/":
-        raise _bad_mount(mount, "invalid specification: destination can't be '/'")
+        raise _mount_error(mount, "invalid specification: destination can't be '/'")
     _check_options(mount)
     match mount.Type:
         case "bind":
@@ -165,41 +171,41 @@ def parse_mount(mount: Mount) -> MountRecord:
             return _parse_volume_mount(mount, target)
         case "tmpfs":
             if mount.Source:
-                raise _bad_mount(mount, "field Source must not be specified")
+                raise _mount_error(mount, "field Source must not be specified")
             return MountRecord(
                 kind="tmpfs",
                 destination=target,
                 read_only=bool(mount.ReadOnly),
-                options=_tmpfs_words(mount),
+                options=_tmpfs_options(mount),
             )
         case "image":
             return _parse_image_mount(mount, target)
         case _:
-            raise _bad_mount(mount, "mount type unknown")
+            raise _mount_error(mount, "mount type unknown")
 
 
 def parse_tmpfs(destination: str, options: str) -> MountRecord:
-    """Return the mount of one `Tmpfs` entry; options are words of mount(8), separated by commas."""
-    place = _absolute(destination, destination)
-    words = [word for word in options.split(",") if word not in {"", "defaults"}]
-    access = [word for word in words if word in {"ro", "rw"}]
+    """Return the mount of one `Tmpfs` entry; `options` is comma-separated, as for mount(8)."""
+    path = _check_destination(destination, destination)
+    parts = [option for option in options.split(",") if option not in {"", "defaults"}]
+    access = [option for option in parts if option in {"ro", "rw"}]
     is_read_only = access[-1:] == ["ro"]
-    return MountRecord(kind="tmpfs", destination=place, options=words, read_only=is_read_only)
+    return MountRecord(kind="tmpfs", destination=path, options=parts, read_only=is_read_only)
 
 
 def _parse_bind_mount(mount: Mount, target: str) -> MountRecord:
     source = mount.Source or ""
     if not source:
-        raise _bad_mount(mount, "field Source must not be empty")
+        raise _mount_error(mount, "field Source must not be empty")
     if not source.startswith("/"):
-        raise _bad_mount(mount, f"invalid mount path: '{source}' mount path must be absolute")
+        raise _mount_error(mount, f"invalid mount path: '{source}' mount path must be absolute")
     options = mount.BindOptions or None
     propagation = (options.Propagation if options else "") or ""
     if propagation and propagation not in _PROPAGATION:
-        raise _bad_mount(mount, f"invalid propagation mode: {propagation}")
+        raise _mount_error(mount, f"invalid propagation mode: {propagation}")
     shallow = bool(options and options.ReadOnlyNonRecursive)
     deep = bool(options and options.ReadOnlyForceRecursive)
-    _check_depth(mount, shallow=shallow, deep=deep)
+    _check_recursive_read_only(mount, shallow=shallow, deep=deep)
     return MountRecord(
         kind="bind",
         destination=target,
@@ -221,7 +227,7 @@ def _parse_volume_mount(mount: Mount, target: str) -> MountRecord:
     if name:
         _check_volume_name(name)
     if subpath and not name:
-        raise _bad_mount(mount, "must not set Subpath when using anonymous volumes")
+        raise _mount_error(mount, "must not set Subpath when using anonymous volumes")
     driver = (options.DriverConfig if options else None) or None
     return MountRecord(
         kind="volume",
@@ -247,7 +253,7 @@ def _check_volume_name(name: str) -> None:
 
 def _parse_image_mount(mount: Mount, target: str) -> MountRecord:
     if not mount.Source:
-        raise _bad_mount(mount, "field Source must not be empty")
+        raise _mount_error(mount, "field Source must not be empty")
     options = mount.ImageOptions or None
     subpath = _parse_subpath(mount, (options.Subpath if options else "") or "")
     return MountRecord(
@@ -259,28 +265,30 @@ def _parse_image_mount(mount: Mount, target: str) -> MountRecord:
     )
 
 
-def _check_depth(mount: Mount, *, shallow: bool, deep: bool) -> None:
+def _check_recursive_read_only(mount: Mount, *, shallow: bool, deep: bool) -> None:
     if not (shallow or deep):
         return
     if shallow and deep:
-        raise _bad_mount(
+        raise _mount_error(
             mount, "mount options conflict: ReadOnlyNonRecursive && ReadOnlyForceRecursive"
         )
     if not mount.ReadOnly:
         name = "ReadOnlyNonRecursive" if shallow else "ReadOnlyForceRecursive"
-        raise _bad_mount(mount, f"{name} needs ReadOnly")
+        raise _mount_error(mount, f"{name} needs ReadOnly")
 
 
 def _parse_subpath(mount: Mount, text: str) -> str:
     subpath = text and posixpath.normpath(text)
     if subpath.startswith("/") or ".." in subpath.split("/"):
-        raise _bad_mount(mount, f"subpath must be a relative path within the {mount.Type}")
+        raise _mount_error(mount, f"subpath must be a relative path within the {mount.Type}")
     if "\0" in text:
-        raise _bad_mount(mount, "a path cannot contain a NUL character")
+        raise _mount_error(mount, "a path cannot contain a NUL character")
     return subpath
 
 
-def _from_other(text: str, others: Mapping[str, Sequence[MountRecord]]) -> list[MountRecord]:
+def _parse_volumes_from(
+    text: str, others: Mapping[str, Sequence[MountRecord]]
+) -> list[MountRecord]:
     name, _, mode = text.partition(":")
     if not name:
         raise InvalidArgument("volumes-from specification cannot be an empty string")
@@ -288,9 +296,9 @@ def _from_other(text: str, others: Mapping[str, Sequence[MountRecord]]) -> list[
         raise InvalidArgument(f"invalid mode: {mode}")
     read_only = "ro" in mode.split(",")
     return [
-        replace(each, read_only=each.read_only or read_only, copy_up=False)
-        for each in others[name]
-        if each.kind != "tmpfs"
+        replace(mount, read_only=mount.read_only or read_only, copy_up=False)
+        for mount in others[name]
+        if mount.kind != "tmpfs"
     ]
 
 
@@ -299,51 +307,53 @@ def volumes_from_names(host_config: HostConfig) -> list[str]:
     return [name for text in host_config.VolumesFrom or [] if (name := text.partition(":")[0])]
 
 
-def _with_mode(source: str, target: str, mode: str, driver: str, text: str) -> MountRecord:
+def _parse_bind_with_mode(
+    source: str, target: str, mode: str, driver: str, text: str
+) -> MountRecord:
     if not _is_mode(mode):
         raise InvalidArgument(f"invalid mode: {mode}")
     kind = "bind" if source.startswith("/") else "volume"
-    destination = _absolute(target, text, f'invalid mount config for type "{kind}": ')
-    words = [word for word in mode.split(",") if word]
-    propagation = next((word for word in words if word in _PROPAGATION), "")
+    destination = _check_destination(target, text, f'invalid mount config for type "{kind}": ')
+    options = [option for option in mode.split(",") if option]
+    propagation = next((option for option in options if option in _PROPAGATION), "")
     if source.startswith("/"):
-        if "nocopy" in words:
-            raise _foreign_option(text, "bind", "VolumeOptions")
+        if "nocopy" in options:
+            raise _wrong_option_error(text, "bind", "VolumeOptions")
         return MountRecord(
             kind="bind",
             destination=destination,
             source=clean_path(source),
-            read_only="ro" in words,
+            read_only="ro" in options,
             propagation=propagation or "rprivate",
             default_propagation=not propagation,
             mode=mode,
             make_source=True,
         )
     if propagation:
-        raise _foreign_option(text, "volume", "BindOptions")
+        raise _wrong_option_error(text, "volume", "BindOptions")
     _check_volume_name(source)
     return MountRecord(
         kind="volume",
         destination=destination,
         volume=source,
         driver=driver or "local",
-        read_only="ro" in words,
+        read_only="ro" in options,
         mode=mode or "z",
-        copy_up="nocopy" not in words,
+        copy_up="nocopy" not in options,
     )
 
 
 def _is_mode(mode: str) -> bool:
     seen: set[str] = set()
-    for word in filter(None, mode.split(",")):
-        kind = _MODES.get(word)
+    for option in filter(None, mode.split(",")):
+        kind = _MODES.get(option)
         if kind is None or kind in seen:
             return False
         seen.add(kind)
     return True
 
 
-def _anonymous(destination: str, driver: str) -> MountRecord:
+def _anonymous_volume(destination: str, driver: str) -> MountRecord:
     return MountRecord(
         kind="volume",
         destination=destination,
@@ -353,17 +363,17 @@ def _anonymous(destination: str, driver: str) -> MountRecord:
     )
 
 
-def _foreign_option(text: str, kind: str, field_name: str) -> InvalidArgument:
+def _wrong_option_error(text: str, kind: str, field_name: str) -> InvalidArgument:
     return InvalidArgument(
         f"invalid volume specification: '{text}': "
         f'invalid mount config for type "{kind}": field {field_name} must not be specified'
     )
 
 
-def _absolute(path: str, text: str, why: str = "") -> str:
+def _check_destination(path: str, text: str, reason: str = "") -> str:
     if not path.startswith("/"):
         raise InvalidArgument(
-            f"invalid volume specification: '{text}': {why}invalid mount path: '{path}' "
+            f"invalid volume specification: '{text}': {reason}invalid mount path: '{path}' "
             "mount path must be absolute"
         )
     if "\0" in path:
@@ -371,7 +381,7 @@ def _absolute(path: str, text: str, why: str = "") -> str:
     clean = clean_path(path)
     if clean == "/":
         raise InvalidArgument(
-            f"invalid volume specification: '{text}': {why}invalid specification: "
+            f"invalid volume specification: '{text}': {reason}invalid specification: "
             "destination can't be '/'"
         )
     return clean
@@ -384,44 +394,44 @@ def clean_path(path: str) -> str:
 
 
 def _without_duplicates(mounts: Iterable[MountRecord]) -> dict[str, MountRecord]:
-    places: dict[str, MountRecord] = {}
+    by_destination: dict[str, MountRecord] = {}
     for mount in mounts:
-        if mount.destination in places:
+        if mount.destination in by_destination:
             raise DuplicateMount(mount.destination)
-        places[mount.destination] = mount
-    return places
+        by_destination[mount.destination] = mount
+    return by_destination
 
 
 def _check_options(mount: Mount) -> None:
-    given = {
+    by_type = {
         "bind": ("BindOptions", mount.BindOptions),
         "volume": ("VolumeOptions", mount.VolumeOptions),
         "tmpfs": ("TmpfsOptions", mount.TmpfsOptions),
         "image": ("ImageOptions", mount.ImageOptions),
     }
-    if mount.Type not in given:
-        raise _bad_mount(mount, "mount type unknown")
-    for kind, (name, options) in given.items():
+    if mount.Type not in by_type:
+        raise _mount_error(mount, "mount type unknown")
+    for kind, (name, options) in by_type.items():
         if kind != mount.Type and options:
-            raise _bad_mount(mount, f"field {name} must not be specified")
+            raise _mount_error(mount, f"field {name} must not be specified")
     if "\0" in mount.Target or "\0" in (mount.Source or ""):
-        raise _bad_mount(mount, "a path cannot contain a NUL character")
+        raise _mount_error(mount, "a path cannot contain a NUL character")
 
 
-def _tmpfs_words(mount: Mount) -> list[str]:
+def _tmpfs_options(mount: Mount) -> list[str]:
     options = mount.TmpfsOptions or TmpfsOptions()
     if (options.SizeBytes or 0) < 0:
-        raise _bad_mount(mount, "size must not be negative")
+        raise _mount_error(mount, "size must not be negative")
     if not 0 <= (options.Mode or 0) & ~_GO_MODE_FLAGS <= 0o7777:
-        raise _bad_mount(mount, f"invalid mode: {options.Mode}")
-    words = []
+        raise _mount_error(mount, f"invalid mode: {options.Mode}")
+    mount_options = []
     if options.SizeBytes:
-        words.append(f"size={options.SizeBytes}")
+        mount_options.append(f"size={options.SizeBytes}")
     if options.Mode:
-        words.append(f"mode={options.Mode & 0o7777:o}")
-    words.extend("=".join(pair) for pair in options.Options or [])
-    return words
+        mount_options.append(f"mode={options.Mode & 0o7777:o}")
+    mount_options.extend("=".join(pair) for pair in options.Options or [])
+    return mount_options
 
 
-def _bad_mount(mount: Mount, why: str) -> InvalidArgument:
-    return InvalidArgument(f'invalid mount config for type "{mount.Type}": {why}')
+def _mount_error(mount: Mount, reason: str) -> InvalidArgument:
+    return InvalidArgument(f'invalid mount config for type "{mount.Type}": {reason}')

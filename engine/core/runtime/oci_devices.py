@@ -27,32 +27,32 @@ def device_nodes(devices: Iterable[Device]) -> list[dict[str, Any]]:
     """Return nodes in the runtime's format."""
     return [
         {
-            "path": each.path,
-            "type": each.kind,
-            "major": each.major,
-            "minor": each.minor,
-            "fileMode": each.mode,
-            "uid": each.uid,
-            "gid": each.gid,
+            "path": device.path,
+            "type": device.kind,
+            "major": device.major,
+            "minor": device.minor,
+            "fileMode": device.mode,
+            "uid": device.uid,
+            "gid": device.gid,
         }
-        for each in devices
+        for device in devices
     ]
 
 
-def map_devices(mapping: DeviceMapping, found: Sequence[Device]) -> list[Device]:
+def map_devices(mapping: DeviceMapping, devices: Sequence[Device]) -> list[Device]:
     """Return the devices of a mapping at their paths inside the container."""
     inside = mapping.PathInContainer or mapping.PathOnHost
     return [
         Device(
-            inside + each.path.removeprefix(mapping.PathOnHost),
-            each.kind,
-            each.major,
-            each.minor,
-            each.mode,
-            each.uid,
-            each.gid,
+            inside + device.path.removeprefix(mapping.PathOnHost),
+            device.kind,
+            device.major,
+            device.minor,
+            device.mode,
+            device.uid,
+            device.gid,
         )
-        for each in found
+        for device in devices
     ]
 
 
@@ -62,9 +62,9 @@ def device_rules(
     """Return the rules of an unprivileged container: default devices, and requested ones."""
     rules = [{"allow": False, "access": "rwm"}]
     rules += [_allow(*rule) for rule in _DEFAULT_RULES]
-    for mapping, found in mapped:
+    for mapping, devices in mapped:
         access = mapping.CgroupPermissions or "rwm"
-        rules += [_allow(each.kind, each.major, each.minor, access) for each in found]
+        rules += [_allow(device.kind, device.major, device.minor, access) for device in devices]
     rules += [_parse_rule(text) for text in extra or []]
     return rules
 
@@ -83,10 +83,10 @@ def _parse_rule(text: str) -> dict[str, Any]:
     if match is None:
         raise InvalidArgument(f"invalid device cgroup rule format: '{text}'")
     kind, major, minor, access = match.groups()
-    return _allow(kind, _part(major), _part(minor), access)
+    return _allow(kind, _parse_number(major), _parse_number(minor), access)
 
 
-def _part(text: str) -> int | None:
+def _parse_number(text: str) -> int | None:
     return None if text == "*" else int(text)
 
 

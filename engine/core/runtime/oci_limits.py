@@ -1,4 +1,4 @@
-"""Resource limits of a container: refused, discarded, or passed to the runtime.
+"""Validate a container's resource limits, and convert them to the OCI format.
 
 Messages and ranges are Docker's, since clients display them.
 """
@@ -19,8 +19,8 @@ from engine.core.runtime.oci_devices import check_device_requests
 _MIN_MEMORY = 6 << 20
 _NANO = 1_000_000_000
 _PERIOD_US = 100_000
-_LONGEST_PERIOD_US = 1_000_000
-_SHORTEST_QUOTA_US = 1000
+_MAX_PERIOD_US = 1_000_000
+_MIN_QUOTA_US = 1000
 _MAX_CPUSET = 8192
 _ULIMITS = frozenset(
     [
@@ -59,7 +59,7 @@ def check_limits(host: HostConfig, features: KernelFeatures) -> tuple[HostConfig
     host = _check_memory(host, features, warnings)
     host = _check_swap(host, features, warnings)
     host = _check_cpu(host, features, warnings)
-    host = _check_rest(host, features, warnings)
+    host = _check_other_limits(host, features, warnings)
     check_ulimits(host.Ulimits or [])
     check_device_requests(host.Devices or [], host.DeviceCgroupRules or [])
     return host, warnings
@@ -185,7 +185,9 @@ def _check_cpu(host: HostConfig, features: KernelFeatures, warnings: list[str]) 
     return host
 
 
-def _check_rest(host: HostConfig, features: KernelFeatures, warnings: list[str]) -> HostConfig:
+def _check_other_limits(
+    host: HostConfig, features: KernelFeatures, warnings: list[str]
+) -> HostConfig:
     if host.PidsLimit and "pids" not in features.controllers:
         warnings.append(
             "Your kernel does not support PIDs limit capabilities or the cgroup is not mounted. "
@@ -207,9 +209,9 @@ def _check_rest(host: HostConfig, features: KernelFeatures, warnings: list[str])
             "Weight-device discarded."
         )
         host = replace(host, BlkioWeightDevice=None)
-    for each in _throttled(host):
-        if each.Rate < 0:
-            raise InvalidArgument(f"invalid rate for device: {each.Path}:{each.Rate}")
+    for device in _throttle_devices(host):
+        if device.Rate < 0:
+            raise InvalidArgument(f"invalid rate for device: {device.Path}:{device.Rate}")
     if not -1000 <= host.OomScoreAdj <= 1000:
         raise InvalidArgument(
             f"Invalid value {host.OomScoreAdj}, range for oom score adj is [-1000, 1000]"
@@ -219,16 +221,16 @@ def _check_rest(host: HostConfig, features: KernelFeatures, warnings: list[str])
     return host
 
 
-def _check_cpuset(text: str, available: frozenset[int], kind: str, words: str) -> None:
+def _check_cpuset(text: str, available: frozenset[int], kind: str, noun: str) -> None:
     if not text:
         return
-    wanted = parse_cpuset(text)
-    if wanted is None:
+    requested = parse_cpuset(text)
+    if requested is None:
         raise InvalidArgument(f"Invalid value {text} for cpuset {kind}")
-    if not wanted <= available:
-        shown = format_cpuset(available)
+    if not requested <= available:
+        formatted = format_cpuset(available)
         raise InvalidArgument(
-            f"Requested {words} are not available - requested {text}, available: {shown}"
+            f"Requested {noun} are not available - requested {text}, available: {formatted}"
         )
 
 
@@ -313,9 +315,9 @@ def _cpu(host: HostConfig) -> dict[str, Any]:
 def _period_and_quota(nano_cpus: int) -> tuple[int, int]:
     """Return the share as (period, quota) in microseconds; a tiny one needs the longest period."""
     period = _PERIOD_US
-    if nano_cpus * period < _SHORTEST_QUOTA_US * _NANO:
-        period = _LONGEST_PERIOD_US
-    return period, max(nano_cpus * period // _NANO, _SHORTEST_QUOTA_US)
+    if nano_cpus * period < _MIN_QUOTA_US * _NANO:
+        period = _MAX_PERIOD_US
+    return period, max(nano_cpus * period // _NANO, _MIN_QUOTA_US)
 
 
 def _pids(host: HostConfig) -> dict[str, Any]:
@@ -326,18 +328,18 @@ def _pids(host: HostConfig) -> dict[str, Any]:
 
 def block_device_paths(host: HostConfig) -> list[str]:
     """Return the paths of devices with block limits."""
-    weighted = [each.Path for each in host.BlkioWeightDevice or []]
-    return [*weighted, *(each.Path for each in _throttled(host))]
+    weighted = [device.Path for device in host.BlkioWeightDevice or []]
+    return [*weighted, *(device.Path for device in _throttle_devices(host))]
 
 
-def _throttled(host: HostConfig) -> list[ThrottleDevice]:
+def _throttle_devices(host: HostConfig) -> list[ThrottleDevice]:
     lists = (
         host.BlkioDeviceReadBps,
         host.BlkioDeviceWriteBps,
         host.BlkioDeviceReadIOps,
         host.BlkioDeviceWriteIOps,
     )
-    return [each for devices in lists for each in devices or []]
+    return [device for devices in lists for device in devices or []]
 
 
 def _block_io(host: HostConfig, block_devices: Mapping[str, Device]) -> dict[str, Any]:
@@ -346,8 +348,8 @@ def _block_io(host: HostConfig, block_devices: Mapping[str, Device]) -> dict[str
         part["weight"] = host.BlkioWeight
     if host.BlkioWeightDevice:
         part["weightDevice"] = [
-            _numbers(each.Path, block_devices) | {"weight": each.Weight}
-            for each in host.BlkioWeightDevice
+            _device_numbers(device.Path, block_devices) | {"weight": device.Weight}
+            for device in host.BlkioWeightDevice
         ]
     throttles: tuple[tuple[str, list[ThrottleDevice] | None], ...] = (
         ("throttleReadBpsDevice", host.BlkioDeviceReadBps),
@@ -357,14 +359,15 @@ def _block_io(host: HostConfig, block_devices: Mapping[str, Device]) -> dict[str
     )
     for name, devices in throttles:
         numbers = [
-            _numbers(each.Path, block_devices) | {"rate": each.Rate} for each in devices or []
+            _device_numbers(device.Path, block_devices) | {"rate": device.Rate}
+            for device in devices or []
         ]
         if numbers:
             part[name] = numbers
     return part
 
 
-def _numbers(path: str, block_devices: Mapping[str, Device]) -> dict[str, int]:
+def _device_numbers(path: str, block_devices: Mapping[str, Device]) -> dict[str, int]:
     device = block_devices.get(path)
     if device is None:
         raise InvalidArgument(f"no such device: {path}")

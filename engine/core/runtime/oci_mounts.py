@@ -9,16 +9,16 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SpecMount:
-    """A requested mount. `source` "" is a tmpfs with `options` (words of mount(8)).
+    """A requested mount. `source` "" is a tmpfs with `options` (as for mount(8)).
 
-    `is_deep` makes mounts inside a read-only one read-only too (kernel 5.12).
-    `propagation` is one of mount(8)'s words; with "" the mount receives the host's mounts.
+    `is_recursive_read_only` also makes submounts read-only (kernel 5.12).
+    `propagation` is a mode of mount(8); with "" the mount receives the host's mounts.
     """
 
     destination: str
     source: str = ""
     read_only: bool = False
-    is_deep: bool = False
+    is_recursive_read_only: bool = False
     non_recursive: bool = False
     propagation: str = "rprivate"
     options: Sequence[str] = ()
@@ -37,13 +37,13 @@ def system_mounts(
     no_ipc: bool = False,
     writable_sys: bool,
     writable_cgroups: bool,
-    has_queues: bool = True,
+    has_mqueue: bool = True,
     terminals_gid: int | None = TERMINALS_GID,
 ) -> list[dict[str, Any]]:
     """Return the mounts of every container: /proc, /dev, /sys and those below them.
 
     `shm_source` is a host directory for /dev/shm, "" for a private tmpfs of `shm_size` bytes.
-    `no_ipc` leaves /dev/shm out. `has_queues` is False if /dev/mqueue cannot be mounted: the host's
+    `no_ipc` leaves /dev/shm out. `has_mqueue` is False if /dev/mqueue cannot be mounted: the host's
     queues in a user namespace.
     """
     access = [] if writable_sys else ["ro"]
@@ -62,13 +62,13 @@ def system_mounts(
         _mount("/sys", "sysfs", "sysfs", [*safe, *access]),
         _mount("/sys/fs/cgroup", "cgroup", "cgroup", [*safe, *cgroup_access]),
     ]
-    if has_queues:
+    if has_mqueue:
         # A new mount shows the queues of the namespace in which it is created, even the host's.
         mounts.append(_mount("/dev/mqueue", "mqueue", "mqueue", safe))
     if no_ipc:
         return mounts
     if host_ipc:
-        shm_source = shm_source or "/dev/shm"  # noqa: S108  (the host's, as asked for)
+        shm_source = shm_source or "/dev/shm"  # noqa: S108  (the host's, as requested)
     shm = "/dev/shm"  # noqa: S108  (a mount point inside the container)
     if shm_source:
         mounts.append(_mount(shm, "bind", shm_source, ["rbind", "rprivate", *safe]))
@@ -80,7 +80,7 @@ def system_mounts(
 
 def merge_mounts(
     system: Iterable[Mapping[str, Any]],
-    asked: Sequence[SpecMount],
+    requested: Sequence[SpecMount],
     files: Mapping[str, str],
     *,
     read_only_files: bool = False,
@@ -91,55 +91,55 @@ def merge_mounts(
     it. `files` are host files by their path in the container (/etc/hosts), bound unless a
     requested mount is there.
     """
-    places = {mount.destination for mount in asked}
-    kept = [
+    destinations = {mount.destination for mount in requested}
+    system_entries = [
         dict(mount)
         for mount in system
-        if mount["destination"] not in places
-        and not ("/dev" in places and mount["destination"].startswith("/dev/"))
+        if mount["destination"] not in destinations
+        and not ("/dev" in destinations and mount["destination"].startswith("/dev/"))
     ]
     access = ["ro"] if read_only_files else []
     bound = [
-        _mount(place, "bind", source, ["rbind", "rprivate", *access])
-        for place, source in files.items()
-        if place not in places
+        _mount(path, "bind", source, ["rbind", "rprivate", *access])
+        for path, source in files.items()
+        if path not in destinations
     ]
-    rest = [*(_asked(mount) for mount in asked), *bound]
-    rest.sort(key=lambda mount: str(mount["destination"]).count("/"))
-    return [*kept, *rest]
+    others = [*(_to_oci_mount(mount) for mount in requested), *bound]
+    others.sort(key=lambda mount: str(mount["destination"]).count("/"))
+    return [*system_entries, *others]
 
 
-def root_propagation(asked: Sequence[SpecMount]) -> str:
+def root_propagation(requested: Sequence[SpecMount]) -> str:
     """Return the propagation that the root mount needs for that of the mounts; "" by default."""
-    words = {mount.propagation for mount in asked}
-    if words & {"shared", "rshared"}:
+    modes = {mount.propagation for mount in requested}
+    if modes & {"shared", "rshared"}:
         return "shared"
-    if words & {"slave", "rslave"}:
+    if modes & {"slave", "rslave"}:
         return "rslave"
     return ""
 
 
-def _asked(mount: SpecMount) -> dict[str, Any]:
+def _to_oci_mount(mount: SpecMount) -> dict[str, Any]:
     if not mount.source:
         return _mount(mount.destination, "tmpfs", "tmpfs", _tmpfs_options(mount))
     options = ["bind" if mount.non_recursive else "rbind"]
-    options.append(("rro" if mount.is_deep else "ro") if mount.read_only else "rw")
+    options.append(("rro" if mount.is_recursive_read_only else "ro") if mount.read_only else "rw")
     if mount.propagation:
         options.append(mount.propagation)
     return _mount(mount.destination, "bind", mount.source, options)
 
 
 def _tmpfs_options(mount: SpecMount) -> list[str]:
-    words = [word for word in mount.options if word]
-    given = set(words)
+    options = [option for option in mount.options if option]
+    explicit = set(options)
     defaults = [
-        word
-        for word in _TMPFS_DEFAULTS
-        if word not in given and not any(_OPPOSITES.get(each) == word for each in given)
+        option
+        for option in _TMPFS_DEFAULTS
+        if option not in explicit and not any(_OPPOSITES.get(other) == option for other in explicit)
     ]
-    if mount.read_only and "ro" not in given:
-        words.append("ro")
-    return [*defaults, *words]
+    if mount.read_only and "ro" not in explicit:
+        options.append("ro")
+    return [*defaults, *options]
 
 
 def _mount(destination: str, kind: str, source: str, options: Sequence[str]) -> dict[str, Any]:

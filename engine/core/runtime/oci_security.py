@@ -47,10 +47,10 @@ def parse_security_options(
             parsed = replace(parsed, labels=())
             continue
         separator = "=" if "=" in option else ":"
-        key, found, value = option.partition(separator)
-        if not found:
+        key, separator_found, value = option.partition(separator)
+        if not separator_found:
             raise InvalidArgument(f'invalid --security-opt 1: "{option}"')
-        parsed = _with(parsed, key, value, option)
+        parsed = _apply_option(parsed, key, value, option)
     return parsed
 
 
@@ -65,12 +65,12 @@ def profile_warnings(options: SecurityOptions, features: KernelFeatures) -> list
             f"AppArmor is not enabled on this host: the profile {options.apparmor} is not applied."
         )
     if options.labels:
-        shown = ", ".join(options.labels)
-        warnings.append(f"SELinux is not in use: the label options {shown} are not applied.")
+        labels_text = ", ".join(options.labels)
+        warnings.append(f"SELinux is not in use: the label options {labels_text} are not applied.")
     return warnings
 
 
-def _with(parsed: SecurityOptions, key: str, value: str, option: str) -> SecurityOptions:
+def _apply_option(parsed: SecurityOptions, key: str, value: str, option: str) -> SecurityOptions:
     match key:
         case "seccomp":
             return replace(parsed, seccomp="" if value == "builtin" else value)
@@ -79,16 +79,16 @@ def _with(parsed: SecurityOptions, key: str, value: str, option: str) -> Securit
         case "label":
             return replace(parsed, labels=() if value == "disable" else (*parsed.labels, value))
         case "no-new-privileges":
-            return replace(parsed, no_new_privileges=_boolean(value, option))
+            return replace(parsed, no_new_privileges=_parse_bool(value, option))
         case "writable-cgroups":
-            return replace(parsed, writable_cgroups=_boolean(value, option))
+            return replace(parsed, writable_cgroups=_parse_bool(value, option))
         case "systempaths" if value == "unconfined":
             return replace(parsed, unmasked=True)
         case _:
             raise InvalidArgument(f'invalid --security-opt 2: "{option}"')
 
 
-def _boolean(value: str, option: str) -> bool:
+def _parse_bool(value: str, option: str) -> bool:
     if value in {"1", "t", "T", "true", "TRUE", "True"}:
         return True
     if value in {"0", "f", "F", "false", "FALSE", "False"}:

@@ -61,14 +61,17 @@ class Namespaces:
 class SpecInput:
     """All inputs of a container's configuration, resolved.
 
-    `rootfs` is the mounted tree on the host; `hostname` the container's; `files` host files by
-    their path in the container (/etc/hosts …); `shm_source` a host directory shared as
-    /dev/shm, "" for a tmpfs of its own; `host_devices` all of /dev, for a privileged container;
-    `devices` what each mapping of `host_config.Devices` found; `block_devices` those of
-    `oci_limits.block_device_paths`, by path; `init_path` the host's init program,
-    "" for none; `seccomp_profile` JSON text, "" for the built-in one; `own_network`: the network
-    namespace is not shared; `cgroups_path` in the runtime's form; `ids` the maps of the user
-    namespace, if it is not the host's.
+    rootfs:           the mounted rootfs on the host.
+    cgroups_path:     in the runtime's format.
+    own_network:      the network namespace is not shared.
+    files:            host files by their path in the container, such as /etc/hosts.
+    shm_source:       a host directory to share as /dev/shm; "" for a private tmpfs.
+    host_devices:     all of /dev, for a privileged container.
+    devices:          the host devices of each mapping in `host_config.Devices`.
+    block_devices:    the devices of `oci_limits.block_device_paths`, by path.
+    init_path:        the host's init binary; "" for none.
+    seccomp_profile:  JSON text; "" for the built-in profile.
+    ids:              the maps of the user namespace, unless it is the host's.
     """
 
     container_id: str
@@ -97,32 +100,32 @@ class SpecInput:
     ids: IdMaps | None = None
 
 
-def build_spec(given: SpecInput) -> dict[str, Any]:
+def build_spec(inputs: SpecInput) -> dict[str, Any]:
     """Return the content of config.json.
 
     Errors:  InvalidArgument (capabilities, security options, sysctls, working directory, …).
     """
-    host = given.host_config
-    options = parse_security_options(host.SecurityOpt, no_new_privileges=given.no_new_privileges)
-    bounding = _bounding(host, given.features)
-    mounts = list(given.mounts)
-    if given.init_path:
-        mounts.append(SpecMount(destination=INIT_PATH, source=given.init_path, read_only=True))
+    host = inputs.host_config
+    options = parse_security_options(host.SecurityOpt, no_new_privileges=inputs.no_new_privileges)
+    bounding = _bounding_set(host, inputs.features)
+    mounts = list(inputs.mounts)
+    if inputs.init_path:
+        mounts.append(SpecMount(destination=INIT_PATH, source=inputs.init_path, read_only=True))
     spec: dict[str, Any] = {
         "ociVersion": "1.0.2",
-        "process": _process(given, options, bounding),
-        "root": {"path": given.rootfs, "readonly": host.ReadonlyRootfs},
+        "process": _process(inputs, options, bounding),
+        "root": {"path": inputs.rootfs, "readonly": host.ReadonlyRootfs},
         "mounts": merge_mounts(
-            _system_mounts(given, options),
+            _system_mounts(inputs, options),
             mounts,
-            given.files,
+            inputs.files,
             read_only_files=host.ReadonlyRootfs,
         ),
         "annotations": dict(host.Annotations or {}),
-        "linux": _linux(given, options, bounding),
+        "linux": _linux(inputs, options, bounding),
     }
-    if given.namespaces.uts != HOST and not given.namespaces.uts:
-        spec["hostname"] = given.hostname
+    if inputs.namespaces.uts != HOST and not inputs.namespaces.uts:
+        spec["hostname"] = inputs.hostname
     return spec
 
 
@@ -151,7 +154,7 @@ def build_exec_process(
             [], [], privileged=True, available=container.features.capabilities
         )
     else:
-        bounding = _bounding(host, container.features)
+        bounding = _bounding_set(host, container.features)
     base = build_env(config.Env, hostname=container.hostname, tty=tty)
     process: dict[str, Any] = {
         "terminal": tty,
@@ -168,41 +171,41 @@ def build_exec_process(
     return process
 
 
-def _process(given: SpecInput, options: SecurityOptions, bounding: list[str]) -> dict[str, Any]:
-    config, host = given.config, given.host_config
-    args = [given.path, *given.args]
-    if given.init_path:
+def _process(inputs: SpecInput, options: SecurityOptions, bounding: list[str]) -> dict[str, Any]:
+    config, host = inputs.config, inputs.host_config
+    args = [inputs.path, *inputs.args]
+    if inputs.init_path:
         args = [INIT_PATH, "--", *args]
     process: dict[str, Any] = {
         "terminal": config.Tty,
-        "user": _user(given.user),
+        "user": _user(inputs.user),
         "args": args,
-        "env": build_env(config.Env, hostname=given.hostname, tty=config.Tty),
+        "env": build_env(config.Env, hostname=inputs.hostname, tty=config.Tty),
         "cwd": check_cwd(config.WorkingDir or "/"),
         "capabilities": _capability_sets(bounding),
         "noNewPrivileges": options.no_new_privileges,
-        "rlimits": _rlimits(host.Ulimits, given.default_ulimits),
+        "rlimits": _rlimits(host.Ulimits, inputs.default_ulimits),
     }
     # Without the privilege to lower it, the inherited value is kept unless another was requested.
-    if host.OomScoreAdj or given.features.may_raise_limits:
+    if host.OomScoreAdj or inputs.features.may_raise_limits:
         process["oomScoreAdj"] = host.OomScoreAdj
-    _set_profiles(process, host, options, given.features)
+    _set_profiles(process, host, options, inputs.features)
     _set_console(process, host.ConsoleSize, tty=config.Tty)
     return process
 
 
 def build_env(variables: Iterable[str] | None, *, hostname: str, tty: bool) -> list[str]:
     """Return a process's variables: the engine's, overridden by the configuration's."""
-    ours = [f"PATH={DEFAULT_PATH}", f"HOSTNAME={hostname}"]
+    engine_env = [f"PATH={DEFAULT_PATH}", f"HOSTNAME={hostname}"]
     if tty:
-        ours.append("TERM=xterm")
-    return merge_env(ours, variables or [])
+        engine_env.append("TERM=xterm")
+    return merge_env(engine_env, variables or [])
 
 
-def merge_env(base: Iterable[str], over: Iterable[str]) -> list[str]:
-    """Return `base` with `over`: equal names are replaced in place, names without "=" removed."""
+def merge_env(base: Iterable[str], overrides: Iterable[str]) -> list[str]:
+    """Apply `overrides` to `base`: replace equal names in place, and remove names without "="."""
     merged = {text.partition("=")[0]: text for text in base}
-    for text in over:
+    for text in overrides:
         name, has_value, _ = text.partition("=")
         if has_value:
             merged[name] = text
@@ -249,70 +252,70 @@ def cgroups_path(parent: str, container_id: str, *, systemd: bool) -> str:
     return posixpath.join(clean, container_id)
 
 
-def _bounding(host: HostConfig, features: KernelFeatures) -> list[str]:
+def _bounding_set(host: HostConfig, features: KernelFeatures) -> list[str]:
     return capabilities.resolve(
         host.CapAdd, host.CapDrop, privileged=host.Privileged, available=features.capabilities
     )
 
 
-def _system_mounts(given: SpecInput, options: SecurityOptions) -> list[dict[str, Any]]:
-    privileged = given.host_config.Privileged
+def _system_mounts(inputs: SpecInput, options: SecurityOptions) -> list[dict[str, Any]]:
+    privileged = inputs.host_config.Privileged
     return system_mounts(
-        shm_size=given.host_config.ShmSize or given.shm_size,
-        shm_source=given.shm_source,
-        host_ipc=given.namespaces.ipc == HOST,
-        no_ipc=given.host_config.IpcMode == "none",
-        has_queues=given.namespaces.ipc != HOST or given.ids is None,
-        terminals_gid=_terminals_gid(given.ids),
+        shm_size=inputs.host_config.ShmSize or inputs.shm_size,
+        shm_source=inputs.shm_source,
+        host_ipc=inputs.namespaces.ipc == HOST,
+        no_ipc=inputs.host_config.IpcMode == "none",
+        has_mqueue=inputs.namespaces.ipc != HOST or inputs.ids is None,
+        terminals_gid=_terminals_gid(inputs.ids),
         writable_sys=privileged,
         writable_cgroups=privileged or options.writable_cgroups,
     )
 
 
-def _linux(given: SpecInput, options: SecurityOptions, bounding: list[str]) -> dict[str, Any]:
-    host, spaces = given.host_config, given.namespaces
+def _linux(inputs: SpecInput, options: SecurityOptions, bounding: list[str]) -> dict[str, Any]:
+    host, namespaces = inputs.host_config, inputs.namespaces
     linux: dict[str, Any] = {
-        "cgroupsPath": given.cgroups_path,
-        "namespaces": _namespaces(spaces),
-        "resources": build_resources(host, given.features, given.block_devices),
+        "cgroupsPath": inputs.cgroups_path,
+        "namespaces": _namespaces(namespaces),
+        "resources": build_resources(host, inputs.features, inputs.block_devices),
         "devices": [],
         "sysctl": resolve_sysctls(
             host.Sysctls or None,
-            domain=given.config.Domainname,
-            own_network=given.own_network and spaces.network != HOST,
-            own_ipc=not spaces.ipc,
-            own_uts=not spaces.uts,
-            **({"last_group": given.ids.groups.count - 1} if given.ids else {}),
+            domain=inputs.config.Domainname,
+            own_network=inputs.own_network and namespaces.network != HOST,
+            own_ipc=not namespaces.ipc,
+            own_uts=not namespaces.uts,
+            **({"max_gid": inputs.ids.groups.count - 1} if inputs.ids else {}),
         ),
-        "maskedPaths": masked_paths(host, options, given.features),
+        "maskedPaths": masked_paths(host, options, inputs.features),
         "readonlyPaths": readonly_paths(host, options),
     }
-    if given.ids is not None:
-        linux["uidMappings"] = _mappings(given.ids.users)
-        linux["gidMappings"] = _mappings(given.ids.groups)
-    if propagation := root_propagation(given.mounts):
+    if inputs.ids is not None:
+        linux["uidMappings"] = _mappings(inputs.ids.users)
+        linux["gidMappings"] = _mappings(inputs.ids.groups)
+    if propagation := root_propagation(inputs.mounts):
         linux["rootfsPropagation"] = propagation
-    mapped = [each for pair in given.devices for each in map_devices(*pair)]
+    mapped = [device for pair in inputs.devices for device in map_devices(*pair)]
     if host.Privileged:
-        places = {each.path: each for each in [*given.host_devices, *mapped]}
-        linux["devices"] = device_nodes(places.values())
+        by_path = {device.path: device for device in [*inputs.host_devices, *mapped]}
+        linux["devices"] = device_nodes(by_path.values())
         linux["resources"]["devices"] = [{"allow": True, "access": "rwm"}]
     else:
         linux["devices"] = device_nodes(mapped)
-        linux["resources"]["devices"] = device_rules(given.devices, host.DeviceCgroupRules)
-    if (profile := _seccomp(given, options, bounding)) is not None:
+        linux["resources"]["devices"] = device_rules(inputs.devices, host.DeviceCgroupRules)
+    if (profile := _seccomp(inputs, options, bounding)) is not None:
         linux["seccomp"] = profile
     return linux
 
 
 def _seccomp(
-    given: SpecInput, options: SecurityOptions, bounding: list[str]
+    inputs: SpecInput, options: SecurityOptions, bounding: list[str]
 ) -> Mapping[str, Any] | None:
-    features = given.features
-    if given.host_config.Privileged and not options.seccomp:
+    features = inputs.features
+    if inputs.host_config.Privileged and not options.seccomp:
         return None
-    chosen = options.seccomp or given.seccomp_profile
-    if chosen == "unconfined":
+    profile_text = options.seccomp or inputs.seccomp_profile
+    if profile_text == "unconfined":
         return None
     if not features.has_seccomp:
         if options.seccomp:
@@ -320,28 +323,30 @@ def _seccomp(
                 "seccomp is not enabled in your kernel, cannot run a custom seccomp profile"
             )
         return None
-    held = frozenset(bounding)
-    if chosen:
-        return seccomp.parse_profile(chosen, held, features.architecture, features.kernel)
+    effective = frozenset(bounding)
+    if profile_text:
+        return seccomp.parse_profile(
+            profile_text, effective, features.architecture, features.kernel
+        )
     return seccomp.default_filter(
-        held, features.architecture, features.kernel, x32=features.has_x32
+        effective, features.architecture, features.kernel, x32=features.has_x32
     )
 
 
-def _namespaces(spaces: Namespaces) -> list[dict[str, str]]:
-    wanted = {
-        "network": spaces.network,
-        "pid": spaces.pid,
-        "ipc": spaces.ipc,
-        "uts": spaces.uts,
-        "cgroup": spaces.cgroup,
-        "user": spaces.user,
+def _namespaces(namespaces: Namespaces) -> list[dict[str, str]]:
+    modes = {
+        "network": namespaces.network,
+        "pid": namespaces.pid,
+        "ipc": namespaces.ipc,
+        "uts": namespaces.uts,
+        "cgroup": namespaces.cgroup,
+        "user": namespaces.user,
     }
-    made = [{"type": "mount"}]
-    for kind, where in wanted.items():
-        if where != HOST:
-            made.append({"type": kind, "path": where} if where else {"type": kind})
-    return made
+    entries = [{"type": "mount"}]
+    for kind, mode in modes.items():
+        if mode != HOST:
+            entries.append({"type": kind, "path": mode} if mode else {"type": kind})
+    return entries
 
 
 def _mappings(ids: IdMap) -> list[dict[str, int]]:
@@ -355,7 +360,7 @@ def _terminals_gid(ids: IdMaps | None) -> int | None:
     """Return the group of terminals (tty in every image), None if it is not mapped."""
     try:
         if ids is not None:
-            ids.groups.outside(TERMINALS_GID)
+            ids.groups.to_host(TERMINALS_GID)
     except NotMapped:
         return None
     return TERMINALS_GID
@@ -375,9 +380,9 @@ def _capability_sets(bounding: list[str]) -> dict[str, list[str]]:
 
 
 def _rlimits(
-    asked: Sequence[Ulimit] | None, defaults: Mapping[str, Ulimit]
+    requested: Sequence[Ulimit] | None, defaults: Mapping[str, Ulimit]
 ) -> list[dict[str, Any]]:
-    limits = {**defaults, **{limit.Name: limit for limit in asked or []}}
+    limits = {**defaults, **{limit.Name: limit for limit in requested or []}}
     return [
         {
             "type": f"RLIMIT_{name.upper()}",

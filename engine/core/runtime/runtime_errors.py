@@ -25,9 +25,9 @@ def last_error(log: bytes, stderr: str) -> str:
     return stderr.strip().removeprefix("time=") or "the runtime failed without an error message"
 
 
-def exit_code_of(words: str) -> int:
+def exit_code_of(message: str) -> int:
     """Return 127 if the command does not exist, 126 if it is not executable, otherwise 128."""
-    lowered = words.lower()
+    lowered = message.lower()
     if any(text in lowered for text in _NOT_FOUND):
         return 127
     if any(text in lowered for text in _NOT_EXECUTABLE):
@@ -35,20 +35,20 @@ def exit_code_of(words: str) -> int:
     return 128
 
 
-def create_failure(words: str, runtime: str) -> str:
+def create_failure(message: str, runtime: str) -> str:
     """Return the message for clients when a container could not be created."""
     return (
         "failed to create task for container: failed to create shim task: "
-        f"OCI runtime create failed: {_attributed(words, runtime, 'create')}: unknown"
+        f"OCI runtime create failed: {_with_prefix(message, runtime, 'create')}: unknown"
     )
 
 
-def exec_failure(words: str, runtime: str) -> str:
+def exec_failure(message: str, runtime: str) -> str:
     """Return the message for clients when a process could not be executed in a container."""
-    words = words.removeprefix("exec failed: ").removeprefix(f"{runtime} exec failed: ")
-    return f"OCI runtime exec failed: exec failed: {words}: unknown"
+    message = message.removeprefix("exec failed: ").removeprefix(f"{runtime} exec failed: ")
+    return f"OCI runtime exec failed: exec failed: {message}: unknown"
 
 
-def _attributed(words: str, runtime: str, verb: str) -> str:
-    prefix = f"{runtime} {verb} failed: "
-    return words if words.startswith(prefix) else prefix + words
+def _with_prefix(message: str, runtime: str, command: str) -> str:
+    prefix = f"{runtime} {command} failed: "
+    return message if message.startswith(prefix) else prefix + message

@@ -52,13 +52,13 @@ def default_filter(
 ) -> Mapping[str, Any]:
     """Return the default seccomp filter of containers.
 
-    `architecture` is the kernel's name (x86_64). Without `x32` that ABI is left out, for kernels
+    `architecture` is the kernel's name (x86_64). Without `x32` that ABI is omitted, for kernels
     that cannot run it: the runtime compiles every ABI for every process, a few ms each.
     The result is shared: do not change it.
     """
     name, filter_architectures = _ARCHITECTURES.get(architecture, (architecture, ()))
     if not x32:
-        filter_architectures = tuple(each for each in filter_architectures if each != _X32)
+        filter_architectures = tuple(arch for arch in filter_architectures if arch != _X32)
     allowed = {*calls.ALWAYS, *calls.BY_ARCHITECTURE.get(name, ())}
     if kernel >= (4, 8):
         allowed.update(calls.SINCE_4_8)
@@ -94,25 +94,25 @@ def parse_profile(
         raise InvalidArgument(f"Decoding seccomp profile failed: {error}") from error
     if profile.architectures and profile.archMap:
         raise InvalidArgument("use either 'architectures' or 'archMap'")
-    name, own = _ARCHITECTURES.get(architecture, (architecture, ()))
-    made: dict[str, Any] = {"defaultAction": profile.defaultAction}
+    name, native = _ARCHITECTURES.get(architecture, (architecture, ()))
+    result: dict[str, Any] = {"defaultAction": profile.defaultAction}
     if profile.defaultErrnoRet is not None:
-        made["defaultErrnoRet"] = profile.defaultErrnoRet
+        result["defaultErrnoRet"] = profile.defaultErrnoRet
     if profile.flags:
-        made["flags"] = profile.flags
+        result["flags"] = profile.flags
     architectures = list(profile.architectures or [])
     for entry in profile.archMap or []:
-        if own and entry.architecture == own[0]:
+        if native and entry.architecture == native[0]:
             architectures = [entry.architecture, *(entry.subArchitectures or [])]
     if architectures:
-        made["architectures"] = architectures
+        result["architectures"] = architectures
     names = _PROFILE_NAMES.get(name, {name})
-    made["syscalls"] = [
+    result["syscalls"] = [
         _user_rule(rule)
         for rule in profile.syscalls or []
         if _applies(rule, capabilities, names, kernel)
     ]
-    return made
+    return result
 
 
 class _Argument(msgspec.Struct, frozen=True):
@@ -122,7 +122,7 @@ class _Argument(msgspec.Struct, frozen=True):
     valueTwo: int = 0  # noqa: N815  (the profile's spelling)
 
 
-class _Terms(msgspec.Struct, frozen=True):
+class _Conditions(msgspec.Struct, frozen=True):
     caps: list[str] | None = None
     arches: list[str] | None = None
     minKernel: str = ""  # noqa: N815  (the profile's spelling)
@@ -134,8 +134,8 @@ class _Rule(msgspec.Struct, frozen=True):
     names: list[str] | None = None
     args: list[_Argument] | None = None
     errnoRet: int | None = None  # noqa: N815  (the profile's spelling)
-    includes: _Terms | None = None
-    excludes: _Terms | None = None
+    includes: _Conditions | None = None
+    excludes: _Conditions | None = None
 
 
 class _ArchitectureMap(msgspec.Struct, frozen=True):
@@ -155,18 +155,18 @@ class _Profile(msgspec.Struct, frozen=True):
 def _applies(
     rule: _Rule, capabilities: frozenset[str], names: set[str], kernel: tuple[int, int]
 ) -> bool:
-    wanted, unwanted = rule.includes or _Terms(), rule.excludes or _Terms()
+    includes, excludes = rule.includes or _Conditions(), rule.excludes or _Conditions()
     return (
-        set(wanted.caps or ()) <= capabilities
-        and (not wanted.arches or not names.isdisjoint(wanted.arches))
-        and (not wanted.minKernel or kernel >= _kernel(wanted.minKernel))
-        and capabilities.isdisjoint(unwanted.caps or ())
-        and names.isdisjoint(unwanted.arches or ())
-        and (not unwanted.minKernel or kernel < _kernel(unwanted.minKernel))
+        set(includes.caps or ()) <= capabilities
+        and (not includes.arches or not names.isdisjoint(includes.arches))
+        and (not includes.minKernel or kernel >= _parse_kernel_version(includes.minKernel))
+        and capabilities.isdisjoint(excludes.caps or ())
+        and names.isdisjoint(excludes.arches or ())
+        and (not excludes.minKernel or kernel < _parse_kernel_version(excludes.minKernel))
     )
 
 
-def _kernel(text: str) -> tuple[int, int]:
+def _parse_kernel_version(text: str) -> tuple[int, int]:
     major, _, minor = text.partition(".")
     if not (major.isdecimal() and minor.isdecimal() and len(text) <= 16):
         raise InvalidArgument(f"Decoding seccomp profile failed: invalid kernel version: {text}")
@@ -176,19 +176,19 @@ def _kernel(text: str) -> tuple[int, int]:
 def _user_rule(rule: _Rule) -> dict[str, Any]:
     if bool(rule.name) == bool(rule.names):
         raise InvalidArgument("use either 'name' or 'names'")
-    made: dict[str, Any] = {"names": rule.names or [rule.name], "action": rule.action}
+    result: dict[str, Any] = {"names": rule.names or [rule.name], "action": rule.action}
     if rule.args:
-        made["args"] = [msgspec.structs.asdict(argument) for argument in rule.args]
+        result["args"] = [msgspec.structs.asdict(argument) for argument in rule.args]
     if rule.errnoRet is not None:
-        made["errnoRet"] = rule.errnoRet
-    return made
+        result["errnoRet"] = rule.errnoRet
+    return result
 
 
 def _rule(names: Iterable[str], argument: Mapping[str, Any] | None = None) -> dict[str, Any]:
-    made: dict[str, Any] = {"names": list(names), "action": "SCMP_ACT_ALLOW"}
+    result: dict[str, Any] = {"names": list(names), "action": "SCMP_ACT_ALLOW"}
     if argument:
-        made["args"] = [argument]
-    return made
+        result["args"] = [argument]
+    return result
 
 
 def _equal(index: int, value: int) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Paths of systemd's slices in the tree of control groups.
+"""Paths of systemd's slices in the cgroup hierarchy.
 
 Source:  systemd.slice(5): a dash leads one level down, `-.slice` is the root.
 """
@@ -11,7 +11,7 @@ _SUFFIX = ".slice"
 
 
 class SliceNotActive(InvalidArgument):
-    """systemd has not created the slice, so a control group at its path would have no limits."""
+    """systemd has not created the slice, so a cgroup at its path would have no limits."""
 
     def __init__(self, name: str) -> None:
         super().__init__(

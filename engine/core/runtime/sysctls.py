@@ -12,39 +12,39 @@ _ENDPOINT_SYSCTL = re.compile(r"net\.(ipv4|ipv6|mpls)\.(conf|neigh)\.(IFNAME|ifn
 _IPC_NAMES = "msgmax msgmnb msgmni sem shmall shmmax shmmni shm_rmid_forced"
 _IPC = frozenset(f"kernel.{name}" for name in _IPC_NAMES.split())
 _UTS = frozenset({"kernel.domainname"})
-_LAST_GROUP = 2147483647
+_MAX_GID = 2147483647
 
 
 def resolve_sysctls(
-    asked: Mapping[str, str] | None,
+    requested: Mapping[str, str] | None,
     *,
     domain: str,
     own_network: bool,
     own_ipc: bool,
     own_uts: bool,
-    last_group: int = _LAST_GROUP,
+    max_gid: int = _MAX_GID,
 ) -> dict[str, str]:
     """Return the parameters to set, defaults included.
 
-    `last_group` is the highest group id in the container's user namespace.
+    `max_gid` is the highest group id in the container's user namespace.
     Errors:  InvalidArgument for a parameter of the host: outside any namespace, or of a namespace
     that the container shares.
     """
-    values = _own_network(last_group) if own_network else {}
+    values = _network_defaults(max_gid) if own_network else {}
     if domain and own_uts:
         values["kernel.domainname"] = domain
-    for given, value in (asked or {}).items():
-        name = given.strip().replace("/", ".")
+    for key, value in (requested or {}).items():
+        name = key.strip().replace("/", ".")
         check_sysctl(name, own_network=own_network, own_ipc=own_ipc, own_uts=own_uts)
         values[name] = value
     return values
 
 
-def _own_network(last_group: int) -> dict[str, str]:
+def _network_defaults(max_gid: int) -> dict[str, str]:
     """Permit ports below 1024 and ping for everybody: the network is the container's own."""
     return {
         "net.ipv4.ip_unprivileged_port_start": "0",
-        "net.ipv4.ping_group_range": f"0 {min(last_group, _LAST_GROUP)}",
+        "net.ipv4.ping_group_range": f"0 {min(max_gid, _MAX_GID)}",
     }
 
 
@@ -67,18 +67,18 @@ def endpoint_sysctls(driver_options: Mapping[str, str], link: str) -> tuple[tupl
     """Return (path under /proc/sys, value) for an endpoint's sysctl option.
 
     The option lists name=value separated by commas; IFNAME stands for the interface, also in lower
-    case, in which the docker command sends it.
+    case, in which the docker CLI sends it.
     Errors:  InvalidArgument.
     """
-    found = []
-    for each in filter(None, driver_options.get(_ENDPOINT_OPTION, "").split(",")):
-        name, equals, value = each.strip().partition("=")
+    sysctls = []
+    for entry in filter(None, driver_options.get(_ENDPOINT_OPTION, "").split(",")):
+        name, equals, value = entry.strip().partition("=")
         if not equals or not _ENDPOINT_SYSCTL.fullmatch(name):
             raise InvalidArgument(
-                f"invalid {_ENDPOINT_OPTION} option {each!r}: expected "
+                f"invalid {_ENDPOINT_OPTION} option {entry!r}: expected "
                 "net.<protocol>.<conf or neigh>.IFNAME.<setting>=<value>"
             )
-        found.append(
+        sysctls.append(
             (name.replace(".", "/").replace("IFNAME", "ifname").replace("ifname", link, 1), value)
         )
-    return tuple(found)
+    return tuple(sysctls)

@@ -1,4 +1,4 @@
-"""The user of a container's process: "user", "uid", "user:group", found in the image's files."""
+"""Resolve a process's user ("user", "uid", "user:group") in the image's passwd and group."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from api.errors import InvalidArgument
 
-_LAST_ID = 2**31 - 1
+_MAX_ID = 2**31 - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,7 @@ def resolve_user(
     Errors:  NoSuchUser, NoSuchGroup, IdOutOfRange.
     """
     user_part, _, group_part = spec.partition(":")
-    number = _number(user_part or "0")
+    number = _parse_id(user_part or "0")
     entry = _find_account(user_part, number, passwd)
     if entry is not None:
         name, uid, gid = entry
@@ -62,14 +62,14 @@ def resolve_user(
     if group_part:
         gid = _group_id(group_part, group)
     elif name:
-        groups = [each for _, each, members in _group_lines(group) if name in members]
-    groups += [_group_id(each, group) for each in group_add or []]
+        groups = [group_id for _, group_id, members in _group_lines(group) if name in members]
+    groups += [_group_id(added, group) for added in group_add or []]
     return User(uid, gid, tuple(dict.fromkeys([gid, *groups])))
 
 
 def _find_account(name: str, number: int | None, passwd: bytes) -> tuple[str, int, int] | None:
     for fields in _lines(passwd):
-        uid, gid = _entry_number(fields, 2), _entry_number(fields, 3)
+        uid, gid = _parse_id_field(fields, 2), _parse_id_field(fields, 3)
         if uid is None or gid is None:
             continue
         if (fields[0] == name) if number is None else (uid == number):
@@ -78,7 +78,7 @@ def _find_account(name: str, number: int | None, passwd: bytes) -> tuple[str, in
 
 
 def _group_id(text: str, group: bytes) -> int:
-    number = _number(text)
+    number = _parse_id(text)
     if number is not None:
         return number
     for name, gid, _ in _group_lines(group):
@@ -89,7 +89,7 @@ def _group_id(text: str, group: bytes) -> int:
 
 def _group_lines(group: bytes) -> Iterator[tuple[str, int, list[str]]]:
     for fields in _lines(group):
-        gid = _entry_number(fields, 2)
+        gid = _parse_id_field(fields, 2)
         if gid is not None:
             members = fields[3].split(",") if len(fields) > 3 else []
             yield fields[0], gid, members
@@ -102,16 +102,16 @@ def _lines(content: bytes) -> Iterator[list[str]]:
             yield text.split(":")
 
 
-def _entry_number(fields: list[str], index: int) -> int | None:
+def _parse_id_field(fields: list[str], index: int) -> int | None:
     try:
-        return _number(fields[index]) if len(fields) > index else None
+        return _parse_id(fields[index]) if len(fields) > index else None
     except IdOutOfRange:
         return None
 
 
-def _number(text: str) -> int | None:
+def _parse_id(text: str) -> int | None:
     if not text.lstrip("-").isdecimal() or not text.isascii():
         return None
-    if text.startswith("-") or len(text) > 10 or int(text) > _LAST_ID:
+    if text.startswith("-") or len(text) > 10 or int(text) > _MAX_ID:
         raise IdOutOfRange
     return int(text)

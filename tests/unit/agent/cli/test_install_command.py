@@ -11,7 +11,7 @@ from agent.cli.check_command import find_former_distribution, find_shadowed_pack
 from agent.cli.completion_command import render_script
 from agent.cli.main import COMMANDS, main
 from agent.core.requirements import PROGRAMS
-from engine.adapters.runtime.container_files import INIT_PROGRAMS
+from engine.adapters.runtime.container_files import INIT_BINARIES
 
 REPOSITORY = Path(__file__).parents[4]
 
@@ -81,7 +81,7 @@ def test_manual_and_completion_know_every_command() -> None:
 
 
 def test_check_looks_for_the_init_programs_that_the_engine_uses() -> None:
-    assert INIT_PROGRAMS in [each.any_of for each in PROGRAMS]
+    assert INIT_BINARIES in [each.any_of for each in PROGRAMS]
 
 
 def test_wheel_of_the_former_distribution_is_found(

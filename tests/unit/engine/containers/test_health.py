@@ -127,7 +127,7 @@ async def test_probing_ends_with_the_run(world: World) -> None:
     await pass_time(world, 10)
 
     assert world.monitor.execs == []
-    watch = world.live.of(CONTAINER_ID).health
+    watch = world.live.of(CONTAINER_ID).health_task
     assert watch is not None
     assert watch.done()
 

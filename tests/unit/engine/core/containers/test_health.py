@@ -15,7 +15,7 @@ from engine.core.containers.health import (
     format_duration,
     health_after_exit,
     probe_of,
-    timed_out_text,
+    timeout_message,
     truncate_output,
 )
 
@@ -137,5 +137,5 @@ def test_output_is_clipped_to_4096_bytes() -> None:
 def test_spans_are_printed_as_clients_know_them(span_ns: int, text: str) -> None:
     """The words of the time-out."""
     assert text == format_duration(span_ns)
-    words = timed_out_text(Probe(command=["x"], timeout_ns=span_ns), b"")
+    words = timeout_message(Probe(command=["x"], timeout_ns=span_ns), b"")
     assert words == f"Health check exceeded timeout ({text})"

@@ -23,7 +23,7 @@ intr 1
 """
 
 
-def sample(version: int, machine_bytes: int = MACHINE_BYTES) -> Sample:
+def sample(version: int, host_memory_bytes: int = MACHINE_BYTES) -> Sample:
     """Return the sample of the stored files of a version."""
     directory = DATA / f"cgroup_v{version}"
     return parse_sample(
@@ -32,7 +32,7 @@ def sample(version: int, machine_bytes: int = MACHINE_BYTES) -> Sample:
         net_dev=NET_DEV,
         cpu_stat=CPU_STAT,
         read_ns=1,
-        machine_bytes=machine_bytes,
+        host_memory_bytes=host_memory_bytes,
     )
 
 
@@ -105,7 +105,7 @@ def test_processes_without_a_limit_of_version_1() -> None:
         net_dev="",
         cpu_stat="",
         read_ns=1,
-        machine_bytes=MACHINE_BYTES,
+        host_memory_bytes=MACHINE_BYTES,
     )
 
     assert found.pids == PidsStats(current=1)
@@ -143,7 +143,12 @@ def test_traffic_by_interface() -> None:
 def test_missing_files_count_as_nothing(version: int) -> None:
     """A kernel without a controller, or a group that vanished meanwhile."""
     empty = parse_sample(
-        version=version, files={}, net_dev="", cpu_stat="", read_ns=1, machine_bytes=MACHINE_BYTES
+        version=version,
+        files={},
+        net_dev="",
+        cpu_stat="",
+        read_ns=1,
+        host_memory_bytes=MACHINE_BYTES,
     )
 
     assert empty.cpu.cpu_usage.total_usage == 0

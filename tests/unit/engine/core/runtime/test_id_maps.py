@@ -25,20 +25,20 @@ def test_ranges_of_subordinates_follow_one_another_inside() -> None:
 
 @given(some.integers(0, 1499))
 def test_every_id_inside_comes_back_from_outside(number: int) -> None:
-    assert number == MAP.inside(MAP.outside(number))
+    assert number == MAP.to_container(MAP.to_host(number))
 
 
 def test_ids_without_a_number_outside_are_refused_in_the_reference_words() -> None:
     with pytest.raises(NotMapped, match="Container ID 1500 cannot be mapped to a host ID"):
-        MAP.outside(1500)
+        MAP.to_host(1500)
 
 
 def test_host_ids_without_a_number_inside_are_shown_as_the_kernel_does() -> None:
-    assert (OVERFLOW_ID, 0) == MAPS.inside(5, 700_000)
-    assert (5, 0) == MAPS.foreign_kept().inside(5, 700_000)
+    assert (OVERFLOW_ID, 0) == MAPS.to_container(5, 700_000)
+    assert (5, 0) == MAPS.keeping_unmapped().to_container(5, 700_000)
 
 
-@pytest.mark.parametrize("maps", [MAPS, MAPS.foreign_kept()])
+@pytest.mark.parametrize("maps", [MAPS, MAPS.keeping_unmapped()])
 def test_maps_travel_as_text(maps: IdMaps) -> None:
     assert maps == IdMaps.from_text(maps.text())
     assert None is IdMaps.from_text("")
