@@ -10,7 +10,7 @@ from api.types.networks import NetworkCreateRequest, PortBinding
 from engine.containers.create import create
 from engine.networks.create import create as create_network
 from tests.fakes.node import Daemon
-from tests.unit.engine.containers.lives import VOLUMES, make
+from tests.unit.engine.containers.lifecycle import VOLUMES, make
 
 
 @pytest.mark.parametrize("step", ["tree.take"])

@@ -10,7 +10,7 @@ from engine.containers.exec_create import exec_create
 from engine.containers.exec_start import exec_start
 from engine.core.containers.container_state import NotRunning, Status
 from tests.fakes.container_io import CONTAINER_ID, World
-from tests.unit.engine.containers.commands import DETACHED, LIST
+from tests.unit.engine.containers.execs import DETACHED, LIST
 
 
 @pytest.mark.parametrize(

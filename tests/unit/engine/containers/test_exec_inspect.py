@@ -8,7 +8,7 @@ from api.errors import NoSuchExec
 from engine.containers.exec_create import exec_create
 from engine.containers.exec_start import exec_start
 from tests.fakes.container_io import CONTAINER_ID, World
-from tests.unit.engine.containers.commands import DETACHED, LIST, inspect, settle
+from tests.unit.engine.containers.execs import DETACHED, LIST, inspect, settle
 
 
 async def test_ended_commands_are_forgotten_after_five_minutes(world: World) -> None:

@@ -12,7 +12,7 @@ from engine.containers.exec_resize import exec_resize
 from engine.containers.exec_start import exec_start
 from tests.fakes.client import FakeClient
 from tests.fakes.container_io import World
-from tests.unit.engine.containers.commands import DETACHED, SHELL, attached, settle
+from tests.unit.engine.containers.execs import DETACHED, SHELL, attached, settle
 
 
 async def test_size_waits_for_the_start(world: World) -> None:

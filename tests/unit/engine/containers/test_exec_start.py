@@ -14,7 +14,7 @@ from engine.containers.exec_start import exec_start
 from engine.core.errors import RuntimeFailed
 from tests.fakes.client import FakeClient
 from tests.fakes.container_io import World
-from tests.unit.engine.containers.commands import DETACHED, LIST, SHELL, attached, inspect, settle
+from tests.unit.engine.containers.execs import DETACHED, LIST, SHELL, attached, inspect, settle
 
 NOT_FOUND = RuntimeFailed(
     "OCI runtime exec failed: exec failed: unable to start container process: "

@@ -9,7 +9,7 @@ import pytest
 from engine.containers.inspect import inspect
 from engine.containers.start import start
 from tests.fakes.node import IMAGE, Daemon, settled
-from tests.unit.engine.containers.lives import make, run
+from tests.unit.engine.containers.lifecycle import make, run
 
 
 async def test_inspect_shows_what_was_asked_for_and_what_is(daemon: Daemon) -> None:

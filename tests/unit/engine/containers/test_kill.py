@@ -6,7 +6,7 @@ import pytest
 
 from engine.containers.kill import CannotKill, kill
 from tests.fakes.node import Daemon
-from tests.unit.engine.containers.lives import make
+from tests.unit.engine.containers.lifecycle import make
 
 
 async def test_kill_of_what_does_not_run_is_a_conflict(daemon: Daemon) -> None:

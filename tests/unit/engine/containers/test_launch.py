@@ -15,7 +15,7 @@ from engine.core.containers.container_state import Status
 from engine.core.errors import RuntimeFailed
 from engine.settings import Settings
 from tests.fakes.node import Daemon, Machine, settled
-from tests.unit.engine.containers.lives import VOLUMES, exits, make, run
+from tests.unit.engine.containers.lifecycle import VOLUMES, exits, make, run
 
 
 @pytest.mark.parametrize(

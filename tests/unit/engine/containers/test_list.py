@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from engine.containers.list import list_containers
 from tests.fakes.node import Daemon
-from tests.unit.engine.containers.lives import make, run
+from tests.unit.engine.containers.lifecycle import make, run
 
 
 async def test_the_listing_shows_what_runs_newest_first(daemon: Daemon) -> None:

@@ -10,7 +10,7 @@ from engine.containers.remove import CannotRemove, remove
 from engine.containers.unpause import unpause
 from engine.core.containers.container_state import Status
 from tests.fakes.node import Daemon
-from tests.unit.engine.containers.lives import run
+from tests.unit.engine.containers.lifecycle import run
 
 
 async def test_pause_and_unpause(daemon: Daemon) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from engine.containers.prune import prune
 from tests.fakes.node import Daemon
-from tests.unit.engine.containers.lives import make, run
+from tests.unit.engine.containers.lifecycle import make, run
 
 
 async def test_prune_removes_only_what_does_not_run(daemon: Daemon) -> None:

@@ -8,7 +8,7 @@ from api.errors import Internal, NoSuchContainer
 from engine.containers.remove import CannotRemove, remove
 from engine.core.containers.container_state import Status
 from tests.fakes.node import Daemon, settled
-from tests.unit.engine.containers.lives import make, run
+from tests.unit.engine.containers.lifecycle import make, run
 
 
 async def test_removing_what_runs_needs_force(daemon: Daemon) -> None:

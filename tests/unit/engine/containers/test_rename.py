@@ -7,7 +7,7 @@ import pytest
 from engine.containers.rename import rename
 from engine.containers.store import NameInUse
 from tests.fakes.node import Daemon
-from tests.unit.engine.containers.lives import make
+from tests.unit.engine.containers.lifecycle import make
 
 
 async def test_names_are_unique_until_given_up(daemon: Daemon) -> None:

@@ -6,7 +6,7 @@ from api.types.containers import HostConfig
 from engine.containers.restart import restart
 from engine.core.containers.container_state import Status
 from tests.fakes.node import Daemon, settled
-from tests.unit.engine.containers.lives import run
+from tests.unit.engine.containers.lifecycle import run
 
 
 async def test_restart_keeps_an_auto_remove_container(daemon: Daemon) -> None:

@@ -15,7 +15,7 @@ from engine.overlay.networks import put_overlay
 from engine.settings import Settings
 from tests.fakes.cluster import SHOP, Cluster
 from tests.fakes.node import Daemon, Machine, settled
-from tests.unit.engine.containers.lives import exits, run
+from tests.unit.engine.containers.lifecycle import exits, run
 
 
 async def booted(machine: Machine, settings: Settings | None = None) -> Daemon:

@@ -7,7 +7,7 @@ import pytest
 from api.errors import NotModified
 from engine.containers.start import start
 from tests.fakes.node import Daemon
-from tests.unit.engine.containers.lives import run
+from tests.unit.engine.containers.lifecycle import run
 
 
 async def test_starting_twice_is_not_modified(daemon: Daemon) -> None:

@@ -9,7 +9,7 @@ from api.types.containers import HostConfig, RestartPolicy
 from engine.containers.stop import stop
 from engine.core.containers.container_state import Status
 from tests.fakes.node import Daemon, settled
-from tests.unit.engine.containers.lives import exits, make, run
+from tests.unit.engine.containers.lifecycle import exits, make, run
 
 
 async def test_stop_asks_and_then_kills(daemon: Daemon) -> None:

@@ -9,7 +9,7 @@ from engine.containers.remove import remove
 from engine.containers.wait import wait
 from engine.core.containers.container_state import Status
 from tests.fakes.node import Daemon, settled
-from tests.unit.engine.containers.lives import VOLUMES, exits, make, run
+from tests.unit.engine.containers.lifecycle import VOLUMES, exits, make, run
 
 
 async def test_a_whole_life_leaves_nothing(daemon: Daemon) -> None:

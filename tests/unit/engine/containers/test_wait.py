@@ -8,7 +8,7 @@ from api.types.containers import HostConfig
 from engine.containers.start import start
 from engine.containers.wait import wait
 from tests.fakes.node import Daemon
-from tests.unit.engine.containers.lives import exits, make, run
+from tests.unit.engine.containers.lifecycle import exits, make, run
 
 
 async def test_wait_answers_at_once_for_what_does_not_run(daemon: Daemon) -> None:

@@ -10,7 +10,7 @@ from api.errors import NoSuchVolume
 from engine.volumes.acquire import acquire
 from engine.volumes.create import create
 from engine.volumes.remove import remove
-from tests.unit.engine.volumes.bench import Bench
+from tests.unit.engine.volumes.harness import Bench
 
 
 async def test_volume_cannot_be_acquired_while_it_leaves(bench: Bench) -> None:

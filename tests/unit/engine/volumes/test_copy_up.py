@@ -7,7 +7,7 @@ from pathlib import Path
 from engine.volumes.copy_up import copy_up
 from engine.volumes.create import create
 from engine.volumes.mount import mount
-from tests.unit.engine.volumes.bench import Bench
+from tests.unit.engine.volumes.harness import Bench
 
 
 async def test_copy_is_staged_only_while_no_other_container_runs(bench: Bench) -> None:

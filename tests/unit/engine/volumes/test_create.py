@@ -11,7 +11,7 @@ from engine.core.volume import ANONYMOUS_LABEL
 from engine.volumes.create import create
 from engine.volumes.env import mountpoint
 from engine.volumes.inspect import inspect
-from tests.unit.engine.volumes.bench import TMPFS, Bench
+from tests.unit.engine.volumes.harness import TMPFS, Bench
 
 
 async def test_files_of_somebody_else_are_no_volume() -> None:

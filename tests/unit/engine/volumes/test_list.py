@@ -9,7 +9,7 @@ from api.filters import Filters
 from engine.volumes.acquire import acquire
 from engine.volumes.create import create
 from engine.volumes.list import list_volumes
-from tests.unit.engine.volumes.bench import Bench
+from tests.unit.engine.volumes.harness import Bench
 
 
 @pytest.mark.parametrize(

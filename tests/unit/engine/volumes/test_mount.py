@@ -9,7 +9,7 @@ from engine.volumes.create import create
 from engine.volumes.env import mountpoint
 from engine.volumes.mount import mount
 from engine.volumes.unmount import unmount
-from tests.unit.engine.volumes.bench import TMPFS, Bench
+from tests.unit.engine.volumes.harness import TMPFS, Bench
 
 
 async def test_device_is_mounted_by_the_first_and_unmounted_by_the_last(bench: Bench) -> None:

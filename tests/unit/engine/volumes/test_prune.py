@@ -8,7 +8,7 @@ from api.filters import Filters
 from engine.volumes.acquire import acquire
 from engine.volumes.create import create
 from engine.volumes.prune import prune
-from tests.unit.engine.volumes.bench import Bench
+from tests.unit.engine.volumes.harness import Bench
 
 
 @pytest.mark.parametrize(

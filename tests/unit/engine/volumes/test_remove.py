@@ -10,7 +10,7 @@ from engine.volumes.create import create
 from engine.volumes.inspect import inspect
 from engine.volumes.release import release
 from engine.volumes.remove import remove
-from tests.unit.engine.volumes.bench import Bench
+from tests.unit.engine.volumes.harness import Bench
 
 
 async def test_volume_in_use_is_not_removed_even_by_force(bench: Bench) -> None:

@@ -7,7 +7,7 @@ import msgspec
 from engine.volumes.create import create
 from engine.volumes.inspect import inspect
 from engine.volumes.restore import restore
-from tests.unit.engine.volumes.bench import TMPFS, Bench
+from tests.unit.engine.volumes.harness import TMPFS, Bench
 
 
 async def test_removal_cut_short_is_finished_at_start(bench: Bench) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from engine.volumes.acquire import acquire
 from engine.volumes.create import create
 from engine.volumes.usage import usage
-from tests.unit.engine.volumes.bench import Bench
+from tests.unit.engine.volumes.harness import Bench
 
 
 async def test_usage_counts_bytes_and_users(bench: Bench) -> None:
