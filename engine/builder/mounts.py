@@ -1,4 +1,4 @@
-"""Secrets in memory, sockets and cache directories for the commands of builds.
+"""Host-side sources of `RUN --mount`: secrets on tmpfs, SSH agent sockets, cache directories.
 
 <data root>/build/folders/<name>/tree   a cache directory
 """
@@ -25,10 +25,10 @@ from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 
-_CHUNK = 32 << 10
-_SAFE = MS_NOSUID | MS_NODEV | MS_NOEXEC
+_CHUNK_BYTES = 32 << 10
+_MOUNT_FLAGS = MS_NOSUID | MS_NODEV | MS_NOEXEC
 _SOCKET = "agent"
-_Answer = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+_ConnectionHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
 Exchange = Callable[[AsyncIterator[bytes]], Awaitable[AsyncIterator[bytes]]]
@@ -37,7 +37,7 @@ Exchange = Callable[[AsyncIterator[bytes]], Awaitable[AsyncIterator[bytes]]]
 
 @dataclass(frozen=True, slots=True)
 class FileAccess:
-    """Owner and permission bits, with ids as inside containers."""
+    """The owner and permission bits of a file. The IDs are those inside the container."""
 
     uid: int = 0
     gid: int = 0
@@ -45,111 +45,116 @@ class FileAccess:
 
 
 class StepMounts:
-    """Fulfils `StepMounts`."""
+    """Creates the temporary files of a command, and the cache directories that outlive it."""
 
     def __init__(self, data_root: Path, ids: IdMaps | None = None) -> None:
         self._ids = ids
-        self._folders = data_root / "build" / "folders"
+        self._cache_dirs = data_root / "build" / "folders"
         self._trash = Trash(data_root / "build" / "trash")
         self._trash.sweep()
 
     async def write_secrets(
-        self, place: Path, secrets: Sequence[tuple[bytes, FileAccess]]
+        self, directory: Path, secrets: Sequence[tuple[bytes, FileAccess]]
     ) -> list[Path]:
-        """Mount memory on an empty directory and write secrets there, nowhere else."""
+        """Mount a tmpfs on an empty directory and write the secrets there, so none reaches the disk.
+
+        Returns one path per secret. Errors: Internal.
+        """
         try:
-            return await finish_in_thread(self._hide, place, secrets)
+            return await finish_in_thread(self._write_secrets, directory, secrets)
         except OSError as error:
             raise Internal(f"cannot keep secrets in memory: {error.strerror}") from error
 
     @asynccontextmanager
     async def listen(
-        self, place: Path, access: FileAccess, exchange: Exchange
+        self, directory: Path, access: FileAccess, exchange: Exchange
     ) -> AsyncIterator[Path]:
-        """Answer connections to a unix socket in an empty directory; lend its path."""
-        directory = os.open(place, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        """Serve a unix socket in an empty directory, and yield the socket's path."""
+        directory_fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            # The descriptor's own entry: the path itself may be too long for a socket's address.
+            # Bind through /proc/self/fd: the real path may be too long for a socket address.
             server = await asyncio.start_unix_server(
-                _answering(exchange), f"/proc/self/fd/{directory}/{_SOCKET}"
+                _create_handler(exchange), f"/proc/self/fd/{directory_fd}/{_SOCKET}"
             )
             try:
-                self._grant(place / _SOCKET, access)
-                yield place / _SOCKET
+                self._set_access(directory / _SOCKET, access)
+                yield directory / _SOCKET
             finally:
                 server.close()
-                (place / _SOCKET).unlink()
+                (directory / _SOCKET).unlink()
         finally:
-            os.close(directory)
+            os.close(directory_fd)
 
     async def create_cache_dir(self, name: str, access: FileAccess) -> Path:
-        """Make an empty cache directory."""
+        """Create an empty cache directory. Errors: Internal."""
         path = self.cache_dir(name)
         try:
             path.parent.mkdir(mode=0o711, parents=True)
             path.mkdir(mode=0o700)
-            self._grant(path, access)
+            self._set_access(path, access)
         except OSError as error:
             raise Internal(f"cannot make the cache directory {path}: {error.strerror}") from error
         return path
 
     def cache_dir(self, name: str) -> Path:
-        """Return where a cache directory is, or would be."""
-        return self._folders / name / "tree"
+        """Return the path of a cache directory, whether it exists or not."""
+        return self._cache_dirs / name / "tree"
 
     async def cache_dir_usage(self, name: str) -> int:
-        """Return the bytes of the files in a cache directory."""
+        """Return the total size of the files in a cache directory, in bytes."""
         return await asyncio.to_thread(usage_of, self.cache_dir(name))
 
     async def remove_cache_dir(self, name: str) -> None:
-        """Delete a cache directory; fine if gone."""
-        await finish_in_thread(self._trash.discard, self._folders / name)
+        """Delete a cache directory, if it exists."""
+        await finish_in_thread(self._trash.discard, self._cache_dirs / name)
 
     async def list_cache_dirs(self) -> set[str]:
         """Return the names of all cache directories."""
         try:
-            return set(await asyncio.to_thread(os.listdir, self._folders))
+            return set(await asyncio.to_thread(os.listdir, self._cache_dirs))
         except FileNotFoundError:
             return set()
 
     def close(self) -> None:
-        """Stop the thread that deletes."""
+        """Stop the background deletion thread."""
         self._trash.close()
 
-    def _hide(self, place: Path, secrets: Sequence[tuple[bytes, FileAccess]]) -> list[Path]:
+    def _write_secrets(
+        self, directory: Path, secrets: Sequence[tuple[bytes, FileAccess]]
+    ) -> list[Path]:
         try:
-            mount("tmpfs", place, "tmpfs", _SAFE, "mode=700,noswap")
+            mount("tmpfs", directory, "tmpfs", _MOUNT_FLAGS, "mode=700,noswap")
         except OSError as error:
             if error.errno != errno.EINVAL:  # kernels before 6.4
                 raise
-            mount("tmpfs", place, "tmpfs", _SAFE, "mode=700")
+            mount("tmpfs", directory, "tmpfs", _MOUNT_FLAGS, "mode=700")
         paths = []
         for number, (content, access) in enumerate(secrets):
-            path = place / str(number)
+            path = directory / str(number)
             path.write_bytes(content)
-            self._grant(path, access)
+            self._set_access(path, access)
             paths.append(path)
         return paths
 
-    def _grant(self, path: Path, access: FileAccess) -> None:
+    def _set_access(self, path: Path, access: FileAccess) -> None:
         owner = access.uid, access.gid
         os.chown(path, *(self._ids.to_host(*owner) if self._ids else owner))
         path.chmod(access.mode)
 
 
-def _answering(exchange: Exchange) -> _Answer:
-    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+def _create_handler(exchange: Exchange) -> _ConnectionHandler:
+    async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
-            async for chunk in await exchange(_chunks(reader)):
+            async for chunk in await exchange(_read_chunks(reader)):
                 await send(writer, chunk)
         except (OSError, SkepError) as error:
             log.info("build.agent_connection_lost", reason=str(error))
         finally:
             writer.close()
 
-    return answer
+    return handle
 
 
-async def _chunks(reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
-    while chunk := await reader.read(_CHUNK):
+async def _read_chunks(reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
+    while chunk := await reader.read(_CHUNK_BYTES):
         yield chunk

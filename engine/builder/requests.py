@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from engine.builder.attestations.core.capture import ProvenanceCapture
 from engine.builder.attestations.core.options import AttestationOptions
 from engine.builder.dockerfile.instructions import Dockerfile
-from engine.builder.plan.options import CONTEXT, BuildOptions
+from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import BuildTarget
 from engine.images.record import ImageRecord
 
@@ -99,6 +99,3 @@ class BuildResult:
     attestations: AttestationOptions = field(default_factory=AttestationOptions)
     is_multi_platform: bool = False
     stages: tuple[BuiltImage, ...] = ()
-
-
-__all__ = ["CONTEXT", "BuildRequest", "BuildResult", "BuiltImage", "CacheEntry", "Export"]

@@ -1,4 +1,4 @@
-"""Answer questions about a Dockerfile instead of building it: `docker build --check`, `--call`.
+"""Frontend subrequests, which analyze a Dockerfile without building it: `--check` and `--call`.
 
 Source:  BuildKit's subrequests.
 """
@@ -19,14 +19,14 @@ from engine.builder.linter.warnings import LintWarning, encode_lint_report
 from engine.builder.plan.outline import build_outline, list_targets
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest
-from engine.builder.solver.resolve_plan import CHECKS, checked_plan, with_images
+from engine.builder.solver.resolve_plan import CHECK_ARG, plan_with_images, resolve_plan
 from engine.builder.sources.base_images import BaseImages
 from engine.builder.sources.fetch import SourceFetcher
 from engine.builder.sources.read_dockerfile import BuildDefinition, read_definition
 from engine.builder.sources.remote_context import with_remote_context
 
 _VERSION = "1.0.0"
-_QUESTIONS = {
+_SUBREQUESTS = {
     "frontend.lint": "Lint a Dockerfile",
     "frontend.outline": "List all parameters current build target supports",
     "frontend.targets": "List all targets current build supports",
@@ -39,16 +39,16 @@ async def run_subrequest(
     request: BuildRequest,
     client: BuildClient,
     journal: ProgressJournal,
-    question: str,
+    subrequest: str,
 ) -> dict[str, bytes]:
     """Return the result's metadata: `result.json`, `result.txt`, `result.statuscode`, `version`.
 
-    Errors:  Unsupported (another question), DockerfileError, and what client and registry raise.
+    Errors:  Unsupported (an unknown subrequest), DockerfileError, client and registry errors.
     """
-    if question not in _QUESTIONS:
-        raise Unsupported(f"unsupported request {question}")
-    if question == "frontend.subrequests.describe":
-        return _result(*_describe())
+    if subrequest not in _SUBREQUESTS:
+        raise Unsupported(f"unsupported request {subrequest}")
+    if subrequest == "frontend.subrequests.describe":
+        return _to_metadata(*_describe())
     sources = SourceFetcher(env, client, journal)
     try:
         client = await with_remote_context(request, client, sources)
@@ -56,20 +56,20 @@ async def run_subrequest(
         definition = await read_definition(request, client, journal, now_ns)
     finally:
         sources.close()
-    if question == "frontend.targets":
+    if subrequest == "frontend.targets":
         targets = await asyncio.to_thread(list_targets, definition.dockerfile)
-        return _result(targets.json, targets.text)
+        return _to_metadata(targets.json, targets.text)
     images = BaseImages(env, request, client, journal)
     try:
-        if question == "frontend.lint":
+        if subrequest == "frontend.lint":
             return await _lint(definition, request, images)
-        found = await with_images(
+        result = await plan_with_images(
             images,
-            lambda known: build_outline(
-                definition.dockerfile, request.options, known, images.platform
+            lambda base_images: build_outline(
+                definition.dockerfile, request.options, base_images, images.platform
             ),
         )
-        return _result(found.json, found.text)
+        return _to_metadata(result.json, result.text)
     finally:
         images.release()
 
@@ -77,39 +77,45 @@ async def run_subrequest(
 async def _lint(
     definition: BuildDefinition, request: BuildRequest, images: BaseImages
 ) -> dict[str, bytes]:
-    """Return the findings of the build checks, and why the Dockerfile cannot be built, if so."""
+    """Return the warnings of the build checks, and the error that would fail the build, if any."""
     dockerfile, failure = definition.dockerfile, None
     linter = await asyncio.to_thread(
-        create_linter, dockerfile, request.options.build_args.get(CHECKS)
+        create_linter, dockerfile, request.options.build_args.get(CHECK_ARG)
     )
     try:
-        await checked_plan(definition, request.options, images, linter)
+        await resolve_plan(definition, request.options, images, linter)
     except DockerfileError as error:
         failure = error
-    found = linter.warnings
-    report = encode_lint_report(found, dockerfile.filename, dockerfile.source, failure)
-    return _result(report, _text(found, dockerfile.filename), is_bad=bool(found or failure))
+    warnings = linter.warnings
+    report = encode_lint_report(warnings, dockerfile.filename, dockerfile.source, failure)
+    return _to_metadata(
+        report,
+        _format_warnings(warnings, dockerfile.filename),
+        has_problems=bool(warnings or failure),
+    )
 
 
-def _text(found: Sequence[LintWarning], filename: str) -> str:
+def _format_warnings(warnings: Sequence[LintWarning], filename: str) -> str:
     return "\n".join(
-        f"WARNING: {each.rule.name} - {each.rule.url}\n{each.text}\n{filename}:{each.lines.first}\n"
-        for each in found
+        f"WARNING: {warning.rule.name} - {warning.rule.url}\n{warning.text}\n{filename}:{warning.lines.first}\n"
+        for warning in warnings
     )
 
 
 def _describe() -> tuple[bytes, str]:
     rows = [
         {"name": name, "version": _VERSION, "type": "rpc", "description": description}
-        for name, description in _QUESTIONS.items()
+        for name, description in _SUBREQUESTS.items()
     ]
-    return msgspec.json.encode(rows), "".join(f"{name}\t{it}\n" for name, it in _QUESTIONS.items())
+    return msgspec.json.encode(rows), "".join(
+        f"{name}\t{text}\n" for name, text in _SUBREQUESTS.items()
+    )
 
 
-def _result(document: bytes, text: str, *, is_bad: bool = False) -> dict[str, bytes]:
+def _to_metadata(document: bytes, text: str, *, has_problems: bool = False) -> dict[str, bytes]:
     return {
         "result.json": document,
         "result.txt": text.encode(),
-        "result.statuscode": b"1" if is_bad else b"0",
+        "result.statuscode": b"1" if has_problems else b"0",
         "version": _VERSION.encode(),
     }

@@ -94,7 +94,7 @@ class FakeBuilder:
         monkeypatch.setattr(server, "release", self.release)
         monkeypatch.setattr(control_service, "usage", self.usage)
         monkeypatch.setattr(control_service, "prune", self.prune)
-        monkeypatch.setattr(worker, "platforms_here", self.platforms)
+        monkeypatch.setattr(worker, "list_supported_platforms", self.platforms)
         env = SimpleNamespace(
             version="0.0",
             images=SimpleNamespace(platform=MACHINE),

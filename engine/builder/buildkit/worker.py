@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from engine.builder.env import BuildEnv
-from engine.builder.executor.emulation import platforms_here
+from engine.builder.executor.emulation import list_supported_platforms
 from protos.buildkit.control_pb2 import BuildkitVersion, WorkerRecord
 from protos.buildkit.operations_pb2 import Platform
 
@@ -23,7 +23,7 @@ async def worker(env: BuildEnv) -> WorkerRecord:
         labels[f"{_LABELS}moby.host-gateway-ip"] = gateway
     platforms = [
         Platform(Architecture=each.architecture, OS=each.os, Variant=each.variant)
-        for each in await platforms_here(env)
+        for each in await list_supported_platforms(env)
     ]
     return WorkerRecord(
         ID="skep", Labels=labels, platforms=platforms, BuildkitVersion=builder_version(env)

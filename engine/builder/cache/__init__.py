@@ -1,1 +1,1 @@
-"""The build cache: its records, pruning, import and export."""
+"""The local build cache: its records, keys, disk usage and pruning."""

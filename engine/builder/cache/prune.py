@@ -1,4 +1,4 @@
-"""Free disk space that the build cache takes: when asked, and by itself after builds."""
+"""Prune the build cache: on request, and by garbage collection after builds."""
 
 from __future__ import annotations
 
@@ -18,28 +18,28 @@ from engine.builder.cache.usage import usage
 from engine.builder.env import BuildEnv
 from engine.images.release import release
 
-# Cache directories may hold many files: after builds they are counted now and then.
-_SIZES_NS = 600 * 10**9
+# Cache directories may hold many files, so garbage collection measures them only this often.
+_MAX_SIZE_AGE_NS = 600 * 10**9
 
 
 async def prune(env: BuildEnv, rule: PruneRule) -> list[CacheUsage]:
-    """Delete what a rule says, and return it; clients are told by an event.
+    """Delete the entries that a rule selects, publish a prune event, and return them.
 
     Errors:  InvalidArgument (an unknown filter), Internal.
     """
     check_filters(rule.filters)
-    gone = await _prune(env, rule)
-    reclaimed = str(reclaimed_bytes(gone))
+    pruned = await _prune(env, rule)
+    reclaimed = str(reclaimed_bytes(pruned))
     env.events.publish("builder", "prune", "", {"reclaimed": reclaimed})
-    return gone
+    return pruned
 
 
-async def collect(env: BuildEnv) -> None:
-    """Keep the cache within the operator's limits: apply the rules one after the other.
+async def collect_garbage(env: BuildEnv) -> None:
+    """Apply the garbage collection rules in order, to keep the cache within its limits.
 
-    A build that took everything from the cache is no occasion.
+    Nothing is pruned after a fully cached build, since the cache has not grown.
     """
-    await remove_doubles(env)
+    await remove_duplicate_layers(env)
     if not env.cache.has_grown and not env.cache_dirs.has_changed:
         return
     env.cache.has_grown = False
@@ -47,30 +47,32 @@ async def collect(env: BuildEnv) -> None:
     if rules is None:
         rules = (default_rule((await env.snapshotter.disk_space()).total_bytes),)
     for rule in rules:
-        await _prune(env, rule, _SIZES_NS)
+        await _prune(env, rule, _MAX_SIZE_AGE_NS)
 
 
-async def _prune(env: BuildEnv, rule: PruneRule, age_ns: int = 0) -> list[CacheUsage]:
-    entries = await usage(env, age_ns)
+async def _prune(env: BuildEnv, rule: PruneRule, max_age_ns: int = 0) -> list[CacheUsage]:
+    entries = await usage(env, max_age_ns)
     now_ns = env.clock.now_ns()
-    gone = plan_prune(entries, rule, now_ns, (await env.snapshotter.disk_space()).free_bytes)
-    await drop(env, [each.id for each in gone if each.kind == REGULAR])
-    await env.cache_dirs.drop([each.id for each in gone if each.kind in DIRECTORY_KINDS])
-    env.sources.remove([each.id for each in gone if each.kind not in {REGULAR, *DIRECTORY_KINDS}])
-    return gone
+    pruned = plan_prune(entries, rule, now_ns, (await env.snapshotter.disk_space()).free_bytes)
+    await delete_records(env, [entry.id for entry in pruned if entry.kind == REGULAR])
+    await env.cache_dirs.drop([entry.id for entry in pruned if entry.kind in DIRECTORY_KINDS])
+    env.sources.remove(
+        [entry.id for entry in pruned if entry.kind not in {REGULAR, *DIRECTORY_KINDS}]
+    )
+    return pruned
 
 
-async def drop(env: BuildEnv, layer_ids: Sequence[str]) -> None:
-    """Forget layers of steps, and delete what no image and nothing else stands on."""
+async def delete_records(env: BuildEnv, layer_ids: Sequence[str]) -> None:
+    """Delete cache records, and those of their layers that no image or build uses."""
     if layer_ids:
-        records = [env.cache.get(each) for each in layer_ids]
-        freed = await env.cache.drop(layer_ids)
-        blobs = [each.blob for each in records if each and each.blob]
-        await release(env.images, blobs, freed)
+        records = [env.cache.get(layer_id) for layer_id in layer_ids]
+        released_layers = await env.cache.drop(layer_ids)
+        blobs = [record.blob for record in records if record and record.blob]
+        await release(env.images, blobs, released_layers)
 
 
-async def remove_doubles(env: BuildEnv) -> None:
-    """Delete layers that are on disk under another name as well, but those that trees stand on."""
-    for layer_id in list(env.cache.doubles):
+async def remove_duplicate_layers(env: BuildEnv) -> None:
+    """Delete layers that are also stored under another name, unless a snapshot uses them."""
+    for layer_id in list(env.cache.duplicates):
         if await env.images.snapshotter.remove_layer(layer_id):
-            env.cache.doubles.discard(layer_id)
+            env.cache.duplicates.discard(layer_id)

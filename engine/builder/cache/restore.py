@@ -1,10 +1,10 @@
-"""Bring the build cache and the disk together when the daemon starts."""
+"""Reconcile the build cache's records with the disk when the daemon starts."""
 
 from __future__ import annotations
 
 import structlog
 
-from engine.builder.cache.prune import drop
+from engine.builder.cache.prune import delete_records
 from engine.builder.cache.record import StepRecord
 from engine.builder.env import BuildEnv
 from engine.images.record import LayerRecord
@@ -13,28 +13,29 @@ log = structlog.get_logger(__name__)
 
 
 async def restore(env: BuildEnv) -> None:
-    """Finish changes of names that were cut short; forget layers that are not on disk.
+    """Finish interrupted layer renames, and delete the records of missing layers.
 
-    Call after `BuildCache.load` and after images were restored, which deletes half-made layers.
+    Call it after `LayerCache.load` and after restoring images, which deletes incomplete layers.
+
     Errors:  Internal.
     """
     snapshotter = env.images.snapshotter
     for record in env.cache.all():
         if record.chain_id:
-            await _settle(env, record)
-    lost = [
+            await _finish_rename(env, record)
+    missing = [
         record.id
         for record in env.cache.all()
         if not all(map(snapshotter.has_layer, env.cache.disk_names([*record.below, record.id])))
     ]
-    if lost:
-        log.warning("build.layers_lost", count=len(lost))
-    await drop(env, lost)
+    if missing:
+        log.warning("build.layers_lost", count=len(missing))
+    await delete_records(env, missing)
     await env.cache_dirs.load()
 
 
-async def _settle(env: BuildEnv, record: StepRecord) -> None:
-    """See to it that a layer is where its record says: the record was written first."""
+async def _finish_rename(env: BuildEnv, record: StepRecord) -> None:
+    """Move a layer to the name in its record, which is written before the rename."""
     images = env.images
     if record.id != record.disk_name and images.snapshotter.has_layer(record.id):
         if images.snapshotter.has_layer(record.chain_id):

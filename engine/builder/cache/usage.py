@@ -1,4 +1,4 @@
-"""Tell what the build cache takes of the disk."""
+"""Report the disk usage of the build cache."""
 
 from __future__ import annotations
 
@@ -7,60 +7,61 @@ from engine.builder.cache.record import LOCAL_COPY_PREFIX
 from engine.builder.env import BuildEnv
 
 
-async def usage(env: BuildEnv, age_ns: int = 0) -> list[CacheUsage]:
-    """Return all entries of the build cache: layers, cache directories, and what was downloaded.
+async def usage(env: BuildEnv, max_age_ns: int = 0) -> list[CacheUsage]:
+    """Return all cache entries: layers, cache directories and downloaded sources.
 
-    Sizes of cache directories may be as old as `age_ns`.
+    The sizes of cache directories may be up to `max_age_ns` old.
     """
-    in_images = env.images.store.chains_in_use()
+    image_layers = env.images.store.chains_in_use()
     steps = env.cache.all()
-    known = {each.id for each in steps}
-    first = {each.disk_name: each.id for each in reversed(steps)}
+    step_ids = {step.id for step in steps}
+    # Several records may share one layer on disk. Count its size for the first of them only.
+    owner_ids = {step.disk_name: step.id for step in reversed(steps)}
     layers = [
         CacheUsage(
-            id=each.id,
-            description=each.name,
-            size=max(each.size, 0) if first[each.disk_name] == each.id else 0,
-            created_ns=each.created_ns,
-            used_ns=each.used_ns,
-            uses=each.uses,
-            parents=tuple(layer for layer in each.below if layer in known),
-            is_in_use=env.cache.is_used(each.id),
-            is_shared=each.disk_name in in_images,
+            id=step.id,
+            description=step.name,
+            size=max(step.size, 0) if owner_ids[step.disk_name] == step.id else 0,
+            created_ns=step.created_ns,
+            used_ns=step.used_ns,
+            uses=step.uses,
+            parents=tuple(layer for layer in step.below if layer in step_ids),
+            is_in_use=env.cache.is_used(step.id),
+            is_shared=step.disk_name in image_layers,
         )
-        for each in steps
+        for step in steps
     ]
-    folders = [
+    directories = [
         CacheUsage(
-            id=each.name,
-            kind=LOCAL_FILES if each.cache_id.startswith(LOCAL_COPY_PREFIX) else CACHE_MOUNT,
-            description=_describe(each.cache_id),
-            size=each.size,
-            created_ns=each.created_ns,
-            used_ns=each.used_ns,
-            uses=each.uses,
-            is_in_use=env.cache_dirs.is_used(each.name),
+            id=directory.name,
+            kind=LOCAL_FILES if directory.cache_id.startswith(LOCAL_COPY_PREFIX) else CACHE_MOUNT,
+            description=_describe(directory.cache_id),
+            size=directory.size,
+            created_ns=directory.created_ns,
+            used_ns=directory.used_ns,
+            uses=directory.uses,
+            is_in_use=env.cache_dirs.is_used(directory.name),
         )
-        for each in await env.cache_dirs.measured(age_ns)
+        for directory in await env.cache_dirs.measure(max_age_ns)
     ]
-    kept = [
+    sources = [
         CacheUsage(
-            id=each.id,
-            kind=each.kind,
-            description=each.description,
-            size=each.size,
-            created_ns=each.created_ns,
-            used_ns=each.used_ns,
-            uses=each.uses,
-            is_in_use=each.is_in_use,
+            id=source.id,
+            kind=source.kind,
+            description=source.description,
+            size=source.size,
+            created_ns=source.created_ns,
+            used_ns=source.used_ns,
+            uses=source.uses,
+            is_in_use=source.is_in_use,
         )
-        for each in env.sources.list_cached()
+        for source in env.sources.list_cached()
     ]
-    return layers + folders + kept
+    return layers + directories + sources
 
 
 def _describe(cache_id: str) -> str:
     if not cache_id.startswith(LOCAL_COPY_PREFIX):
         return f"cached mount {cache_id}"
-    folder, _, _ = cache_id.removeprefix(LOCAL_COPY_PREFIX).partition("\0")
-    return f"local source for {folder}"
+    name, _, _ = cache_id.removeprefix(LOCAL_COPY_PREFIX).partition("\0")
+    return f"local source for {name}"

@@ -1,4 +1,4 @@
-"""Limits of all commands of a build together, as files of a control group."""
+"""The resource limits of a whole build, as the contents of cgroup files."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from dataclasses import dataclass
 
 from engine.builder.plan.options import CPU_PERIOD_US
 
-# The kernel has these files only if it accounts swap.
+# The kernel has these files only if swap accounting is on.
 SWAP_FILES = frozenset({"memory.memsw.limit_in_bytes", "memory.swap.max"})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CgroupLimits:
-    """0 is no limit. Swap counts as memory."""
+    """Limits for all steps of a build together; 0 means no limit. Swap counts as memory."""
 
     memory_bytes: int = 0
     cpus: float = 0
@@ -20,7 +20,7 @@ class CgroupLimits:
 
 
 def limit_files(limits: CgroupLimits, *, is_unified: bool) -> dict[str, str]:
-    """Return the texts to write, in order, by file name; a name begins with its controller.
+    """Return the cgroup files to write, in order. A file's name starts with its controller.
 
     Source:  the kernel's admin guide: cgroup-v2.rst, cgroup-v1/memory.rst, sched-bwc.rst.
     """

@@ -1,4 +1,4 @@
-"""Control groups of builds in the kernel's file system, in version 1 and 2 of the interface."""
+"""Create and remove the cgroup that limits all steps of a build, on cgroup v1 and v2."""
 
 from __future__ import annotations
 
@@ -18,70 +18,70 @@ log = structlog.get_logger(__name__)
 
 
 class BuildCgroups:
-    """Fulfils `BuildGroups`.
+    """Creates and removes the parent cgroups of build steps.
 
-    A link in the folder `notes` names each group before it exists. Other daemons may have groups
-    beside ours, so only noted groups are swept.
+    A symlink in `marker_dir` records each cgroup before it is created. Other daemons may have
+    cgroups next to ours, so only recorded cgroups are swept.
     """
 
-    def __init__(self, notes: Path) -> None:
-        self._notes = notes
+    def __init__(self, marker_dir: Path) -> None:
+        self._marker_dir = marker_dir
 
     @asynccontextmanager
-    async def lend(self, path: str, limits: CgroupLimits) -> AsyncIterator[None]:
-        """Fulfil `BuildGroups.lend`."""
-        note = self._notes / Path(path).name
+    async def create(self, path: str, limits: CgroupLimits) -> AsyncIterator[None]:
+        """Create a cgroup for the duration of the block. Errors: Internal; no cgroup is left then."""
+        marker = self._marker_dir / Path(path).name
         try:
-            await finish_in_thread(_create, note, Path(path.lstrip("/")), limits)
+            await finish_in_thread(_create, marker, Path(path.lstrip("/")), limits)
             yield
         finally:
-            await finish_in_thread(_remove, note)
+            await finish_in_thread(_remove, marker)
 
     async def sweep(self) -> None:
-        """Fulfil `BuildGroups.sweep`."""
+        """Remove the cgroups that a killed daemon left behind. Call it after their steps exited."""
         await finish_in_thread(self._sweep)
 
     def _sweep(self) -> None:
-        if self._notes.exists():
-            for note in self._notes.iterdir():
-                _remove(note)
+        if self._marker_dir.exists():
+            for marker in self._marker_dir.iterdir():
+                _remove(marker)
 
 
-def _create(note: Path, group: Path, limits: CgroupLimits) -> None:
+def _create(marker: Path, cgroup: Path, limits: CgroupLimits) -> None:
     try:
-        note.parent.mkdir(mode=0o700, exist_ok=True)
-        note.symlink_to(group)
+        marker.parent.mkdir(mode=0o700, exist_ok=True)
+        marker.symlink_to(cgroup)
         for name, text in limit_files(limits, is_unified=is_unified()).items():
-            file = _directory(group, controller=name.partition(".")[0]) / name
+            file = _ensure_directory(cgroup, controller=name.partition(".")[0]) / name
             if name not in SWAP_FILES or file.exists():
                 file.write_text(text)
     except OSError as error:
-        raise Internal(f"cannot limit the build in the control group /{group}: {error}") from error
+        raise Internal(f"cannot limit the build in the control group /{cgroup}: {error}") from error
 
 
-def _directory(group: Path, controller: str) -> Path:
-    """Return the group's directory with a controller's files; create it if it is missing."""
+def _ensure_directory(cgroup: Path, controller: str) -> Path:
+    """Return the cgroup's directory for a controller, creating it if it is missing."""
     if not is_unified():
-        directory = (MOUNT / controller).resolve(strict=True) / group
+        directory = (MOUNT / controller).resolve(strict=True) / cgroup
         directory.mkdir(parents=True, exist_ok=True)
         return directory
     directory = MOUNT
-    for name in group.parts:
+    for name in cgroup.parts:
         (directory / "cgroup.subtree_control").write_text(f"+{controller}")
         directory /= name
         directory.mkdir(exist_ok=True)
     return directory
 
 
-def _remove(note: Path) -> None:
-    """Remove a group from all hierarchies, since the runtime creates it in each; then its note."""
-    if not note.is_symlink():
+def _remove(marker: Path) -> None:
+    """Remove a cgroup from every hierarchy (the runtime creates it in all), then its marker."""
+    if not marker.is_symlink():
         return
     try:
         for hierarchy in hierarchies():
-            for directory, _, _ in os.walk(hierarchy / note.readlink(), topdown=False):
+            for directory, _, _ in os.walk(hierarchy / marker.readlink(), topdown=False):
                 with suppress(FileNotFoundError):  # the runtime may still be cleaning up
                     os.rmdir(directory)
-        note.unlink()
+        marker.unlink()
     except OSError as error:
-        log.warning("build.group_left", group=note.name, reason=str(error))
+        log.warning("build.group_left", group=marker.name, reason=str(error))

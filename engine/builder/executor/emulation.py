@@ -1,4 +1,4 @@
-"""Commands for other processors: which platforms run here, and why one does not."""
+"""Emulation through binfmt_misc: the supported platforms, and errors for unsupported binaries."""
 
 from __future__ import annotations
 
@@ -16,84 +16,90 @@ from engine.core.images.manifest import Platform
 from engine.core.images.platform import format_platform, matches_platform
 
 _STDERR = 2
-_KEPT_BYTES = 300
-_NOT_BEGUN = re.compile(rb"exec \S+: (exec format error|no such file or directory)", re.IGNORECASE)
-_INSTALL = (
+_TAIL_BYTES = 300
+_EXEC_ERROR = re.compile(rb"exec \S+: (exec format error|no such file or directory)", re.IGNORECASE)
+_INSTALL_HINT = (
     "install a handler, with `apt-get install qemu-user-static` or `docker run --privileged --rm "
     "tonistiigi/binfmt --install all`"
 )
 
 
-class ForeignCommand(Unsupported):
-    """The command's program is for a platform that this machine does not run."""
+class UnsupportedBinaryPlatform(Unsupported):
+    """The command's binary is built for a platform that this host cannot execute."""
 
     def __init__(self, program: str, platform: Platform, reason: str) -> None:
         super().__init__(f"{program} is a program for {format_platform(platform)}, {reason}")
 
 
-class Heard:
-    """Passes a command's output on, and remembers its last errors."""
+class StderrTail:
+    """Forwards a command's output, and keeps the tail of its stderr."""
 
     def __init__(self, output: Output) -> None:
         self._output = output
-        self._errors = b""
+        self._tail = b""
 
     def __call__(self, stream: int, content: bytes) -> None:
-        """Fulfil `Output`."""
+        """Implement `Output`."""
         if stream == _STDERR:
-            self._errors = (self._errors + content)[-_KEPT_BYTES:]
+            self._tail = (self._tail + content)[-_TAIL_BYTES:]
         self._output(stream, content)
 
-    def is_not_begun(self) -> bool:
-        """Return whether the runtime said that the kernel refused the program."""
-        return _NOT_BEGUN.search(self._errors) is not None
+    def has_exec_error(self) -> bool:
+        """Return whether the runtime reported that the kernel could not execute the binary."""
+        return _EXEC_ERROR.search(self._tail) is not None
 
 
-async def platforms_here(env: BuildEnv) -> list[Platform]:
-    """Return the platforms whose commands run here, this machine's own first."""
+async def list_supported_platforms(env: BuildEnv) -> list[Platform]:
+    """Return the platforms that this host can execute, the native one first."""
     handlers = read_handlers(await env.containers.kernel.binfmt_handlers())
-    own = env.images.platform
+    native = env.images.platform
     return [
-        own,
-        *(each for each in emulated_platforms(handlers) if not matches_platform(each, own)),
+        native,
+        *(
+            platform
+            for platform in emulated_platforms(handlers)
+            if not matches_platform(platform, native)
+        ),
     ]
 
 
-async def explain(
+async def check_binary_platform(
     env: ContainersEnv, root: Path, arguments: Sequence[str], variables: Sequence[str]
 ) -> None:
-    """Tell why the kernel refused a program, if its platform is the reason.
+    """Raise a helpful error if a binary failed to start because of its platform.
 
-    Errors:  ForeignCommand.
+    Errors:  UnsupportedBinaryPlatform.
     """
-    name, beginning = await _program(env, root, arguments[0], variables)
-    platform = platform_of(beginning)
+    name, header = await _find_binary(env, root, arguments[0], variables)
+    platform = platform_of(header)
     if platform is None or matches_platform(platform, env.images.platform):
         return
-    taking = [
-        each
-        for each in read_handlers(await env.kernel.binfmt_handlers())
-        if each.matches(beginning)
+    matching_handlers = [
+        handler
+        for handler in read_handlers(await env.kernel.binfmt_handlers())
+        if handler.matches(header)
     ]
-    if not taking:
-        raise ForeignCommand(name, platform, f"which this machine does not run: {_INSTALL}")
-    if not any(each.is_fixed for each in taking):
-        raise ForeignCommand(
+    if not matching_handlers:
+        raise UnsupportedBinaryPlatform(
+            name, platform, f"which this machine does not run: {_INSTALL_HINT}"
+        )
+    if not any(handler.is_fixed for handler in matching_handlers):
+        raise UnsupportedBinaryPlatform(
             name,
             platform,
-            f"whose handler {taking[0].interpreter} is not found in containers: it must be "
-            f"registered with the flag F; {_INSTALL}",
+            f"whose handler {matching_handlers[0].interpreter} is not found in containers: it must be "
+            f"registered with the flag F; {_INSTALL_HINT}",
         )
 
 
-async def _program(
+async def _find_binary(
     env: ContainersEnv, root: Path, name: str, variables: Sequence[str]
 ) -> tuple[str, bytes]:
-    """Return a program's path in a tree, and how it begins; "" and b"" if it is not found."""
-    path = next((each[5:] for each in variables if each.startswith("PATH=")), "")
-    folders = [""] if "/" in name else path.split(":")
-    for folder in folders:
-        place = posixpath.join("/", folder, name)
-        if found := await env.rootfs.read(root, place, HEADER_BYTES):
-            return place, found
+    """Look up a binary in a rootfs; return its path and header, or "" and b"" if not found."""
+    path = next((variable[5:] for variable in variables if variable.startswith("PATH=")), "")
+    directories = [""] if "/" in name else path.split(":")
+    for directory in directories:
+        candidate = posixpath.join("/", directory, name)
+        if header := await env.rootfs.read(root, candidate, HEADER_BYTES):
+            return candidate, header
     return "", b""

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from api.types.containers import HostConfig
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
-from engine.builder.executor.limits import in_own_group
-from engine.builder.executor.sandboxes import Sandboxes
+from engine.builder.executor.limits import limit_resources
+from engine.builder.executor.sandboxes import SandboxPool
 from engine.builder.executor.step_container import host_config_of
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import BuildOptions
@@ -31,7 +31,7 @@ class RunExecutor:
     client: BuildClient
     open_source: Callable[[Source], Awaitable[FileTree]]
     host_config: HostConfig
-    sandboxes: Sandboxes
+    sandboxes: SandboxPool
     reset_cache_ids: set[str] = field(default_factory=set)
 
 
@@ -46,8 +46,8 @@ async def start_executor(
 
     Errors:  InvalidArgument (limits, extra hosts), Forbidden (a missing entitlement), Internal.
     """
-    sandboxes = Sandboxes(env.containers)
-    async with in_own_group(env, host_config_of(env.containers, options)) as host_config:
+    sandboxes = SandboxPool(env.containers)
+    async with limit_resources(env, host_config_of(env.containers, options)) as host_config:
         try:
             yield RunExecutor(env, options, client, open_source, host_config, sandboxes)
         finally:

@@ -1,4 +1,4 @@
-"""The operator's limits for all steps of a build together."""
+"""Apply the daemon's limits to a whole build: its cgroup and its timeout."""
 
 from __future__ import annotations
 
@@ -17,23 +17,23 @@ from engine.containers.host_checks import cgroup_of
 
 
 @asynccontextmanager
-async def in_own_group(env: BuildEnv, host: HostConfig) -> AsyncIterator[HostConfig]:
-    """Yield a host configuration that puts commands into one limited control group.
+async def limit_resources(env: BuildEnv, host_config: HostConfig) -> AsyncIterator[HostConfig]:
+    """Yield a host config that puts all steps of the build into one limited cgroup.
 
-    A build without limits needs no group. Errors: Internal.
+    A build without limits needs no cgroup. Errors: Internal.
     """
     limits = env.settings.current.builder.build_limits
     if limits == CgroupLimits():
-        yield host
+        yield host_config
         return
-    path = cgroup_of(env.containers, host, f"build-{secrets.token_hex(16)}")
-    async with env.cgroups.lend(path, limits):
-        yield replace(host, CgroupParent=path)
+    path = cgroup_of(env.containers, host_config, f"build-{secrets.token_hex(16)}")
+    async with env.cgroups.create(path, limits):
+        yield replace(host_config, CgroupParent=path)
 
 
 @asynccontextmanager
-async def in_time(env: BuildEnv) -> AsyncIterator[None]:
-    """Cancel the block when the build's time is over. Errors: Expired."""
+async def limit_duration(env: BuildEnv) -> AsyncIterator[None]:
+    """Cancel the block when the build timeout expires. Errors: Expired."""
     limit_s = env.settings.current.builder.build_timeout_s or None
     try:
         async with asyncio.timeout(limit_s) as timeout:

@@ -1,4 +1,4 @@
-"""What a command is shown beside its tree: the mounts of RUN, made ready."""
+"""Prepare the mounts of `RUN --mount`."""
 
 from __future__ import annotations
 
@@ -17,119 +17,125 @@ from engine.builder.plan.steps import CopyFiles, CopyPart, Mount, Source, StepFi
 from engine.builder.snapshots.mount_points import MountPoint
 from engine.core.runtime.oci_mounts import SpecMount
 
-_AGENT = "SSH_AUTH_SOCK"
+_SSH_AUTH_SOCK = "SSH_AUTH_SOCK"
 
 
 @dataclass(slots=True)
-class Shown:
-    """Mounts for the runtime, the places in the tree that they need, and variables."""
+class RunMounts:
+    """The OCI mounts of a command, their mount points, and the variables that they add."""
 
     mounts: list[SpecMount] = field(default_factory=list)
-    places: list[MountPoint] = field(default_factory=list)
+    mount_points: list[MountPoint] = field(default_factory=list)
     variables: list[str] = field(default_factory=list)
 
     def add(self, mount: SpecMount, *, is_file: bool) -> None:
-        """Add a mount with its place."""
+        """Add a mount and its mount point."""
         self.mounts.append(mount)
-        self.places.append(MountPoint(mount.destination, is_file))
+        self.mount_points.append(MountPoint(mount.destination, is_file))
 
 
-class _Making:
-    """Makes the mounts of one command; what it makes is undone with `undo`."""
+class _MountPreparer:
+    """Prepares the mounts of one command, and registers their removal with `cleanup`."""
 
     def __init__(
         self,
         executor: RunExecutor,
         key: str,
-        trees: Mapping[str, LayerChain],
-        undo: AsyncExitStack,
+        results: Mapping[str, LayerChain],
+        cleanup: AsyncExitStack,
         *,
-        is_anew: bool,
+        no_cache: bool,
     ) -> None:
         self._executor = executor
-        self._is_anew = is_anew
+        self._no_cache = no_cache
         self._env = executor.env
         self._pins = executor.env.pins
         self._key = key
-        self._trees = trees
-        self._undo = undo
+        self._results = results
+        self._cleanup = cleanup
         self._count = 0
-        self.shown = Shown()
+        self.run_mounts = RunMounts()
 
     async def add(self, mount: Mount) -> None:
-        """Make one mount. Errors: InvalidArgument, NotFound, Internal."""
+        """Prepare one mount. Errors: InvalidArgument, NotFound, Internal."""
         match mount.kind:
             case "bind":
-                await self._bind(mount)
+                await self._add_bind(mount)
             case "cache":
-                await self._cache(mount)
+                await self._add_cache(mount)
             case "tmpfs":
                 size = [f"size={mount.size_bytes}"] if mount.size_bytes else []
                 options = ("exec", "dev", "nosuid", *size)
-                self.shown.add(SpecMount(destination=mount.target, options=options), is_file=False)
+                self.run_mounts.add(
+                    SpecMount(destination=mount.target, options=options), is_file=False
+                )
             case "secret":
-                await self._secret(mount)
+                await self._add_secret(mount)
             case "ssh":
-                await self._agent(mount)
+                await self._add_ssh(mount)
             case _:
                 raise InvalidArgument(f"unsupported mount type {mount.kind!r}")
 
-    async def _bind(self, mount: Mount) -> None:
+    async def _add_bind(self, mount: Mount) -> None:
         assert mount.source is not None
-        found = await self._inside(mount.source, mount.source_path, writable=not mount.read_only)
-        spec = SpecMount(destination=mount.target, source=str(found), read_only=mount.read_only)
-        self.shown.add(spec, is_file=found.is_file())
+        path = await self._resolve_source(
+            mount.source, mount.source_path, writable=not mount.read_only
+        )
+        spec = SpecMount(destination=mount.target, source=str(path), read_only=mount.read_only)
+        self.run_mounts.add(spec, is_file=path.is_file())
 
-    async def _inside(self, source: Source, path: str, *, writable: bool) -> Path:
-        """Return a place in a source; with `writable` in a copy of it that goes with the command.
+    async def _resolve_source(self, source: Source, path: str, *, writable: bool) -> Path:
+        """Return the host path of `path` in a source; if `writable`, in a temporary snapshot of it.
 
         Errors:  NotFound.
         """
         if isinstance(source, StepFiles):
-            base = await self._tree(self._trees[source.step], writable=writable)
+            base = await self._mount_layers(self._results[source.step], writable=writable)
         else:
             base = (await self._executor.open_source(source)).root
             if writable:
-                base = await self._env.snapshotter.create_over_directory(self._scratch(), base)
+                base = await self._env.snapshotter.create_over_directory(
+                    self._new_snapshot_id(), base
+                )
         if path.strip("/") in {"", "."}:
             return base
-        return await self._pins.pin(self._key, self._number(), base, path, is_root=True)
+        return await self._pins.pin(self._key, self._next_number(), base, path, is_root=True)
 
-    async def _tree(self, tree: LayerChain, *, writable: bool) -> Path:
+    async def _mount_layers(self, chain: LayerChain, *, writable: bool) -> Path:
         if writable:
             return await self._env.snapshotter.create_snapshot(
-                self._scratch(), self._env.cache.disk_names(tree)
+                self._new_snapshot_id(), self._env.cache.disk_names(chain)
             )
-        view = await self._pins.create_mount_point(self._key, self._number())
-        reading = self._env.snapshotter.open_layers(self._env.cache.disk_names(tree), view)
-        await self._undo.enter_async_context(reading)
+        view = await self._pins.create_mount_point(self._key, self._next_number())
+        layers = self._env.snapshotter.open_layers(self._env.cache.disk_names(chain), view)
+        await self._cleanup.enter_async_context(layers)
         return view
 
-    async def _cache(self, mount: Mount) -> None:
+    async def _add_cache(self, mount: Mount) -> None:
         cache_id = mount.id or mount.target
         if "\0" in cache_id:
             raise InvalidArgument("invalid id of a cache mount: it has a zero byte")
-        if self._is_anew and cache_id not in self._executor.reset_cache_ids:
+        if self._no_cache and cache_id not in self._executor.reset_cache_ids:
             self._executor.reset_cache_ids.add(cache_id)
             await self._env.cache_dirs.retire(cache_id)
 
-        async def fill(folder: Path) -> None:
+        async def fill(directory: Path) -> None:
             assert mount.source is not None
-            files = FileTree(await self._inside(mount.source, "/", writable=False))
+            files = FileTree(await self._resolve_source(mount.source, "/", writable=False))
             content = CopyPart(source=mount.source, paths=(f"{mount.source_path.rstrip('/')}/",))
             copy = CopyFiles(parts=(content,), destination="/")
             ids = self._env.settings.current.id_maps
-            await self._env.files.copy([files], copy, NewLayer(folder), ids)
+            await self._env.files.copy([files], copy, NewLayer(directory), ids)
 
         access = FileAccess(mount.uid, mount.gid, mount.mode)
-        lent = self._env.cache_dirs.lend(
+        lease = self._env.cache_dirs.lease(
             cache_id, mount.sharing, access, fill if mount.source is not None else None
         )
-        folder = await self._undo.enter_async_context(lent)
-        spec = SpecMount(destination=mount.target, source=str(folder), read_only=mount.read_only)
-        self.shown.add(spec, is_file=False)
+        directory = await self._cleanup.enter_async_context(lease)
+        spec = SpecMount(destination=mount.target, source=str(directory), read_only=mount.read_only)
+        self.run_mounts.add(spec, is_file=False)
 
-    async def _secret(self, mount: Mount) -> None:
+    async def _add_secret(self, mount: Mount) -> None:
         content = await self._executor.client.secret(mount.id)
         if content is None:
             if mount.is_required:
@@ -137,62 +143,66 @@ class _Making:
             return
         if mount.variable:
             value = content.decode(errors="surrogateescape")
-            self.shown.variables.append(f"{mount.variable}={value}")
+            self.run_mounts.variables.append(f"{mount.variable}={value}")
         if mount.target:
-            place = await self._pins.create_mount_point(self._key, self._number())
+            directory = await self._pins.create_mount_point(self._key, self._next_number())
             access = FileAccess(mount.uid, mount.gid, mount.mode)
-            (path,) = await self._env.mounts.write_secrets(place, [(content, access)])
+            (path,) = await self._env.mounts.write_secrets(directory, [(content, access)])
             spec = SpecMount(destination=mount.target, source=str(path), read_only=True)
-            self.shown.add(spec, is_file=True)
+            self.run_mounts.add(spec, is_file=True)
 
-    async def _agent(self, mount: Mount) -> None:
+    async def _add_ssh(self, mount: Mount) -> None:
         agent_id = mount.id or "default"
         if not await self._executor.client.has_ssh_agent(agent_id):
             if mount.is_required:
                 raise InvalidArgument(f"unset ssh forward key {agent_id}")
             return
 
-        async def exchange(sent: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-            return await self._executor.client.forward_ssh_agent(agent_id, sent)
+        async def exchange(requests: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+            return await self._executor.client.forward_ssh_agent(agent_id, requests)
 
-        place = await self._pins.create_mount_point(self._key, self._number())
+        directory = await self._pins.create_mount_point(self._key, self._next_number())
         access = FileAccess(mount.uid, mount.gid, mount.mode)
-        listening = self._env.mounts.listen(place, access, exchange)
-        path = await self._undo.enter_async_context(listening)
+        listener = self._env.mounts.listen(directory, access, exchange)
+        path = await self._cleanup.enter_async_context(listener)
         spec = SpecMount(destination=mount.target, source=str(path), read_only=False)
-        self.shown.add(spec, is_file=True)
-        if not any(each.startswith(f"{_AGENT}=") for each in self.shown.variables):
-            self.shown.variables.append(f"{_AGENT}={mount.target}")
+        self.run_mounts.add(spec, is_file=True)
+        if not any(
+            variable.startswith(f"{_SSH_AUTH_SOCK}=") for variable in self.run_mounts.variables
+        ):
+            self.run_mounts.variables.append(f"{_SSH_AUTH_SOCK}={mount.target}")
 
-    def _number(self) -> int:
+    def _next_number(self) -> int:
         self._count += 1
         return self._count
 
-    def _scratch(self) -> str:
-        """Return the name of a writable tree that goes with the command."""
+    def _new_snapshot_id(self) -> str:
+        """Return the ID for a temporary snapshot, which is discarded after the command."""
         name = new_id()
-        self._undo.push_async_callback(self._env.snapshotter.discard, name)
+        self._cleanup.push_async_callback(self._env.snapshotter.discard, name)
         return name
 
 
-async def show(
+async def prepare_mounts(
     executor: RunExecutor,
     key: str,
     mounts: Sequence[Mount],
-    trees: Mapping[str, LayerChain],
-    undo: AsyncExitStack,
+    results: Mapping[str, LayerChain],
+    cleanup: AsyncExitStack,
     *,
-    is_anew: bool = False,
-) -> Shown:
-    """Make the mounts of a command ready; `undo` takes all of it away. `key` is the command's.
+    no_cache: bool = False,
+) -> RunMounts:
+    """Prepare a command's mounts; `cleanup` removes them. `key` identifies the command.
 
-    A step that is made anew (`--no-cache`) finds its cache directories empty the first time.
-    Secrets are asked for now, not earlier.
-    Errors:  InvalidArgument (a secret or agent that is required), NotFound (a source), Internal.
+    With `no_cache`, each cache mount is emptied the first time that the build uses it. Secrets are
+    requested from the client only now.
+
+    Errors:  InvalidArgument (a required secret or SSH agent is missing), NotFound (a source),
+             Internal.
     """
-    making = _Making(executor, key, trees, undo, is_anew=is_anew)
+    preparer = _MountPreparer(executor, key, results, cleanup, no_cache=no_cache)
     if mounts:
-        undo.push_async_callback(executor.env.pins.release, key)
+        cleanup.push_async_callback(executor.env.pins.release, key)
     for mount in mounts:
-        await making.add(mount)
-    return making.shown
+        await preparer.add(mount)
+    return preparer.run_mounts

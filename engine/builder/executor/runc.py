@@ -1,4 +1,7 @@
-"""Steps of builds as `runc run` in the foreground: the command writes into our own pipes."""
+"""Run build steps with `runc run` in the foreground, without a monitor process.
+
+The command writes directly to the daemon's pipes, and ends with the daemon.
+"""
 
 from __future__ import annotations
 
@@ -29,11 +32,11 @@ from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
 
-_CHUNK = 64 << 10
-_LOOK_S = 0.01
-_PATIENCE_S = 5.0
-_LOG = "runtime.log"
-_PID = "pid"
+_CHUNK_BYTES = 64 << 10
+_POLL_INTERVAL_S = 0.01
+_KILL_TIMEOUT_S = 5.0
+_LOG_FILE = "runtime.log"
+_PID_FILE = "pid"
 
 
 Output = Callable[[int, bytes], None]
@@ -41,8 +44,8 @@ Output = Callable[[int, bytes], None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class StepOrder:
-    """A command: `bundle` holds its config.json, and gets `files`, which are texts by name."""
+class RunRequest:
+    """A container to run. `bundle` holds its config.json; `files` are written there by name."""
 
     container_id: str
     bundle: Path
@@ -51,91 +54,102 @@ class StepOrder:
 
 
 class ForegroundRunner:
-    """Fulfils `StepRunner`, for runc and whatever has its command line (crun)."""
+    """Runs containers with runc, or a runtime with the same command line, such as crun."""
 
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
         self._moves = MigrationWarmup()
 
-    async def run(self, order: StepOrder, output: Output) -> int:
-        """Return the exit code, once all output was handed over."""
-        process = await self._started(order)
-        pipes = [_Pipe(each, number, output) for number, each in enumerate(process.pipes, 1)]
+    async def run(self, request: RunRequest, output: Output) -> int:
+        """Run a container; return its exit code after all output was forwarded.
+
+        On cancellation, the container is killed and awaited.
+
+        Errors:  RuntimeFailed if the command could not start.
+        """
+        process = await self._start_in_thread(request)
+        pipes = [_Pipe(fd, number, output) for number, fd in enumerate(process.pipes, 1)]
         try:
             await pidfd.wait_for_exit(process.descriptor)
             code = pidfd.exit_code(process.descriptor)
             for pipe in pipes:
-                await pipe.drained()
+                await pipe.drain()
         except BaseException:
-            await run_to_completion(_end(process, order.bundle))
+            await run_to_completion(_kill_container(process, request.bundle))
             raise
         finally:
             for pipe in pipes:
                 pipe.close()
             os.close(process.descriptor)
         if code < 0:
-            raise Internal(f"{name_of(order.runtime)} was killed by signal {-code}")
+            raise Internal(f"{name_of(request.runtime)} was killed by signal {-code}")
         if code != 0:
-            _check_started(order)
+            _check_started(request)
         return code
 
-    async def _started(self, order: StepOrder) -> _Process:
-        """Start the runtime; none is left when the call is cancelled."""
+    async def _start_in_thread(self, request: RunRequest) -> _Process:
+        """Start the runtime. On cancellation, no process is left behind."""
         self._moves.prepare()
-        # Not in the loop's thread, which stands still until the runtime's program is loaded.
-        starting = asyncio.ensure_future(asyncio.to_thread(self._start, order))
+        # Start it in a thread: Popen blocks until the runtime's binary is loaded.
+        start_task = asyncio.ensure_future(asyncio.to_thread(self._start, request))
         try:
-            return await run_to_completion(starting)
+            return await run_to_completion(start_task)
         except asyncio.CancelledError:
-            if starting.exception() is None:
-                process = starting.result()
-                await run_to_completion(_end(process, order.bundle))
-                for each in (process.descriptor, *process.pipes):
-                    os.close(each)
+            if start_task.exception() is None:
+                process = start_task.result()
+                await run_to_completion(_kill_container(process, request.bundle))
+                for fd in (process.descriptor, *process.pipes):
+                    os.close(fd)
             raise
 
-    def _start(self, order: StepOrder) -> _Process:
+    def _start(self, request: RunRequest) -> _Process:
         """Write the command's files and start the runtime.
 
-        Errors:  Internal, RuntimeFailed (no such program).
+        Errors:  Internal, RuntimeFailed (no such binary).
         """
-        _write_files(order)
+        _write_files(request)
         exec_root = self._settings.current.exec_root
-        state_root(exec_root, order.runtime).mkdir(mode=0o700, parents=True, exist_ok=True)
+        state_root(exec_root, request.runtime).mkdir(mode=0o700, parents=True, exist_ok=True)
         arguments = [
-            find_binary(order.runtime.path),
-            *global_arguments(exec_root, order.runtime, order.bundle / _LOG),
-            *("run", "--bundle", str(order.bundle), "--pid-file", str(order.bundle / _PID)),
-            order.container_id,
+            find_binary(request.runtime.path),
+            *global_arguments(exec_root, request.runtime, request.bundle / _LOG_FILE),
+            *(
+                "run",
+                "--bundle",
+                str(request.bundle),
+                "--pid-file",
+                str(request.bundle / _PID_FILE),
+            ),
+            request.container_id,
         ]
         (out, out_child), (err, err_child) = os.pipe(), os.pipe()
-        ours, theirs = (out, err), (out_child, err_child)
+        read_ends, write_ends = (out, err), (out_child, err_child)
         try:
             process = subprocess.Popen(
                 arguments,
-                cwd=order.bundle,
+                cwd=request.bundle,
                 env={"PATH": os.environ.get("PATH", os.defpath)},
                 stdin=subprocess.DEVNULL,
-                stdout=theirs[0],
-                stderr=theirs[1],
+                stdout=write_ends[0],
+                stderr=write_ends[1],
                 start_new_session=True,
             )
             descriptor = os.pidfd_open(process.pid)
         except OSError as error:
-            for each in ours:
-                os.close(each)
-            raise Internal(f"cannot start {name_of(order.runtime)}: {error.strerror}") from error
+            for fd in read_ends:
+                os.close(fd)
+            raise Internal(f"cannot start {name_of(request.runtime)}: {error.strerror}") from error
         finally:
-            for each in theirs:
-                os.close(each)
-        # We wait for it by the descriptor. The module must not: the pid may be another's by then.
+            for fd in write_ends:
+                os.close(fd)
+        # We wait on the pidfd. Keep `subprocess` from waiting too: the PID may be reused by then.
         process.returncode = 0
-        return _Process(process.pid, descriptor, ours)
+        return _Process(process.pid, descriptor, read_ends)
 
 
 @dataclass(frozen=True, slots=True)
 class _Process:
-    """The runtime: its number, a descriptor of it, and the pipes that the command writes to."""
+    """The runtime's process: its PID, its pidfd, and the pipes of stdout and stderr."""
 
     pid: int
     descriptor: int
@@ -143,89 +157,89 @@ class _Process:
 
 
 class _Pipe:
-    """Hands on what comes out of a pipe as soon as it comes."""
+    """Forwards the output of a pipe as it arrives."""
 
     def __init__(self, descriptor: int, stream: int, output: Output) -> None:
         self._descriptor = descriptor
         self._stream = stream
         self._output = output
         self._loop = asyncio.get_running_loop()
-        self._ended: asyncio.Future[None] = self._loop.create_future()
+        self._eof: asyncio.Future[None] = self._loop.create_future()
         os.set_blocking(descriptor, False)
         self._loop.add_reader(descriptor, self._read)
 
     def _read(self) -> None:
         try:
-            content = os.read(self._descriptor, _CHUNK)
+            content = os.read(self._descriptor, _CHUNK_BYTES)
         except BlockingIOError:
             return
         if content:
             self._output(self._stream, content)
         else:
             self._loop.remove_reader(self._descriptor)
-            pidfd.resolve_future(self._ended)
+            pidfd.resolve_future(self._eof)
 
-    async def drained(self) -> None:
-        """Return when all writers are gone and all was handed on."""
-        await self._ended
+    async def drain(self) -> None:
+        """Wait until all writers have closed the pipe and all output was forwarded."""
+        await self._eof
 
     def close(self) -> None:
-        """Read no more."""
+        """Stop reading, and close the pipe."""
         self._loop.remove_reader(self._descriptor)
         os.close(self._descriptor)
 
 
-def _write_files(order: StepOrder) -> None:
+def _write_files(request: RunRequest) -> None:
     try:
-        for name, text in order.files.items():
-            (order.bundle / name).write_text(text)
-            (order.bundle / name).chmod(0o644)
+        for name, text in request.files.items():
+            (request.bundle / name).write_text(text)
+            (request.bundle / name).chmod(0o644)
     except OSError as error:
-        raise Internal(f"cannot write into {order.bundle}: {error.strerror}") from error
+        raise Internal(f"cannot write into {request.bundle}: {error.strerror}") from error
 
 
-async def _end(process: _Process, bundle: Path) -> None:
-    """Kill the container, and let the runtime clean up behind it.
+async def _kill_container(process: _Process, bundle: Path) -> None:
+    """Kill the container, and let the runtime clean up.
 
-    Its first process is killed, and with that all of its pid namespace. While the runtime is still
-    at work on the start there is none yet, so this looks until the runtime has ended.
+    Killing the init process kills its whole PID namespace. It does not exist while the runtime is
+    still starting, so this retries until the runtime has exited.
     """
     loop = asyncio.get_running_loop()
-    until = loop.time() + _PATIENCE_S
+    deadline = loop.time() + _KILL_TIMEOUT_S
     while not pidfd.has_exited(process.descriptor):
-        if loop.time() > until:
+        if loop.time() > deadline:
             log.warning("build.runtime_killed", bundle=str(bundle))
             with contextlib.suppress(ProcessLookupError):
                 signal.pidfd_send_signal(process.descriptor, signal.SIGKILL)
-        _kill_first(bundle, process.pid)
+        _kill_init(bundle, process.pid)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_LOOK_S):
+            async with asyncio.timeout(_POLL_INTERVAL_S):
                 await pidfd.wait_for_exit(process.descriptor)
     pidfd.reap(process.descriptor)
 
 
-def _kill_first(bundle: Path, runtime_pid: int) -> None:
-    """Kill a container's first process, a child of the runtime; fine if there is none."""
+def _kill_init(bundle: Path, runtime_pid: int) -> None:
+    """Kill the container's init process, a child of the runtime, if it exists."""
     try:
-        pid = int((bundle / _PID).read_text())
-        first = os.pidfd_open(pid)
+        pid = int((bundle / _PID_FILE).read_text())
+        init_fd = os.pidfd_open(pid)
     except (OSError, ValueError):
         return
     try:
         if pidfd.parent(pid) == runtime_pid:
-            signal.pidfd_send_signal(first, signal.SIGKILL)
+            signal.pidfd_send_signal(init_fd, signal.SIGKILL)
     except ProcessLookupError:
         return
     finally:
-        os.close(first)
+        os.close(init_fd)
 
 
-def _check_started(order: StepOrder) -> None:
-    """Tell a failure of the runtime from one of the command. Errors: RuntimeFailed."""
+def _check_started(request: RunRequest) -> None:
+    """Raise RuntimeFailed if the runtime failed, rather than the command."""
     try:
-        logged = (order.bundle / _LOG).read_bytes()
+        runtime_log = (request.bundle / _LOG_FILE).read_bytes()
     except OSError:
         return
-    words = last_error(logged, "")
-    if b'"level":"error"' in logged:
-        raise RuntimeFailed(words, exit_code_of(words))
+    message = last_error(runtime_log, "")
+    if b'"level":"error"' in runtime_log:
+        raise RuntimeFailed(message, exit_code_of(message))

@@ -1,4 +1,4 @@
-"""The network sandboxes of a build's commands."""
+"""The network sandboxes of RUN steps."""
 
 from __future__ import annotations
 
@@ -20,34 +20,36 @@ from engine.networks.sandbox import Sandbox
 log = structlog.get_logger(__name__)
 
 
-class Sandboxes:
-    """Opened when a command needs one, lent to one at a time, closed at the build's end.
+class SandboxPool:
+    """Pool of network sandboxes for one build's RUN steps, opened on demand.
 
-    Nothing of a command is left in a sandbox: its processes are gone, and without rights over the
-    network it could not change anything. Clients hear of no connection: they know no container.
+    A sandbox serves one step at a time. It can be reused because a step leaves nothing in it: its
+    processes have exited, and an unprivileged step cannot change the network configuration. The
+    sandbox of a privileged step is closed instead.
     """
 
     def __init__(self, env: ContainersEnv) -> None:
+        # Publish no network events: the containers of steps are not visible to clients.
         networks = replace(env.networks, events=EventBus(env.clock))
         self._env = replace(env, networks=networks)
         self._free: dict[str, list[tuple[str, Sandbox]]] = {}
 
     @asynccontextmanager
-    async def lend(self, container: ContainerRecord) -> AsyncIterator[Sandbox | None]:
-        """Lend a sandbox on the network that a command asks for; None is the host's.
+    async def lease(self, container: ContainerRecord) -> AsyncIterator[Sandbox | None]:
+        """Yield a sandbox on the container's network, or None for the host network.
 
-        Errors:  NoSuchNetwork, InvalidArgument, Internal, as `open_network` has them.
+        Errors:  NoSuchNetwork, InvalidArgument, Internal: see `open_network`.
         """
         mode = container.host_config.NetworkMode
         free = self._free.setdefault(mode, [])
         if free:
             key, sandbox = free.pop()
         else:
-            opened = await open_network(self._env, container)
-            if opened is None:
+            new_sandbox = await open_network(self._env, container)
+            if new_sandbox is None:
                 yield None
                 return
-            key, sandbox = container.id, opened
+            key, sandbox = container.id, new_sandbox
         if container.host_config.Privileged:
             try:
                 yield sandbox
@@ -60,7 +62,7 @@ class Sandboxes:
             free.append((key, sandbox))
 
     async def close(self) -> None:
-        """Close all; those who have one gave it back before."""
+        """Close all sandboxes. None may be in use."""
         keys = [key for free in self._free.values() for key, _ in free]
         self._free.clear()
         await asyncio.gather(*map(self._close, keys))

@@ -1,4 +1,7 @@
-"""A step's command as a container that is on no record: with the defaults and limits of others."""
+"""Configure the container of a RUN step.
+
+It is never stored, but it has the same defaults and limits as other containers.
+"""
 
 from __future__ import annotations
 
@@ -25,21 +28,25 @@ from engine.core.runtime.oci_spec import build_spec
 from engine.networks.sandbox import Sandbox
 
 HOSTNAME = "buildkitsandbox"
-_SELF = "127.0.0.1"
+_LOOPBACK = "127.0.0.1"
 
 
 def host_config_of(env: ContainersEnv, options: BuildOptions) -> HostConfig:
-    """Return what all commands of a build have of the host.
+    """Return the host config that all RUN steps of a build share.
 
-    Errors:  InvalidArgument (limits, hosts); Forbidden (the host's network without leave).
+    Errors:  InvalidArgument (limits, extra hosts); Forbidden (no `network.host` entitlement).
     """
-    allowed = env.settings.current.builder
-    limits = options.limits.capped_at(allowed.step_memory_bytes, allowed.step_cpus)
-    # Version 1 of control groups refuses a child with more processors than its parent.
-    limits = limits.capped_at(allowed.build_limits.memory_bytes, allowed.build_limits.cpus)
+    builder_settings = env.settings.current.builder
+    limits = options.limits.capped_at(
+        builder_settings.step_memory_bytes, builder_settings.step_cpus
+    )
+    # cgroup v1 rejects a child with a larger CPU quota than its parent.
+    limits = limits.capped_at(
+        builder_settings.build_limits.memory_bytes, builder_settings.build_limits.cpus
+    )
     ulimits = [Ulimit(Name=name, Soft=soft, Hard=hard) for name, soft, hard in limits.ulimits]
     host = HostConfig(
-        NetworkMode=_network_mode(env, options.network, options),
+        NetworkMode=_resolve_network_mode(env, options.network, options),
         Runtime=env.settings.current.default_runtime,
         IpcMode="private",
         CgroupnsMode=default_cgroupns_mode(env),
@@ -53,12 +60,12 @@ def host_config_of(env: ContainersEnv, options: BuildOptions) -> HostConfig:
         CpuQuota=limits.cpu_quota_us,
         CpusetCpus=limits.cpuset_cpus,
         CpusetMems=limits.cpuset_mems,
-        PidsLimit=allowed.step_pids or None,
+        PidsLimit=builder_settings.step_pids or None,
         Ulimits=ulimits,
         Init=False,
     )
-    checked, _ = check_host(env, host)
-    return checked
+    validated, _ = check_host(env, host)
+    return validated
 
 
 def container_of(
@@ -68,24 +75,24 @@ def container_of(
     host: HostConfig,
     options: BuildOptions,
 ) -> ContainerRecord:
-    """Return a command as a container.
+    """Return the container record for a command.
 
-    Errors:  Forbidden: it wants rights that the client did not allow; InvalidArgument.
+    Errors:  Forbidden (a missing entitlement), InvalidArgument.
     """
-    allowed = env.settings.current.builder
-    if command.is_privileged and not (options.allow_insecure and allowed.allows_insecure):
+    builder_settings = env.settings.current.builder
+    if command.is_privileged and not (options.allow_insecure and builder_settings.allows_insecure):
         raise Forbidden("security.insecure is not allowed")
     if command.network:
-        host = replace(host, NetworkMode=_network_mode(env, command.network, options))
+        host = replace(host, NetworkMode=_resolve_network_mode(env, command.network, options))
     if command.is_privileged:
-        # Masked paths are told anew: a privileged command has none.
+        # Recompute the masked paths: a privileged container has none.
         host = replace(host, Privileged=True, MaskedPaths=None, ReadonlyPaths=None)
         host, _ = check_host(env, host)
     mode = host.NetworkMode
     endpoints = {} if mode in {"none", "host"} else {mode: EndpointSettings()}
     config = ContainerConfig(
         Hostname=options.hostname or HOSTNAME,
-        # A name without a value: the runtime's own variable of that name is left out.
+        # A name without a value unsets the default variable of that name.
         Env=["HOSTNAME", *command.proxies, *command.environment],
         WorkingDir=command.directory,
         User=command.user,
@@ -101,31 +108,31 @@ def container_of(
 async def spec_of(
     env: ContainersEnv,
     container: ContainerRecord,
-    rooted: MountedRootfs,
+    rootfs: MountedRootfs,
     sandbox: Sandbox | None,
     mounts: Sequence[SpecMount],
 ) -> dict[str, Any]:
-    """Return the runtime's configuration. Errors: InvalidArgument, SliceNotActive."""
-    given = await spec_input(env, container, rooted, sandbox, list(mounts))
-    return build_spec(dataclasses.replace(given, files={}))
+    """Return the container's OCI runtime spec. Errors: InvalidArgument, SliceNotActive."""
+    inputs = await spec_input(env, container, rootfs, sandbox, list(mounts))
+    return build_spec(dataclasses.replace(inputs, files={}))
 
 
-def etc_files(
+def render_etc_files(
     env: ContainersEnv, container: ContainerRecord, sandbox: Sandbox | None
 ) -> Mapping[str, str]:
-    """Return the texts of /etc/hosts and /etc/resolv.conf by name, the same in every build."""
+    """Return the contents of /etc/hosts and /etc/resolv.conf, which are equal in every build."""
     host = container.host_config
     endpoints = sandbox.endpoints if sandbox else {}
-    gateway = next((each.Gateway for each in endpoints.values() if each.Gateway), "")
+    gateway = next((endpoint.Gateway for endpoint in endpoints.values() if endpoint.Gateway), "")
     return {
         "hosts": hosts_file(
-            container.config.Hostname, "", [_SELF], host.ExtraHosts or [], gateway or _SELF
+            container.config.Hostname, "", [_LOOPBACK], host.ExtraHosts or [], gateway or _LOOPBACK
         ),
         "resolv.conf": resolv_conf_text(env, container, endpoints),
     }
 
 
-def _network_mode(env: ContainersEnv, network: str, options: BuildOptions) -> str:
+def _resolve_network_mode(env: ContainersEnv, network: str, options: BuildOptions) -> str:
     is_allowed = options.allow_host_network and env.settings.current.builder.allows_host_network
     if network == "host" and not is_allowed:
         raise Forbidden("network.host is not allowed")

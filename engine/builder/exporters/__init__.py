@@ -1,1 +1,1 @@
-"""Exporters of build results: images, archives and local directories."""
+"""Exporters of build results: images, archives, local directories and the build cache."""

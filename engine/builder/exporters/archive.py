@@ -1,4 +1,4 @@
-"""Send what was built as an image archive to the client, as `docker save` makes one."""
+"""The `docker` and `oci` exporters: send an image archive, like `docker save`, to the client."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from api.references import Reference
 from engine.builder.attestations.attest import needs_attestations
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
-from engine.builder.exporters.compression import GZIP, packed, packing_of
-from engine.builder.exporters.image import Say, write_config
-from engine.builder.exporters.index import index_of, with_annotations
-from engine.builder.exporters.layers import image_layers
+from engine.builder.exporters.compression import GZIP, convert_blob, parse_compression
+from engine.builder.exporters.image import ReportStatus, write_config
+from engine.builder.exporters.index import annotate_image, create_index
+from engine.builder.exporters.layers import prepare_image_layers
 from engine.builder.plan.export_options import (
     index_annotations,
     manifest_annotations,
@@ -33,77 +33,82 @@ from engine.images.release import release
 from engine.images.save import SavedImage, saved_index, write_archive
 from engine.images.upload import StoredBlobSource
 
-_FOLDER = "export"  # as clients call it
+_STORE_NAME = "export"  # the name of the client's content store
 
 
 async def export_archive(
     env: BuildEnv,
-    built: BuildResult,
+    result: BuildResult,
     names: Sequence[Reference],
-    asked: Export,
+    exporter: Export,
     client: BuildClient,
-    say: Say,
+    report: ReportStatus,
 ) -> dict[str, str]:
-    """Return the exporter's response, once the client has the archive.
+    """Send the archive to the client, and return the exporter response.
 
-    Attributes: `compression` gzip or uncompressed; the default is gzip unless all layers are
-    uncompressed. With `tar=false` the client has a folder for its members instead.
-    Errors:  Unsupported, InvalidArgument, Conflict, NoSpaceLeft, and the client's own.
+    The attribute `compression` is gzip or uncompressed; the default is gzip unless all layers are
+    uncompressed. With `tar=false`, the client receives an OCI layout directory instead.
+
+    Errors:  Unsupported, InvalidArgument, Conflict, NoSpaceLeft, and errors of the client.
     """
-    packing = packing_of(asked.attributes)
-    if asked.kind == "docker" and len(built.images) > 1:
+    compression = parse_compression(exporter.attributes)
+    if exporter.kind == "docker" and len(result.images) > 1:
         raise Unsupported("docker exporter does not currently support exporting manifest lists")
     images = env.images
-    made: list[str] = []
+    blobs: list[str] = []
     try:
-        with ExitStack() as held:
-            say("exporting layers")
-            listed = []
-            for each in built.images:
-                image = await _image(env, each, packing, held, made)
-                annotations = manifest_annotations(asked.attributes, each.target.platform)
-                listed.append(await with_annotations(images, image, annotations, held))
-            for image in listed:
+        with ExitStack() as leases:
+            report("exporting layers")
+            records = []
+            for built_image in result.images:
+                image = await _create_image(env, built_image, compression, leases, blobs)
+                annotations = manifest_annotations(exporter.attributes, built_image.target.platform)
+                records.append(await annotate_image(images, image, annotations, leases))
+            for image in records:
                 descriptor, _ = manifest_of(images, image)
-                say(f"exporting manifest {descriptor.digest}")
-                say(f"exporting config {image.id}")
-            choice = SavedImage(listed[0], list(names))
-            attested = needs_attestations(built, asked.attributes, include_default=False)
-            if attested or len(listed) > 1 or index_annotations(asked.attributes):
-                index = await index_of(
-                    env, built, listed, names, held, asked.attributes, attested=attested
+                report(f"exporting manifest {descriptor.digest}")
+                report(f"exporting config {image.id}")
+            choice = SavedImage(records[0], list(names))
+            attested = needs_attestations(result, exporter.attributes, include_default=False)
+            if attested or len(records) > 1 or index_annotations(exporter.attributes):
+                index = await create_index(
+                    env, result, records, names, leases, exporter.attributes, attested=attested
                 )
-                choice.image = next(each for each in listed if each.id == index.image)
+                choice.image = next(record for record in records if record.id == index.image)
                 choice.index, descriptor = saved_index(images, index), index.descriptor
-                say(f"exporting manifest list {descriptor.digest}")
-            if parse_bool_attribute(asked.attributes, "tar") is not False:
-                say("sending tarball")
-                await client.send_tar(asked.index, write_archive(images, [choice]))
+                report(f"exporting manifest list {descriptor.digest}")
+            if parse_bool_attribute(exporter.attributes, "tar") is not False:
+                report("sending tarball")
+                await client.send_tar(exporter.index, write_archive(images, [choice]))
             else:
-                say("copying files")
-                await _to_folder(images, choice, client)
+                report("copying files")
+                await _write_layout(images, choice, client)
     finally:
-        await release(images, made, [])
-    return described(choice.image.id, descriptor, names)
+        await release(images, blobs, [])
+    return to_exporter_response(choice.image.id, descriptor, names)
 
 
-async def _image(
-    env: BuildEnv, built: BuiltImage, packing: str, held: ExitStack, made: list[str]
+async def _create_image(
+    env: BuildEnv, built_image: BuiltImage, compression: str, leases: ExitStack, blobs: list[str]
 ) -> ImageRecord:
-    """Return an image that is in no store, its layers in the wanted form; `made` gets its blobs."""
-    layers = [blob for _, blob in await image_layers(env, built.layers, held)]
-    config = await write_config(env, built, layers, held)
-    made.append(config)
-    if not packing and layers_to_decompress(env.images, layers):
-        packing = GZIP  # readers of archives take all layers to have one form
-    forms = [await packed(env, each.digest, packing, held) for each in layers]
-    made += [digest for each in forms for digest in each]
+    """Return an unregistered image in the requested compression; add its blobs to `blobs`."""
+    layers = [blob for _, blob in await prepare_image_layers(env, built_image.layers, leases)]
+    config = await write_config(env, built_image, layers, leases)
+    blobs.append(config)
+    if not compression and layers_to_decompress(env.images, layers):
+        compression = GZIP  # readers of archives expect one compression for all layers
+    conversions = [await convert_blob(env, layer.digest, compression, leases) for layer in layers]
+    blobs += [digest for digests in conversions for digest in digests]
     diff_ids = [layer.diff_id for layer in layers]
-    return ImageRecord(id=config, layer_digests=[each[-1] for each in forms], diff_ids=diff_ids)
+    return ImageRecord(
+        id=config, layer_digests=[digests[-1] for digests in conversions], diff_ids=diff_ids
+    )
 
 
-def described(image_id: str, descriptor: Descriptor, names: Sequence[Reference]) -> dict[str, str]:
-    """Return what clients are told of a manifest or an index that was exported."""
+def to_exporter_response(
+    image_id: str, descriptor: Descriptor, names: Sequence[Reference]
+) -> dict[str, str]:
+    """Return the exporter response for an exported manifest or index."""
     return {
         "containerimage.config.digest": image_id,
         "containerimage.digest": descriptor.digest,
@@ -112,10 +117,10 @@ def described(image_id: str, descriptor: Descriptor, names: Sequence[Reference])
     }
 
 
-async def _to_folder(images: ImagesEnv, choice: SavedImage, client: BuildClient) -> None:
-    """Put an image into a folder of the client that is an OCI layout; the client gives it names."""
-    place = open_client_store(images, client, _FOLDER)
-    registry, reference = place.images.registry, place.reference
+async def _write_layout(images: ImagesEnv, choice: SavedImage, client: BuildClient) -> None:
+    """Write an image to the client's OCI layout directory. The client adds the names itself."""
+    store = open_client_store(images, client, _STORE_NAME)
+    registry, reference = store.images.registry, store.reference
     for digest in sorted(choice.blobs):
         if await registry.blob_size(reference, digest, None) is None:
             await registry.upload(reference, StoredBlobSource(images, digest, lambda _: None), None)

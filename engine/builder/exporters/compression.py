@@ -1,4 +1,4 @@
-"""Layers in the compression that a client wants them in."""
+"""Convert layer blobs to the compression that an exporter requests."""
 
 from __future__ import annotations
 
@@ -14,28 +14,28 @@ GZIP, PLAIN = "gzip", "uncompressed"
 _HEAD_BYTES = 4
 
 
-def packing_of(attributes: Mapping[str, str]) -> str:
-    """Return the compression that an export wants, "" for that which layers have.
+def parse_compression(attributes: Mapping[str, str]) -> str:
+    """Return the requested compression, or "" to keep that of the layers.
 
     Errors:  Unsupported.
     """
-    packing = attributes.get("compression", "")
-    if packing not in {"", GZIP, PLAIN}:
-        raise Unsupported(f"unsupported layer compression type: {packing[:64]}")
-    return packing
+    requested = attributes.get("compression", "")
+    if requested not in {"", GZIP, PLAIN}:
+        raise Unsupported(f"unsupported layer compression type: {requested[:64]}")
+    return requested
 
 
-async def packed(env: BuildEnv, digest: str, packing: str, held: ExitStack) -> list[str]:
-    """Return the digests of what had to be made of a layer's blob, that in the wanted form last."""
+async def convert_blob(env: BuildEnv, digest: str, requested: str, leases: ExitStack) -> list[str]:
+    """Convert a blob. Return the digests of the original, any intermediate blob, and the result."""
     images = env.images
-    known = compression(images.blobs.head(digest, _HEAD_BYTES))
-    found = [digest]
-    if packing and known and known != packing:
-        found.append((await images.blobs.ingest_plain(images.blobs.chunks(digest)))[0])
-        held.enter_context(images.store.holding(found[-1:]))
-        known = ""
-    if packing == GZIP and not known:
-        chunks = images.blobs.compressed(found[-1], lambda _: None).chunks()
-        found.append((await images.blobs.ingest(chunks))[0])
-        held.enter_context(images.store.holding(found[-1:]))
-    return found
+    current = compression(images.blobs.head(digest, _HEAD_BYTES))
+    digests = [digest]
+    if requested and current and current != requested:
+        digests.append((await images.blobs.ingest_plain(images.blobs.chunks(digest)))[0])
+        leases.enter_context(images.store.holding(digests[-1:]))
+        current = ""
+    if requested == GZIP and not current:
+        chunks = images.blobs.compressed(digests[-1], lambda _: None).chunks()
+        digests.append((await images.blobs.ingest(chunks))[0])
+        leases.enter_context(images.store.holding(digests[-1:]))
+    return digests

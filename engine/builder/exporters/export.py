@@ -1,4 +1,4 @@
-"""Hand the result of a build over: to the image store, or to the client's disk."""
+"""Run a build's exporters: to the image store, a registry or the client."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from engine.builder.attestations.attest_image import Attester
 from engine.builder.attestations.core.manifest import annotate_manifest
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
-from engine.builder.exporters.archive import described, export_archive
+from engine.builder.exporters.archive import export_archive, to_exporter_response
 from engine.builder.exporters.export_cache import export_cache
 from engine.builder.exporters.image import export_image
 from engine.builder.exporters.index import export_index
-from engine.builder.exporters.local import export_folder, export_tar
+from engine.builder.exporters.local import export_directory, export_tar
 from engine.builder.plan.export_options import (
     check_exporter,
     index_annotations,
@@ -47,101 +47,111 @@ _TITLES = {
 
 async def export(
     env: BuildEnv,
-    built: BuildResult,
+    result: BuildResult,
     exports: Sequence[Export],
     client: BuildClient,
     journal: ProgressJournal,
 ) -> dict[str, str]:
-    """Return BuildKit's exporter response: `containerimage.config.digest` and the like.
+    """Run the exporters, then the cache exporters; return BuildKit's exporter response.
 
-    Errors:  InvalidArgument (names), Unsupported (an exporter that there is not), Internal (disk).
+    Errors:  InvalidArgument (names), Unsupported (an unknown exporter), Internal (disk).
     """
     response: dict[str, str] = {}
-    for each in exports:
-        warnings = check_exporter(each.kind, each.attributes)
-        with _step(env, journal, each, f"exporting to {_TITLES[each.kind]}") as lines:
+    for exporter in exports:
+        warnings = check_exporter(exporter.kind, exporter.attributes)
+        with _report_export(
+            env, journal, exporter, f"exporting to {_TITLES[exporter.kind]}"
+        ) as lines:
             for text in warnings:
                 lines.warn(text)
-            response |= await _export(env, _with_epoch(built, each), each, client, lines)
-    for index, entry in enumerate(built.cache_to):
-        asked = Export(kind=entry.kind, index=index)
-        with _step(env, journal, asked, f"exporting cache to {entry.kind}") as lines:
-            response |= await export_cache(env, built, entry, client, lines)
+            response |= await _export(env, _apply_epoch(result, exporter), exporter, client, lines)
+    for index, entry in enumerate(result.cache_to):
+        cache_exporter = Export(kind=entry.kind, index=index)
+        with _report_export(
+            env, journal, cache_exporter, f"exporting cache to {entry.kind}"
+        ) as lines:
+            response |= await export_cache(env, result, entry, client, lines)
     return response
 
 
 async def _export(
-    env: BuildEnv, built: BuildResult, asked: Export, client: BuildClient, lines: StatusLines
+    env: BuildEnv, result: BuildResult, exporter: Export, client: BuildClient, lines: StatusLines
 ) -> dict[str, str]:
-    if asked.kind in {"moby", "image"}:
-        return await _to_store(env, built, asked, client, lines)
-    if asked.kind in {"docker", "oci"}:
-        return await export_archive(env, built, _names(asked), asked, client, lines.start)
-    if any(image.target.epoch_s is not None for image in built.images):
+    if exporter.kind in {"moby", "image"}:
+        return await _export_to_store(env, result, exporter, client, lines)
+    if exporter.kind in {"docker", "oci"}:
+        return await export_archive(
+            env, result, _parse_names(exporter), exporter, client, lines.start
+        )
+    if any(image.target.epoch_s is not None for image in result.images):
         lines.warn("SOURCE_DATE_EPOCH does not change the times of exported files")
-    if asked.kind == "tar":
+    if exporter.kind == "tar":
         lines.start("sending tarball")
-        await export_tar(env, built, asked, client)
+        await export_tar(env, result, exporter, client)
     else:
         lines.start("copying files")
-        await export_folder(env, built, asked, client)
+        await export_directory(env, result, exporter, client)
     return {}
 
 
-def _with_epoch(built: BuildResult, asked: Export) -> BuildResult:
+def _apply_epoch(result: BuildResult, exporter: Export) -> BuildResult:
     """Return the result with the exporter's `source-date-epoch`, which overrides the argument."""
-    epoch_s = parse_epoch_s(asked.attributes.get("source-date-epoch", ""), "source-date-epoch")
-    if epoch_s is None or asked.kind in {"local", "tar"}:
-        return built
-    images = [replace(each, target=replace(each.target, epoch_s=epoch_s)) for each in built.images]
-    return replace(built, images=tuple(images))
+    epoch_s = parse_epoch_s(exporter.attributes.get("source-date-epoch", ""), "source-date-epoch")
+    if epoch_s is None or exporter.kind in {"local", "tar"}:
+        return result
+    images = [
+        replace(image, target=replace(image.target, epoch_s=epoch_s)) for image in result.images
+    ]
+    return replace(result, images=tuple(images))
 
 
-async def _to_store(
-    env: BuildEnv, built: BuildResult, asked: Export, client: BuildClient, lines: StatusLines
+async def _export_to_store(
+    env: BuildEnv, result: BuildResult, exporter: Export, client: BuildClient, lines: StatusLines
 ) -> dict[str, str]:
-    """Make images of the result; push them if that is asked for."""
-    names, attributes = _names(asked), asked.attributes
+    """Register the result in the image store, and push it if that is requested."""
+    names, attributes = _parse_names(exporter), exporter.attributes
     is_pushed = bool(parse_bool_attribute(attributes, "push"))
-    attested = needs_attestations(built, attributes, include_default=is_pushed)
-    annotated = any(each.level in {"manifest", "index"} for each in parse_annotations(attributes))
+    attested = needs_attestations(result, attributes, include_default=is_pushed)
+    annotated = any(
+        annotation.level in {"manifest", "index"} for annotation in parse_annotations(attributes)
+    )
     if not names:
         _warn_unnamed(lines, is_pushed=is_pushed, attested=attested, annotated=annotated)
         attested = annotated = False
-    # The store keeps attestations and annotations in an index; a push can add them on its way.
-    needs_index = len(built.images) > 1 or (
+    # The store keeps attestations and annotations in an index; a push adds them on the fly.
+    needs_index = len(result.images) > 1 or (
         bool(names and index_annotations(attributes)) if is_pushed else attested or annotated
     )
     if parse_bool_attribute(attributes, "oci-mediatypes") is False and (
         needs_index or attested or annotated
     ):
         lines.warn("oci-mediatypes=false has no effect on indexes, attestations and annotations")
-    stages = [await export_image(env, stage, (), lambda _: None) for stage in built.stages]
+    stages = [await export_image(env, stage, (), lambda _: None) for stage in result.stages]
     accompany = None
     if needs_index:
-        index = await export_index(env, built, names, lines.start, attributes, attested=attested)
-        response = described(index.image, index.descriptor, names)
+        index = await export_index(env, result, names, lines.start, attributes, attested=attested)
+        response = to_exporter_response(index.image, index.descriptor, names)
     else:
-        image = await export_image(env, built.images[0], names, lines.start)
+        image = await export_image(env, result.images[0], names, lines.start)
         response = {"containerimage.config.digest": image.id, "containerimage.digest": image.id}
         if names:
             response["image.name"] = ",".join(map(str, names))
-        attest = Attester(env, built, built.images[0], names).push if attested else None
-        accompany = _rewrite_manifest(attributes, built.images[0].target.platform, attest)
+        attest = Attester(env, result, result.images[0], names).push if attested else None
+        accompany = _rewrite_manifest(attributes, result.images[0].target.platform, attest)
     for name in names if is_pushed else ():
         lines.start(f"pushing {name}")
         auth = await get_registry_auth(client, name)
         [pushed] = await push(env.images, str(name), "", None, auth, accompany=accompany)
         response["containerimage.digest"] = pushed.digest
-    return response | ({STAGE_IDS: ",".join(each.id for each in stages)} if stages else {})
+    return response | ({STAGE_IDS: ",".join(stage.id for stage in stages)} if stages else {})
 
 
 def _warn_unnamed(lines: StatusLines, *, is_pushed: bool, attested: bool, annotated: bool) -> None:
     if is_pushed:
         lines.warn("nothing is pushed: the image has no name")
-    for what, is_lost in (("attestations", attested), ("annotations", annotated)):
+    for kind, is_lost in (("attestations", attested), ("annotations", annotated)):
         if is_lost:
-            lines.warn(f"{what} are lost: only images with a name keep them")
+            lines.warn(f"{kind} are lost: only images with a name keep them")
 
 
 def _rewrite_manifest(
@@ -160,19 +170,19 @@ def _rewrite_manifest(
 
 
 @contextmanager
-def _step(
-    env: BuildEnv, journal: ProgressJournal, asked: Export, name: str
+def _report_export(
+    env: BuildEnv, journal: ProgressJournal, exporter: Export, name: str
 ) -> Iterator[StatusLines]:
-    """Tell of an export as a step of the build, with lines below it."""
+    """Report an export as a progress vertex, and yield its status lines."""
     now_ns = env.clock.now_ns
-    step = vertex_id(f"{name} {asked.index}")
+    step = vertex_id(f"{name} {exporter.index}")
     lines = StatusLines(journal, now_ns, step)
     with report_step(journal, now_ns, Vertex(id=step, name=name)):
         yield lines
         lines.finish()
 
 
-def _names(asked: Export) -> list[Reference]:
-    """Return the names for an image, in full. Errors: InvalidArgument."""
-    texts = asked.attributes.get("name", "").split(",")
+def _parse_names(exporter: Export) -> list[Reference]:
+    """Return the normalized names for the image. Errors: InvalidArgument."""
+    texts = exporter.attributes.get("name", "").split(",")
     return list(dict.fromkeys(new_name(text, "") for text in texts if text))

@@ -1,4 +1,4 @@
-"""Give the layers of steps to others: in an image itself, or as a cache elsewhere."""
+"""Export the build cache (`--cache-to`): inline, to a registry or to a local directory."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from api.references import parse_normalized
 from engine.builder.cache.core.manifest import (
     CACHE_CONFIG,
     CacheConfig,
-    SharedStep,
-    make_cache,
-    with_inline,
+    ExportedStep,
+    add_inline_cache,
+    create_cache_config,
 )
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
-from engine.builder.exporters.compression import GZIP, PLAIN, packed, packing_of
-from engine.builder.exporters.layers import image_layers
+from engine.builder.exporters.compression import GZIP, PLAIN, convert_blob, parse_compression
+from engine.builder.exporters.layers import prepare_image_layers
 from engine.builder.plan.export_options import parse_bool_attribute
 from engine.builder.progress.report import StatusLines
 from engine.builder.requests import BuildResult, CacheEntry
@@ -43,24 +43,27 @@ _MANIFEST = "cache.manifest"
 _MODES = frozenset({"", "min", "max"})
 
 
-def with_cache(env: BuildEnv, tree: Sequence[str], diff_ids: Sequence[str], config: bytes) -> bytes:
-    """Return an image's configuration with the cache of its own layers in it."""
-    blobs = [LayerBlob(each, each) for each in diff_ids]
-    return with_inline(config, _cache(env, list(zip(tree, blobs, strict=True))))
+def embed_inline_cache(
+    env: BuildEnv, chain: Sequence[str], diff_ids: Sequence[str], config: bytes
+) -> bytes:
+    """Return an image config with an inline cache of the image's own layers."""
+    blobs = [LayerBlob(diff_id, diff_id) for diff_id in diff_ids]
+    return add_inline_cache(config, _to_cache_config(env, list(zip(chain, blobs, strict=True))))
 
 
 async def export_cache(
-    env: BuildEnv, built: BuildResult, entry: CacheEntry, client: BuildClient, lines: StatusLines
+    env: BuildEnv, result: BuildResult, entry: CacheEntry, client: BuildClient, lines: StatusLines
 ) -> dict[str, str]:
-    """Bring a cache to a registry, or to a folder of the client, which is told its manifest.
+    """Export the cache to a registry or a client's directory; return the exporter response.
 
-    With `mode=max` it has also the layers of stages that were copied from.
-    Errors:  Unsupported, InvalidArgument, and the place's own; none with `ignore-error=true`.
+    With `mode=max`, it includes the layers of the stages that were copied from.
+
+    Errors:  Unsupported, InvalidArgument, errors of the destination; none with `ignore-error=true`.
     """
     try:
-        _check_folders(built.cache_to)
-        place = await _place(env, entry, client)
-        manifest = await _send(env, built, entry.attributes, place, lines)
+        _check_local_caches(result.cache_to)
+        store = await _open_store(env, entry, client)
+        manifest = await _upload_cache(env, result, entry.attributes, store, lines)
     except SkepError as error:
         if not parse_bool_attribute(entry.attributes, "ignore-error"):
             raise
@@ -69,17 +72,25 @@ async def export_cache(
     return {_MANIFEST: msgspec.json.encode(manifest).decode()} if entry.kind == _LOCAL else {}
 
 
-def _check_folders(entries: Sequence[CacheEntry]) -> None:
-    """Refuse caches in several folders that differ: clients name one manifest in all of them.
+def _check_local_caches(entries: Sequence[CacheEntry]) -> None:
+    """Reject local caches that would differ: the client tags one manifest in all of them.
 
     Errors:  InvalidArgument.
     """
-    folders = [each.attributes for each in entries if each.kind == _LOCAL]
-    if len({(each.get("mode") or "min", each.get("compression")) for each in folders}) > 1:
+    local_caches = [entry.attributes for entry in entries if entry.kind == _LOCAL]
+    if (
+        len(
+            {
+                (attributes.get("mode") or "min", attributes.get("compression"))
+                for attributes in local_caches
+            }
+        )
+        > 1
+    ):
         raise InvalidArgument("caches in several folders must have the same mode and compression")
 
 
-async def _place(env: BuildEnv, entry: CacheEntry, client: BuildClient) -> RemoteBlobStore:
+async def _open_store(env: BuildEnv, entry: CacheEntry, client: BuildClient) -> RemoteBlobStore:
     images = env.images
     match entry.kind:
         case "registry":
@@ -94,113 +105,119 @@ async def _place(env: BuildEnv, entry: CacheEntry, client: BuildClient) -> Remot
 
 @dataclass(slots=True)
 class _Layers:
-    """Layers of several trees, each once, with their blobs."""
+    """The distinct layers of several chains, with their blobs."""
 
-    found: dict[str, LayerBlob] = field(default_factory=dict)
+    blob_by_id: dict[str, LayerBlob] = field(default_factory=dict)
 
-    async def add(self, env: BuildEnv, tree: Sequence[str], held: ExitStack) -> None:
-        """Pack a tree's layers, as far as they are not."""
-        if any(each not in self.found for each in tree):
-            blobs = [blob for _, blob in await image_layers(env, tree, held)]
-            self.found |= dict(zip(tree, blobs, strict=True))
+    async def add(self, env: BuildEnv, chain: Sequence[str], leases: ExitStack) -> None:
+        """Add a chain's layers, creating the blobs that are missing."""
+        if any(layer_id not in self.blob_by_id for layer_id in chain):
+            blobs = [blob for _, blob in await prepare_image_layers(env, chain, leases)]
+            self.blob_by_id |= dict(zip(chain, blobs, strict=True))
 
 
-async def _send(
+async def _upload_cache(
     env: BuildEnv,
-    built: BuildResult,
+    result: BuildResult,
     attributes: Mapping[str, str],
-    place: RemoteBlobStore,
+    store: RemoteBlobStore,
     lines: StatusLines,
 ) -> Descriptor:
-    """Send the layers, what they are found by, and last the manifest; return what that is."""
-    mode, packing = attributes.get("mode", ""), packing_of(attributes)
+    """Upload the layers, the cache config and then the manifest; return its descriptor."""
+    mode, compression = attributes.get("mode", ""), parse_compression(attributes)
     if mode not in _MODES:
         raise InvalidArgument(f"invalid cache export mode {mode[:64]!r}: it is min or max")
     layers = _Layers()
     try:
-        with ExitStack() as held:
+        with ExitStack() as leases:
             lines.start("preparing build cache for export")
-            for tree in _trees(env, built, with_sources=mode == "max"):
-                await layers.add(env, tree, held)
-            steps = [(each, blob) for each, blob in layers.found.items() if _has_key(env, each)]
-            sent = []
+            for chain in _collect_chains(env, result, with_sources=mode == "max"):
+                await layers.add(env, chain, leases)
+            steps = [
+                (layer_id, blob)
+                for layer_id, blob in layers.blob_by_id.items()
+                if _has_key(env, layer_id)
+            ]
+            descriptors = []
             for _, blob in steps:
                 lines.start(f"writing layer {blob.diff_id}")
-                sent.append(await _send_layer(env, place, blob, packing))
-            cache = _cache(env, steps, [each.digest for each in sent])
+                descriptors.append(await _upload_layer(env, store, blob, compression))
+            cache = _to_cache_config(env, steps, [descriptor.digest for descriptor in descriptors])
     finally:
-        await release(env.images, [each.digest for each in layers.found.values()], [])
-    return await _send_manifest(place, msgspec.json.encode(cache), sent, lines)
+        await release(env.images, [blob.digest for blob in layers.blob_by_id.values()], [])
+    return await _upload_manifest(store, msgspec.json.encode(cache), descriptors, lines)
 
 
 def _has_key(env: BuildEnv, layer_id: str) -> bool:
-    """Tell whether a step made a layer, and can be found by it."""
+    """Return whether a layer was built by a step and has a cache key."""
     record = env.cache.get(layer_id)
     return record is not None and bool(record.keys)
 
 
-async def _send_manifest(
-    place: RemoteBlobStore, cache: bytes, layers: list[Descriptor], lines: StatusLines
+async def _upload_manifest(
+    store: RemoteBlobStore, cache: bytes, layers: list[Descriptor], lines: StatusLines
 ) -> Descriptor:
-    registry, reference = place.images.registry, place.reference
+    registry, reference = store.images.registry, store.reference
     lines.start(f"writing config {digest_of(cache)}")
-    await registry.upload(reference, BytesBlobSource(cache), place.auth)
-    config = _descriptor(CACHE_CONFIG, cache)
+    await registry.upload(reference, BytesBlobSource(cache), store.auth)
+    config = _to_descriptor(CACHE_CONFIG, cache)
     manifest = encode_manifest(
         Manifest(schemaVersion=2, mediaType=OCI_MANIFEST, config=config, layers=layers)
     )
     lines.start(f"writing cache image manifest {digest_of(manifest)}")
-    await registry.put_manifest(reference, OCI_MANIFEST, manifest, place.auth)
-    return _descriptor(OCI_MANIFEST, manifest)
+    await registry.put_manifest(reference, OCI_MANIFEST, manifest, store.auth)
+    return _to_descriptor(OCI_MANIFEST, manifest)
 
 
-async def _send_layer(
-    env: BuildEnv, place: RemoteBlobStore, blob: LayerBlob, packing: str
+async def _upload_layer(
+    env: BuildEnv, store: RemoteBlobStore, blob: LayerBlob, compression: str
 ) -> Descriptor:
-    """Send a layer in the wanted compression, gzip if it has none and none is wanted."""
-    made: list[str] = []
+    """Upload a layer in the requested compression. By default, plain layers are gzipped."""
+    digests: list[str] = []
     try:
-        with ExitStack() as held:
-            made = await packed(env, blob.digest, packing, held)
-            kind = layer_compression(place.images, made[-1])
-            target = PushTarget(place.reference, place.auth)
-            layer = PushedLayer(made[-1], blob.diff_id, kind or packing, [])
-            digest, size = await push_layer(place.images, target, layer, NO_PROGRESS)
+        with ExitStack() as leases:
+            digests = await convert_blob(env, blob.digest, compression, leases)
+            kind = layer_compression(store.images, digests[-1])
+            target = PushTarget(store.reference, store.auth)
+            layer = PushedLayer(digests[-1], blob.diff_id, kind or compression, [])
+            digest, size = await push_layer(store.images, target, layer, NO_PROGRESS)
     finally:
-        await release(place.images, made[1:], [])
-    ending = "" if packing == PLAIN else f"+{kind or GZIP}"
-    return Descriptor(mediaType=f"{OCI_LAYER}{ending}", digest=digest, size=size)
+        await release(store.images, digests[1:], [])
+    suffix = "" if compression == PLAIN else f"+{kind or GZIP}"
+    return Descriptor(mediaType=f"{OCI_LAYER}{suffix}", digest=digest, size=size)
 
 
-def _trees(env: BuildEnv, built: BuildResult, *, with_sources: bool) -> list[tuple[str, ...]]:
-    """Return the trees of the images, and those that their steps read, and so on."""
-    found = dict.fromkeys(image.layers for image in built.images)
-    pending = list(found) if with_sources else []
+def _collect_chains(
+    env: BuildEnv, result: BuildResult, *, with_sources: bool
+) -> list[tuple[str, ...]]:
+    """Return the images' layer chains; with `with_sources`, also all that their steps read."""
+    chains = dict.fromkeys(image.layers for image in result.images)
+    pending = list(chains) if with_sources else []
     while pending:
         for layer_id in pending.pop():
             record = env.cache.get(layer_id)
             for source in record.sources if record else []:
-                if tuple(source) not in found:
-                    found[tuple(source)] = None
+                if tuple(source) not in chains:
+                    chains[tuple(source)] = None
                     pending.append(tuple(source))
-    return list(found)
+    return list(chains)
 
 
-def _cache(
+def _to_cache_config(
     env: BuildEnv, layers: Sequence[tuple[str, LayerBlob]], digests: Sequence[str] = ()
 ) -> CacheConfig:
-    """Return the cache of those layers that steps made; `digests` are of the blobs as sent."""
+    """Return the cache config of the built layers. `digests` are those of the uploaded blobs."""
     steps = []
-    for number, (layer_id, blob) in enumerate(layers):
+    for index, (layer_id, blob) in enumerate(layers):
         record = env.cache.get(layer_id)
         if record is not None:
-            step = SharedStep(
+            step = ExportedStep(
                 id=record.id, name=record.name, keys=record.keys, below=record.below,
                 sources=record.sources, created_ns=record.created_ns, diff_id=blob.diff_id,
             )  # fmt: skip
-            steps.append((step, number))
-    return make_cache(steps, list(digests) or [blob.diff_id for _, blob in layers])
+            steps.append((step, index))
+    return create_cache_config(steps, list(digests) or [blob.diff_id for _, blob in layers])
 
 
-def _descriptor(media_type: str, document: bytes) -> Descriptor:
+def _to_descriptor(media_type: str, document: bytes) -> Descriptor:
     return Descriptor(mediaType=media_type, digest=digest_of(document), size=len(document))

@@ -1,4 +1,4 @@
-"""Make an image of what was built, in the image store."""
+"""The image exporter: register a built image in the image store."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from api.references import Reference
 from engine.builder.env import BuildEnv
-from engine.builder.exporters.core.image_config import finished
-from engine.builder.exporters.export_cache import with_cache
-from engine.builder.exporters.layers import image_layers
+from engine.builder.exporters.core.image_config import finalize_config
+from engine.builder.exporters.export_cache import embed_inline_cache
+from engine.builder.exporters.layers import prepare_image_layers
 from engine.builder.progress.events import IMAGE_EXISTS
 from engine.builder.requests import BuiltImage
 from engine.core.images.digest import digest_of
@@ -25,51 +25,53 @@ from engine.images.release import release
 
 _SECOND_NS = 10**9
 
-Say = Callable[[str], None]
-"""Shows a line below the step; the one before is done then."""
+ReportStatus = Callable[[str], None]
+"""Starts a status line under the export's vertex, and completes the previous line."""
 
 
 async def export_image(
-    env: BuildEnv, built: BuiltImage, names: Sequence[Reference], say: Say
+    env: BuildEnv, built_image: BuiltImage, names: Sequence[Reference], report: ReportStatus
 ) -> ImageRecord:
-    """Register an image and give it its names; one that is there already only gets the names.
+    """Register an image and tag it. An image that already exists is only tagged.
 
     Errors:  Conflict (the base image was removed meanwhile), NoSpaceLeft, Internal; no image, blob
-             or name is left then.
+             or tag is left then.
     """
     images = env.images
-    say("exporting layers")
-    known = _known_diff_ids(env, built.layers)
+    report("exporting layers")
+    diff_ids = _get_diff_ids(env, built_image.layers)
     image = None
-    if known is not None:
-        image = images.store.find(digest_of(await _document(env, built, known)))
+    if diff_ids is not None:
+        image = images.store.find(digest_of(await _render_config(env, built_image, diff_ids)))
     if image is None:
-        image = await _register(env, built)
+        image = await _register(env, built_image)
         publish_event(images, "create", image)
     else:
-        say(IMAGE_EXISTS)
-    say(f"writing image {image.id}")
+        report(IMAGE_EXISTS)
+    report(f"writing image {image.id}")
     for name in names:
-        say(f"naming to {name}")
+        report(f"naming to {name}")
         image = replace(image, tagged_ns=images.clock.now_ns())
         await images.store.tag(str(name), image)
         publish_event(images, "tag", image, name.familiar)
     return image
 
 
-async def _register(env: BuildEnv, built: BuiltImage) -> ImageRecord:
+async def _register(env: BuildEnv, built_image: BuiltImage) -> ImageRecord:
     images = env.images
     blobs: list[str] = []
     chains: list[str] = []
     try:
-        with ExitStack() as held:
-            found = await image_layers(env, built.layers, held)
-            blobs += [blob.digest for _, blob in found]
-            chains += [layer.chain_id for layer, _ in found]
-            config_digest = await write_config(env, built, [blob for _, blob in found], held)
+        with ExitStack() as leases:
+            layer_blobs = await prepare_image_layers(env, built_image.layers, leases)
+            blobs += [blob.digest for _, blob in layer_blobs]
+            chains += [layer.chain_id for layer, _ in layer_blobs]
+            config_digest = await write_config(
+                env, built_image, [blob for _, blob in layer_blobs], leases
+            )
             blobs.append(config_digest)
-            layers = [layer for layer, _ in found]
-            digests = [blob.digest for _, blob in found]
+            layers = [layer for layer, _ in layer_blobs]
+            digests = [blob.digest for _, blob in layer_blobs]
             return await register_image(images, config_digest, "", layers, digests, [])
     except BaseException:
         await release(images, blobs, chains)
@@ -77,42 +79,44 @@ async def _register(env: BuildEnv, built: BuiltImage) -> ImageRecord:
 
 
 async def write_config(
-    env: BuildEnv, built: BuiltImage, layers: Sequence[LayerBlob], held: ExitStack
+    env: BuildEnv, built_image: BuiltImage, layers: Sequence[LayerBlob], leases: ExitStack
 ) -> str:
-    """Store the configuration of an image with these layers; return its digest."""
+    """Store the config blob of an image with these layers; return its digest."""
     images = env.images
-    document = await _document(env, built, [blob.diff_id for blob in layers])
+    document = await _render_config(env, built_image, [blob.diff_id for blob in layers])
     digest, _ = await images.blobs.ingest(single_chunk(document))
-    held.enter_context(images.store.holding([digest]))
+    leases.enter_context(images.store.holding([digest]))
     return digest
 
 
-def _known_diff_ids(env: BuildEnv, tree: Sequence[str]) -> list[str] | None:
-    """Return the diff ids of a tree's layers; None where one was never packed."""
-    found = []
-    for layer_id in tree:
+def _get_diff_ids(env: BuildEnv, chain: Sequence[str]) -> list[str] | None:
+    """Return the diff IDs of a chain's layers, or None if one has never been archived."""
+    diff_ids = []
+    for layer_id in chain:
         record = env.cache.get(layer_id)
-        known = env.images.store.layer(layer_id)
-        diff_id = record.diff_id if record else known.diff_id if known else ""
+        layer = env.images.store.layer(layer_id)
+        diff_id = record.diff_id if record else layer.diff_id if layer else ""
         if not diff_id:
             return None
-        found.append(diff_id)
-    return found
+        diff_ids.append(diff_id)
+    return diff_ids
 
 
-async def _document(env: BuildEnv, built: BuiltImage, diff_ids: Sequence[str]) -> bytes:
-    records = [env.cache.get(each) for each in built.layers]
-    made = [_utc(record.created_ns) if record else "" for record in records]
-    epoch_s = built.target.epoch_s
-    epoch = "" if epoch_s is None else _utc(epoch_s * _SECOND_NS)
+async def _render_config(env: BuildEnv, built_image: BuiltImage, diff_ids: Sequence[str]) -> bytes:
+    records = [env.cache.get(layer_id) for layer_id in built_image.layers]
+    layer_times = [_format_time(record.created_ns) if record else "" for record in records]
+    epoch_s = built_image.target.epoch_s
+    epoch = "" if epoch_s is None else _format_time(epoch_s * _SECOND_NS)
     # In a thread: an image may have thousands of history entries and ports.
     document = await asyncio.to_thread(
-        lambda: encode_config(finished(built.target.config, diff_ids, made, epoch))
+        lambda: encode_config(
+            finalize_config(built_image.target.config, diff_ids, layer_times, epoch)
+        )
     )
-    if built.has_inline_cache:
-        return with_cache(env, built.layers, diff_ids, document)
+    if built_image.has_inline_cache:
+        return embed_inline_cache(env, built_image.layers, diff_ids, document)
     return document
 
 
-def _utc(moment_ns: int) -> str:
-    return f"{format_utc(moment_ns)}Z"
+def _format_time(time_ns: int) -> str:
+    return f"{format_utc(time_ns)}Z"

@@ -1,4 +1,4 @@
-"""Make an index of what was built: images for several platforms, and their attestations."""
+"""Export an image index: images for several platforms, and their attestations."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from api.references import Reference
 from engine.builder.attestations.attest_image import Attester
 from engine.builder.attestations.core.manifest import annotate_manifest
 from engine.builder.env import BuildEnv
-from engine.builder.exporters.compression import GZIP, packed
-from engine.builder.exporters.image import Say, export_image
+from engine.builder.exporters.compression import GZIP, convert_blob
+from engine.builder.exporters.image import ReportStatus, export_image
 from engine.builder.plan.export_options import index_annotations, manifest_annotations
 from engine.builder.requests import BuildResult
 from engine.core.images.platform import matches_platform
@@ -28,95 +28,108 @@ from engine.images.upload import layer_compression
 
 async def export_index(
     env: BuildEnv,
-    built: BuildResult,
+    result: BuildResult,
     names: Sequence[Reference],
-    say: Say,
+    report: ReportStatus,
     attributes: Mapping[str, str],
     *,
     attested: bool,
 ) -> IndexRecord:
-    """Register the images of a build, and let the names mean an index of them.
+    """Register a build's images, and point the names at an index of them.
 
-    An index says what layers are like in a registry, so that they are compressed now.
+    An index refers to layers by their digests in a registry, so they are compressed now.
+
     Errors:  as `export_image`, and InvalidArgument (attestations); nothing new is left then.
     """
     images = env.images
     async with rollback_on_failure(images):
-        with ExitStack() as held:
-            known, listed = _known_forms(images), []
-            for each in built.images:
-                image = await export_image(env, each, (), say)
-                held.enter_context(images.store.holding([image.id]))
-                image = await _as_sent(env, image, known, held)
-                annotations = manifest_annotations(attributes, each.target.platform)
-                listed.append(await with_annotations(images, image, annotations, held))
-            index = await index_of(env, built, listed, names, held, attributes, attested=attested)
-            say(f"exporting manifest list {index.descriptor.digest}")
+        with ExitStack() as leases:
+            compressed, records = _find_compressed_blobs(images), []
+            for built_image in result.images:
+                image = await export_image(env, built_image, (), report)
+                leases.enter_context(images.store.holding([image.id]))
+                image = await _compress_layers(env, image, compressed, leases)
+                annotations = manifest_annotations(attributes, built_image.target.platform)
+                records.append(await annotate_image(images, image, annotations, leases))
+            index = await create_index(
+                env, result, records, names, leases, attributes, attested=attested
+            )
+            report(f"exporting manifest list {index.descriptor.digest}")
             image = await tag_index(images, index, list(map(str, names)))
             for name in names:
-                say(f"naming to {name}")
+                report(f"naming to {name}")
                 publish_event(images, "tag", image, name.familiar)
     await release(images, [], [])
     return index
 
 
-async def index_of(
+async def create_index(
     env: BuildEnv,
-    built: BuildResult,
-    listed: Sequence[ImageRecord],
+    result: BuildResult,
+    records: Sequence[ImageRecord],
     names: Sequence[Reference],
-    held: ExitStack,
+    leases: ExitStack,
     attributes: Mapping[str, str],
     *,
     attested: bool,
 ) -> IndexRecord:
-    """Return an index of a build's images, with their blobs as `listed` has them.
+    """Create an index of a build's images, with the blobs that `records` refer to.
 
-    Errors:  InvalidArgument (what a generator of attestations wrote), NoSpaceLeft, Internal.
+    Errors:  InvalidArgument (invalid output of the SBOM scanner), NoSpaceLeft, Internal.
     """
     parts = []
-    for image, each in zip(listed, built.images, strict=True):
-        spoken = []
+    for image, built_image in zip(records, result.images, strict=True):
+        attestations = []
         if attested:
-            spoken.append(await Attester(env, built, each, names).store(image, held))
-        parts.append(PlatformImage(image=image, platform=each.target.platform, attestations=spoken))
+            attestations.append(
+                await Attester(env, result, built_image, names).store(image, leases)
+            )
+        parts.append(
+            PlatformImage(
+                image=image, platform=built_image.target.platform, attestations=attestations
+            )
+        )
     images = env.images
-    own = next(
-        (each for each in parts if matches_platform(each.platform, images.platform)), parts[0]
+    default_part = next(
+        (part for part in parts if matches_platform(part.platform, images.platform)), parts[0]
     )
-    order = IndexSpec(image=own.image.id, parts=parts, annotations=index_annotations(attributes))
-    return await create_index(images, order, held)
+    spec = IndexSpec(
+        image=default_part.image.id, parts=parts, annotations=index_annotations(attributes)
+    )
+    return await create_index(images, spec, leases)
 
 
-async def with_annotations(
-    images: ImagesEnv, image: ImageRecord, annotations: Mapping[str, str], held: ExitStack
+async def annotate_image(
+    images: ImagesEnv, image: ImageRecord, annotations: Mapping[str, str], leases: ExitStack
 ) -> ImageRecord:
-    """Return the image with an annotated manifest, which `held` keeps in the blob store."""
+    """Return the image with an annotated manifest, which `leases` keeps in the blob store."""
     if not annotations:
         return image
     document = annotate_manifest(manifest_of(images, image)[1], annotations)
-    return replace(image, manifest_digest=await store_document(images, document, held))
+    return replace(image, manifest_digest=await store_document(images, document, leases))
 
 
-async def _as_sent(
-    env: BuildEnv, image: ImageRecord, known: Mapping[str, str], held: ExitStack
+async def _compress_layers(
+    env: BuildEnv, image: ImageRecord, compressed: Mapping[str, str], leases: ExitStack
 ) -> ImageRecord:
-    """Return an image with compressed layers. `known` are such layers by their diff ids."""
+    """Return the image with compressed layers. `compressed` has existing blobs by diff ID."""
     images, layers = env.images, []
     for digest, diff_id in zip(image.layer_digests, image.diff_ids, strict=True):
-        here = known.get(diff_id)
-        forms = [here] if here else await packed(env, digest, GZIP, held)
-        held.enter_context(images.store.holding(forms))
-        images.store.indexes.loose.update(forms)
-        layers.append(forms[-1])
+        existing = compressed.get(diff_id)
+        digests = [existing] if existing else await convert_blob(env, digest, GZIP, leases)
+        leases.enter_context(images.store.holding(digests))
+        images.store.indexes.loose.update(digests)
+        layers.append(digests[-1])
     return replace(image, layer_digests=layers, manifest_digest="")
 
 
-def _known_forms(images: ImagesEnv) -> dict[str, str]:
-    """Return the layers that indexes list, by diff id, as they are in a registry."""
-    found: dict[str, str] = {}
+def _find_compressed_blobs(images: ImagesEnv) -> dict[str, str]:
+    """Return the compressed blobs that existing indexes list, by diff ID."""
+    blobs: dict[str, str] = {}
     for index in images.store.indexes.all().values():
         for entry in index.entries:
             image = images.store.find(entry.image)
-            found |= dict(zip(image.diff_ids if image else (), entry.layers, strict=False))
-    return {diff_id: each for diff_id, each in found.items() if layer_compression(images, each)}
+            blobs |= dict(zip(image.diff_ids if image else (), entry.layers, strict=False))
+    return {
+        diff_id: digest for diff_id, digest in blobs.items() if layer_compression(images, digest)
+    }

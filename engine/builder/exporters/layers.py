@@ -1,4 +1,4 @@
-"""Layers that steps make, from the tree of a step to the layer of an image."""
+"""Turn built layers into image layers: create their blobs, and rename them to chain IDs."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack, ExitStack
 from msgspec.structs import replace
 
 from api.errors import Conflict
-from engine.builder.cache.prune import remove_doubles
+from engine.builder.cache.prune import remove_duplicate_layers
 from engine.builder.cache.record import StepRecord
 from engine.builder.env import BuildEnv
 from engine.core.images.chain import chain_ids
@@ -19,53 +19,57 @@ from engine.ports.archiver import LayerPaths
 from engine.ports.storage import Layer
 from process.tasks import run_to_completion
 
-_PACKED_AT_ONCE = 8  # each has all layers below it open
+_MAX_CONCURRENT_ARCHIVES = 8  # each keeps all its parent layers open
 
 
-async def image_layers(
-    env: BuildEnv, tree: Sequence[str], held: ExitStack
+async def prepare_image_layers(
+    env: BuildEnv, layer_ids: Sequence[str], leases: ExitStack
 ) -> list[tuple[Layer, LayerBlob]]:
-    """Return a tree's layers as an image has them: unpacked under their chain ids, and as blobs.
+    """Return a chain's layers as an image needs them: stored by chain ID, and as blobs.
 
-    A layer that no image had before is packed now. `held` keeps all of it from being removed.
+    A layer that was never part of an image is archived now. `leases` protects all of them from
+    removal.
+
     Errors:  Conflict (the base image was removed meanwhile), NoSpaceLeft, Internal.
     """
     images = env.images
-    turns = asyncio.Semaphore(_PACKED_AT_ONCE)
+    slots = asyncio.Semaphore(_MAX_CONCURRENT_ARCHIVES)
 
     async def blob_of(layer_id: str) -> LayerBlob:
-        async with turns:
-            return await _blob(env, layer_id, held)
+        async with slots:
+            return await _ensure_blob(env, layer_id, leases)
 
-    blobs = await asyncio.gather(*map(blob_of, tree))
+    blobs = await asyncio.gather(*map(blob_of, layer_ids))
     chains = chain_ids([blob.diff_id for blob in blobs])
-    held.enter_context(images.store.holding(chains))
+    leases.enter_context(images.store.holding(chains))
     # A cancellation between a rename and its record would hide the layer from other builds.
-    await run_to_completion(asyncio.ensure_future(_name(env, tree, blobs, chains)))
+    await run_to_completion(
+        asyncio.ensure_future(_rename_to_chain_ids(env, layer_ids, blobs, chains))
+    )
     parents = [None, *chains]
-    layers = [await unpack_layer(images, *each) for each in zip(parents, blobs, strict=False)]
+    layers = [await unpack_layer(images, *pair) for pair in zip(parents, blobs, strict=False)]
     return list(zip(layers, blobs, strict=True))
 
 
-async def _blob(env: BuildEnv, layer_id: str, held: ExitStack) -> LayerBlob:
-    """Return the blob of a layer, packed if there is none."""
+async def _ensure_blob(env: BuildEnv, layer_id: str, leases: ExitStack) -> LayerBlob:
+    """Return a layer's blob, creating it if there is none."""
     images, record = env.images, env.cache.get(layer_id)
     chain = record.chain_id if record else layer_id
-    known = images.store.layer(chain)
-    for image in (*images.store.all(), *env.cache.bases) if known else ():
-        if known is not None and chain in image.chain_ids:
+    layer = images.store.layer(chain)
+    for image in (*images.store.all(), *env.cache.bases) if layer else ():
+        if layer is not None and chain in image.chain_ids:
             digest = image.layer_digests[image.chain_ids.index(chain)]
-            held.enter_context(images.store.holding([digest]))
-            return LayerBlob(digest, known.diff_id)
+            leases.enter_context(images.store.holding([digest]))
+            return LayerBlob(digest, layer.diff_id)
     if record is not None and images.blobs.has(record.blob):
-        held.enter_context(images.store.holding([record.blob]))
+        leases.enter_context(images.store.holding([record.blob]))
         return LayerBlob(record.blob, record.diff_id)
     if record is None:
         raise Conflict(f"the image with layer {layer_id} was removed during the build")
-    return await _pack(env, record, held)
+    return await _create_blob(env, record, leases)
 
 
-async def _pack(env: BuildEnv, record: StepRecord, held: ExitStack) -> LayerBlob:
+async def _create_blob(env: BuildEnv, record: StepRecord, leases: ExitStack) -> LayerBlob:
     images = env.images
     async with env.snapshotter.open_layers(
         env.cache.disk_names([*record.below, record.id])
@@ -73,40 +77,42 @@ async def _pack(env: BuildEnv, record: StepRecord, held: ExitStack) -> LayerBlob
         upper, *lowers = reversed(layers)
         paths = LayerPaths(upper, lowers, (), env.packed_ids)
         digest = ""
-        while not digest or not images.blobs.has(digest):  # removed with an image before we held it
+        while not digest or not images.blobs.has(digest):  # an image removal may win the race
             digest, _ = await images.blobs.ingest_written(
                 lambda file: env.archiver.write_changes(paths, file)
             )
-            held.enter_context(images.store.holding([digest]))
+            leases.enter_context(images.store.holding([digest]))
     return LayerBlob(digest, digest)
 
 
-async def _name(
-    env: BuildEnv, tree: Sequence[str], blobs: Sequence[LayerBlob], chains: Sequence[str]
+async def _rename_to_chain_ids(
+    env: BuildEnv, layer_ids: Sequence[str], blobs: Sequence[LayerBlob], chains: Sequence[str]
 ) -> None:
-    """Give their chain ids to layers that no image had before, by a change of name.
+    """Rename the layers that were never part of an image to their chain IDs.
 
-    It is written first, so that the start after a crash can finish it.
+    The records are written first, so that the next start can finish the renames after a crash.
     """
     images = env.images
     async with AsyncExitStack() as locks:
-        # A linked copy has another chain id in each image, so its own id needs a lock as well.
-        unnamed = {each for each in tree if (it := env.cache.get(each)) and not it.chain_id}
+        # A `COPY --link` layer has a different chain ID in each image, so lock its own ID too.
+        unnamed = {
+            layer for layer in layer_ids if (entry := env.cache.get(layer)) and not entry.chain_id
+        }
         for name in dict.fromkeys((*chains, *sorted(unnamed))):
             await locks.enter_async_context(locks.enter_context(images.store.chain_lock(name)))
-        fresh = {
+        renamed_records = {
             layer_id: replace(record, diff_id=blob.diff_id, chain_id=chain)
-            for layer_id, blob, chain in zip(tree, blobs, chains, strict=True)
+            for layer_id, blob, chain in zip(layer_ids, blobs, chains, strict=True)
             if (record := env.cache.get(layer_id)) is not None and not record.chain_id
         }
-        await env.cache.write_ahead(list(fresh.values()))
-        for record in fresh.values():
+        await env.cache.write_ahead(list(renamed_records.values()))
+        for record in renamed_records.values():
             if images.snapshotter.has_layer(record.chain_id):
-                env.cache.doubles.add(record.id)
+                env.cache.duplicates.add(record.id)
             else:
                 await env.snapshotter.rename_layer(record.id, record.chain_id)
             if images.store.layer(record.chain_id) is None:
                 size = max(record.size, 0)
                 images.store.record_layer(LayerRecord(record.diff_id, record.chain_id, size))
             env.cache.adopt(record)
-    await remove_doubles(env)
+    await remove_duplicate_layers(env)

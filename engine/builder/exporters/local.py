@@ -1,4 +1,4 @@
-"""Send the files of what was built to the client: as a folder or as a tar."""
+"""The `local` and `tar` exporters: send the result's files to the client."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from api.errors import Conflict
 from engine.builder.attestations.attest import mount_with_attestations
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
-from engine.builder.exporters.core.tars import joined
+from engine.builder.exporters.core.tars import concatenate_tars
 from engine.builder.plan.export_options import parse_bool_attribute
 from engine.builder.requests import BuildResult, BuiltImage, Export
 from engine.builder.snapshots.views import view_layers
@@ -16,35 +16,41 @@ from engine.core.images.platform import format_platform
 from engine.ports.archiver import StoppedRootfs
 
 
-async def export_folder(
-    env: BuildEnv, built: BuildResult, asked: Export, client: BuildClient
+async def export_directory(
+    env: BuildEnv, result: BuildResult, exporter: Export, client: BuildClient
 ) -> None:
-    """Send all files; those of several platforms each to a folder of its platform.
+    """Send all files to the client's directory, in one subdirectory per platform if several.
 
-    `asked.attributes`: `platform-split=false` sends all to one folder.
-    Errors:  Conflict (two platforms have a file of the same name), and the client's own.
+    The attribute `platform-split=false` merges all platforms into one directory.
+
+    Errors:  Conflict (two platforms have a file of the same name), and errors of the client.
     """
-    for image, folder in await _placed(env, built, asked.attributes):
-        async with mount_with_attestations(env, built, image, asked.attributes) as files:
-            await client.send_directory(asked.index, files.root, folder)
+    for image, subdirectory in await _plan_layout(env, result, exporter.attributes):
+        async with mount_with_attestations(env, result, image, exporter.attributes) as files:
+            await client.send_directory(exporter.index, files.root, subdirectory)
 
 
-async def export_tar(env: BuildEnv, built: BuildResult, asked: Export, client: BuildClient) -> None:
-    """Send all files in one tar, as `export_folder` places them. Errors: the same."""
-    placed = await _placed(env, built, asked.attributes)
-    await client.send_tar(asked.index, joined(_tar(env, built, asked, *each) for each in placed))
+async def export_tar(
+    env: BuildEnv, result: BuildResult, exporter: Export, client: BuildClient
+) -> None:
+    """Send all files as one tar, with the layout and the errors of `export_directory`."""
+    layout = await _plan_layout(env, result, exporter.attributes)
+    await client.send_tar(
+        exporter.index,
+        concatenate_tars(_stream_tar(env, result, exporter, *pair) for pair in layout),
+    )
 
 
-async def _tar(
-    env: BuildEnv, built: BuildResult, asked: Export, image: BuiltImage, folder: str
+async def _stream_tar(
+    env: BuildEnv, result: BuildResult, exporter: Export, image: BuiltImage, subdirectory: str
 ) -> AsyncGenerator[bytes, None]:
-    trees = env.archiver
-    async with mount_with_attestations(env, built, image, asked.attributes) as files:
-        tree = StoppedRootfs(files.root, ids=env.packed_ids)
-        if folder:
-            _, chunks = await trees.pack(tree, "/", folder)
+    archiver = env.archiver
+    async with mount_with_attestations(env, result, image, exporter.attributes) as files:
+        rootfs = StoppedRootfs(files.root, ids=env.packed_ids)
+        if subdirectory:
+            _, chunks = await archiver.pack(rootfs, "/", subdirectory)
         else:
-            chunks = await trees.pack_rootfs(tree)
+            chunks = await archiver.pack_rootfs(rootfs)
         try:
             async for chunk in chunks:
                 yield chunk
@@ -52,28 +58,29 @@ async def _tar(
             await chunks.aclose()
 
 
-async def _placed(
-    env: BuildEnv, built: BuildResult, attributes: Mapping[str, str]
+async def _plan_layout(
+    env: BuildEnv, result: BuildResult, attributes: Mapping[str, str]
 ) -> Sequence[tuple[BuiltImage, str]]:
-    """Return each image with the name of its folder, `linux_arm_v7`, "" for none."""
+    """Return each image with its subdirectory, such as `linux_arm_v7`, or "" for none."""
     split = parse_bool_attribute(attributes, "platform-split")
-    if built.is_multi_platform if split is None else split:
+    if result.is_multi_platform if split is None else split:
         return [
-            (each, format_platform(each.target.platform).replace("/", "_")) for each in built.images
+            (image, format_platform(image.target.platform).replace("/", "_"))
+            for image in result.images
         ]
-    if len(built.images) > 1:
-        await _check_apart(env, built)
-    return [(each, "") for each in built.images]
+    if len(result.images) > 1:
+        await _check_no_overlap(env, result)
+    return [(image, "") for image in result.images]
 
 
-async def _check_apart(env: BuildEnv, built: BuildResult) -> None:
-    """Refuse files of several platforms that would replace one another. Errors: Conflict."""
+async def _check_no_overlap(env: BuildEnv, result: BuildResult) -> None:
+    """Reject platforms whose files would overwrite each other. Errors: Conflict."""
     owners: dict[str, str] = {}
-    for image in built.images:
+    for image in result.images:
         platform = format_platform(image.target.platform)
         async with view_layers(env, image.layers) as files:
-            found = await env.files.checksums(files)
-        for path in found:
+            checksums = await env.files.checksums(files)
+        for path in checksums:
             if path in owners:
                 raise Conflict(
                     f"cannot overwrite {path} from {owners[path]} with {platform} when split "

@@ -1,8 +1,9 @@
-"""Create missing mount points outside of the tree.
+"""Create missing mount points outside of a step's snapshot.
 
-The runtime would create missing mount points in the tree, and they would stay in the layer. So they
-are created in a separate directory, which is mounted between the layers and the writable tree. It
-also has their parents, with the attributes of the tree's, since overlayfs shows the uppermost.
+The runtime would create them in the snapshot, and they would end up in the layer. So they are
+created in a separate directory, which is mounted between the layers and the upper directory. It
+also holds their parents, with the attributes that those have in the rootfs, because overlayfs shows
+the attributes of the topmost directory.
 """
 
 from __future__ import annotations
@@ -17,107 +18,107 @@ from pathlib import Path
 from engine.adapters.openat2 import open_in_root
 from engine.adapters.tree_copy import copy_metadata
 
-_LINKS = 40
+_MAX_SYMLINKS = 40
 _MODE = 0o755
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
 
 @dataclass(frozen=True, slots=True)
 class MountPoint:
-    """A path in a tree that will be a mount point."""
+    """A path in the rootfs on which a file or directory will be mounted."""
 
     path: str
     is_file: bool = False
 
 
 def create_mount_points(
-    root: Path, places: Path, wanted: Sequence[MountPoint], owner: tuple[int, int]
+    root: Path, stub_dir: Path, mount_points: Sequence[MountPoint], owner: tuple[int, int]
 ) -> bool:
-    """Create the mount points that the mounted tree lacks in `places`; return whether any was made.
+    """Create in `stub_dir` the mount points that `root` lacks; return whether it lacked any.
 
     Errors:  OSError.
     """
-    tree = os.open(root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+    root_fd = os.open(root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        for place in wanted:
-            present, missing = _resolved(tree, place.path)
+        for mount_point in mount_points:
+            present, missing = _resolve(root_fd, mount_point.path)
             if missing:
-                places.mkdir(mode=_MODE, exist_ok=True)
-                _make(tree, places, present, missing, place, owner)
+                stub_dir.mkdir(mode=_MODE, exist_ok=True)
+                _create(root_fd, stub_dir, present, missing, mount_point, owner)
     finally:
-        os.close(tree)
-    return places.exists()
+        os.close(root_fd)
+    return stub_dir.exists()
 
 
-def _resolved(tree: int, path: str) -> tuple[list[str], list[str]]:
-    """Resolve the links of a path: return the names that exist, and the rest.
+def _resolve(root_fd: int, path: str) -> tuple[list[str], list[str]]:
+    """Resolve the symlinks in a path; return its existing components and its missing ones.
 
     The runtime refuses paths through a file or with circular links.
     """
     present: list[str] = []
-    waiting = path.split("/")[::-1]
+    pending = path.split("/")[::-1]
     links = 0
-    while waiting:
-        name = waiting.pop()
+    while pending:
+        name = pending.pop()
         if name in {"", "."}:
             continue
         if name == "..":
             present = present[:-1]
             continue
         try:
-            found = open_in_root(tree, "/".join([*present, name]), os.O_PATH | os.O_NOFOLLOW)
+            fd = open_in_root(root_fd, "/".join([*present, name]), os.O_PATH | os.O_NOFOLLOW)
         except FileNotFoundError:
-            return present, [name, *(each for each in waiting[::-1] if each not in {"", "."})]
+            return present, [name, *(part for part in pending[::-1] if part not in {"", "."})]
         except OSError as error:
             if error.errno in {errno.ENOTDIR, errno.ENAMETOOLONG}:
                 return present, []
             raise
         try:
-            if not stat.S_ISLNK(os.fstat(found).st_mode):
+            if not stat.S_ISLNK(os.fstat(fd).st_mode):
                 present.append(name)
                 continue
-            target = os.readlink("", dir_fd=found)
+            target = os.readlink("", dir_fd=fd)
         finally:
-            os.close(found)
+            os.close(fd)
         links += 1
-        if links > _LINKS:
+        if links > _MAX_SYMLINKS:
             return present, []
         present = [] if target.startswith("/") else present
-        waiting += target.split("/")[::-1]
+        pending += target.split("/")[::-1]
     return present, []
 
 
-def _make(
-    tree: int,
-    places: Path,
+def _create(
+    root_fd: int,
+    stub_dir: Path,
     present: Sequence[str],
     missing: Sequence[str],
-    place: MountPoint,
+    mount_point: MountPoint,
     owner: tuple[int, int],
 ) -> None:
     if ".." in missing:
         return  # behind a dangling link
-    below = places
+    current = stub_dir
     for count, name in enumerate(present, 1):
-        below /= name
-        if not below.exists():
-            below.mkdir()
-            _dress(tree, "/".join(present[:count]), below)
-    for name in missing[: len(missing) - place.is_file]:
-        below /= name
-        if not below.exists():
-            below.mkdir(mode=_MODE)
-            below.chmod(_MODE)
-            os.chown(below, *owner)
-    if place.is_file:
-        made = os.open(below / missing[-1], os.O_CREAT | os.O_CLOEXEC, 0o644)
-        os.fchown(made, *owner)
-        os.close(made)
+        current /= name
+        if not current.exists():
+            current.mkdir()
+            _copy_attributes(root_fd, "/".join(present[:count]), current)
+    for name in missing[: len(missing) - mount_point.is_file]:
+        current /= name
+        if not current.exists():
+            current.mkdir(mode=_MODE)
+            current.chmod(_MODE)
+            os.chown(current, *owner)
+    if mount_point.is_file:
+        fd = os.open(current / missing[-1], os.O_CREAT | os.O_CLOEXEC, 0o644)
+        os.fchown(fd, *owner)
+        os.close(fd)
 
 
-def _dress(tree: int, path: str, made: Path) -> None:
-    source = open_in_root(tree, path, _DIRECTORY)
-    target = os.open(made, _DIRECTORY)
+def _copy_attributes(root_fd: int, path: str, directory: Path) -> None:
+    source = open_in_root(root_fd, path, _DIRECTORY)
+    target = os.open(directory, _DIRECTORY)
     try:
         copy_metadata(source, target, os.fstat(source))
     finally:

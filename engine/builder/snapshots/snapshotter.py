@@ -1,6 +1,6 @@
-"""Trees of build steps on overlayfs: a container's tree whose upper directory becomes a layer.
+"""Snapshots of build steps: writable overlay mounts whose upper directories become layers.
 
-<data root>/roots/<tree>/places   mount points that the layers lack, see mount_places.py
+<data root>/roots/<snapshot>/places   mount points that the layers lack, see mount_points.py
 """
 
 from __future__ import annotations
@@ -29,76 +29,94 @@ _VOLATILE = ",volatile"
 
 @dataclass(frozen=True, slots=True)
 class DiskSpace:
-    """A disk's total and free bytes."""
+    """The total and free bytes of a file system."""
 
     total_bytes: int
     free_bytes: int
 
 
 class StepSnapshotter(OverlaySnapshotter):
-    """Fulfils `Snapshotter` and `StepTrees`.
+    """The engine's snapshotter, extended with the operations that only builds need.
 
-    Steps are mounted volatile where the kernel can: what they sync need not reach the disk before
-    they go on, for a build that a power cut ends is made again.
+    A layer's name is its chain ID, or the ID given to `commit`. Snapshots are mounted `volatile`
+    where the kernel supports it. That skips fsync: an interrupted build is rerun anyway.
+
+    This is a subclass because builds, images and containers share one layer directory. A layer in
+    use by any of them must not be removed, and a rename must not race with a mount, so they need
+    one index of layers and one lock. The base class's underscored members are therefore its
+    protected interface, and this class is their only outside user.
     """
 
     async def create_snapshot(
-        self, tree_id: str, layers: Sequence[str], places: Sequence[MountPoint] = ()
+        self, snapshot_id: str, layers: Sequence[str], mount_points: Sequence[MountPoint] = ()
     ) -> Path:
-        """Make and mount an empty writable tree over the layers, base first; return its root."""
-        links = await self._prepare_step(tree_id, layers)
-        try:
-            await self._run(self._mount_step, tree_id, links, places)
-        except BaseException:
-            await self.discard(tree_id)
-            raise
-        return self.root(tree_id)
+        """Create and mount an empty snapshot over the layers, base first; return its root.
 
-    async def create_unmounted(self, tree_id: str, layers: Sequence[str]) -> NewLayer:
-        """Make a tree that is written without a mount; what is below is shown read-only."""
-        links = await self._prepare_step(tree_id, layers)
-        below = self.root(tree_id)
-        try:
-            await self._run(self._mount_view, links, below)
-        except BaseException:
-            await self.discard(tree_id)
-            raise
-        return NewLayer(self._roots / tree_id / "upper", below if links else None)
+        All `mount_points` exist in it, but do not become part of the layer.
 
-    async def create_over_directory(self, tree_id: str, folder: Path) -> Path:
-        """Make and mount a writable tree over a directory of the host; return its root."""
-        await self._prepare(tree_id, [], ())
+        Errors:  NotFound (a layer), InvalidArgument (too many layers), Internal, NoSpaceLeft.
+        """
+        links = await self._prepare_step(snapshot_id, layers)
         try:
-            await self._run(self._mount_over, tree_id, folder)
+            await self._run(self._mount_step, snapshot_id, links, mount_points)
         except BaseException:
-            await self.discard(tree_id)
+            await self.discard(snapshot_id)
             raise
-        return self.root(tree_id)
+        return self.root(snapshot_id)
 
-    async def commit(self, tree_id: str, layer_id: str) -> None:
-        """Make a layer of a tree by renaming what it holds; nothing is copied."""
+    async def create_unmounted(self, snapshot_id: str, layers: Sequence[str]) -> NewLayer:
+        """Create a snapshot whose upper directory is written directly, without a mount.
+
+        The layers are mounted read-only. End it with `commit` or `discard`.
+
+        Errors:  as `create_snapshot`.
+        """
+        links = await self._prepare_step(snapshot_id, layers)
+        lower = self.root(snapshot_id)
         try:
-            await self._run(self._finish, tree_id, layer_id)
+            await self._run(self._mount_view, links, lower)
+        except BaseException:
+            await self.discard(snapshot_id)
+            raise
+        return NewLayer(self._roots / snapshot_id / "upper", lower if links else None)
+
+    async def create_over_directory(self, snapshot_id: str, directory: Path) -> Path:
+        """Create and mount a snapshot over a host directory; return its root."""
+        await self._prepare(snapshot_id, [], ())
+        try:
+            await self._run(self._mount_over, snapshot_id, directory)
+        except BaseException:
+            await self.discard(snapshot_id)
+            raise
+        return self.root(snapshot_id)
+
+    async def commit(self, snapshot_id: str, layer_id: str) -> None:
+        """Turn a snapshot into a layer by renaming its upper directory. Nothing is copied."""
+        try:
+            await self._run(self._commit_snapshot, snapshot_id, layer_id)
         except asyncio.CancelledError:
             await run_to_completion(self.remove_layer(layer_id))
             raise
 
-    async def discard(self, tree_id: str) -> None:
-        """Unmount and delete a tree, if it exists."""
-        await self.remove(tree_id)
+    async def discard(self, snapshot_id: str) -> None:
+        """Unmount and delete a snapshot, if it exists."""
+        await self.remove(snapshot_id)
 
     async def rename_layer(self, layer_id: str, chain_id: str) -> None:
-        """Give a layer the name that images know it by; trees that stand on it do not notice."""
+        """Rename a layer to its chain ID. Existing mounts stay valid.
+
+        The old name is valid until the call returns, and the new one from then on.
+        """
         await self._run(self._rename, layer_id, chain_id, self._link(layer_id))
         self._link_by_chain[chain_id] = self._link_by_chain.pop(layer_id)
 
     async def disk_space(self) -> DiskSpace:
-        """Return the size of the disk that layers are on."""
-        found = await self._run(os.statvfs, self._layers)
-        return DiskSpace(found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize)
+        """Return the size and free space of the file system that holds the layers."""
+        stats = await self._run(os.statvfs, self._layers)
+        return DiskSpace(stats.f_blocks * stats.f_frsize, stats.f_bavail * stats.f_frsize)
 
     async def layer_usage(self, layer_id: str) -> int:
-        """Return the bytes of a layer's files."""
+        """Return the total size of a layer's files, in bytes."""
         async with self.open_layers([layer_id]) as (path,):
             return await self._run(usage_of, path)
 
@@ -106,89 +124,105 @@ class StepSnapshotter(OverlaySnapshotter):
     async def open_layers(
         self, layers: Sequence[str], view: Path | None = None
     ) -> AsyncIterator[list[Path]]:
-        """Lend the directories of layers by open descriptors, which outlast a rename."""
-        links, reader = [self._link(each) for each in layers], secrets.token_hex(8)
-        with ExitStack() as held:
+        """Yield the directories of the layers, in order; no rename or removal affects them.
+
+        The paths refer to open file descriptors. With `view`, the layers, base first, are also
+        mounted there; the caller unmounts it.
+
+        Errors:  NotFound, Internal.
+        """
+        links, reader = [self._link(layer) for layer in layers], secrets.token_hex(8)
+        with ExitStack() as stack:
             self._views[reader] = links
-            held.callback(self._views.pop, reader)
+            stack.callback(self._views.pop, reader)
             if view is not None:
                 await self.mount_view(layers, view)
-            yield await self._run(self._open_all, links, held)
+            yield await self._run(self._open_all, links, stack)
 
-    def _open_all(self, links: Sequence[str], held: ExitStack) -> list[Path]:
+    def _open_all(self, links: Sequence[str], stack: ExitStack) -> list[Path]:
         paths = []
         with self._rename_lock:
             for link in links:
-                opened = os.open(self._links / link, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
-                held.callback(os.close, opened)
-                paths.append(Path(f"/proc/{os.getpid()}/fd/{opened}"))  # for child processes too
+                fd = os.open(self._links / link, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+                stack.callback(os.close, fd)
+                paths.append(Path(f"/proc/{os.getpid()}/fd/{fd}"))  # also valid in child processes
         return paths
 
-    async def _prepare_step(self, tree_id: str, layers: Sequence[str]) -> list[str]:
+    async def _prepare_step(self, snapshot_id: str, layers: Sequence[str]) -> list[str]:
         if len(layers) >= MAX_LAYERS:
             raise InvalidArgument("max depth exceeded")
         links = [self._link(each) for each in reversed(layers)]
-        await self._prepare(tree_id, links, ())
+        await self._prepare(snapshot_id, links, ())
         return links
 
-    def _mount_step(self, tree_id: str, links: Sequence[str], places: Sequence[MountPoint]) -> None:
+    def _mount_step(
+        self, snapshot_id: str, links: Sequence[str], mount_points: Sequence[MountPoint]
+    ) -> None:
         lower = [f"l/{link}" for link in links] or [self._empty()]
-        self._mount_volatile(tree_id, lower)
-        tree = self._roots / tree_id
-        if places and create_mount_points(tree / "merged", tree / "places", places, self._owner):
-            detach(tree / "merged")
-            self._mount_volatile(tree_id, [f"../roots/{tree_id}/places", *lower])
+        self._mount_volatile(snapshot_id, lower)
+        snapshot_dir = self._roots / snapshot_id
+        if mount_points and create_mount_points(
+            snapshot_dir / "merged", snapshot_dir / "places", mount_points, self._owner
+        ):
+            detach(snapshot_dir / "merged")
+            self._mount_volatile(snapshot_id, [f"../roots/{snapshot_id}/places", *lower])
 
-    def _mount_over(self, tree_id: str, folder: Path) -> None:
-        held = os.open(folder, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+    def _mount_over(self, snapshot_id: str, directory: Path) -> None:
+        fd = os.open(directory, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            # The descriptor's own entry: a path may have signs that separate mount options.
-            self._mount_volatile(tree_id, [f"/proc/thread-self/fd/{held}"])
+            # Mount through /proc: the path may contain `,` or `:`, which separate mount options.
+            self._mount_volatile(snapshot_id, [f"/proc/thread-self/fd/{fd}"])
         finally:
-            os.close(held)
+            os.close(fd)
 
-    def _mount_volatile(self, tree_id: str, lower: Sequence[str]) -> None:
-        tree, base = self._roots / tree_id, f"../roots/{tree_id}"
+    def _mount_volatile(self, snapshot_id: str, lower: Sequence[str]) -> None:
+        snapshot_dir, base = self._roots / snapshot_id, f"../roots/{snapshot_id}"
         data = f"lowerdir={':'.join(lower)},upperdir={base}/upper,workdir={base}/work"
         with self._rename_lock:
             try:
-                _forget_volatile(tree)
-                mount("overlay", tree / "merged", "overlay", 0, data + self._options + _VOLATILE)
+                _remove_volatile_marker(snapshot_dir)
+                mount(
+                    "overlay",
+                    snapshot_dir / "merged",
+                    "overlay",
+                    0,
+                    data + self._options + _VOLATILE,
+                )
             except OSError as error:
                 if error.errno != errno.EINVAL:  # kernels before 5.10
                     raise
-                mount("overlay", tree / "merged", "overlay", 0, data + self._options)
+                mount("overlay", snapshot_dir / "merged", "overlay", 0, data + self._options)
 
-    def _finish(self, tree_id: str, layer_id: str) -> None:
-        tree = self._roots / tree_id
-        detach(tree / "merged")
+    def _commit_snapshot(self, snapshot_id: str, layer_id: str) -> None:
+        snapshot_dir = self._roots / snapshot_id
+        detach(snapshot_dir / "merged")
         staging = staging_in(self._layers)
         staging.mkdir(mode=0o700)
-        (staging / "unlisted").touch()  # the kernel gave its directories their attributes
-        (tree / "upper").rename(staging / "diff")
+        (staging / "unlisted").touch()  # overlayfs has set all directory attributes
+        (snapshot_dir / "upper").rename(staging / "diff")
         try:
             self._link_by_chain[layer_id] = self._commit(staging, layer_id)
         except OSError:
             self._trash.discard(staging)
             raise
-        self._trash.discard(tree)
-        self._rootfs_links.pop(tree_id, None)
+        self._trash.discard(snapshot_dir)
+        self._rootfs_links.pop(snapshot_id, None)
 
     def _rename(self, layer_id: str, chain_id: str, link: str) -> None:
-        before, after = (
-            self._layers / each.removeprefix("sha256:") for each in (layer_id, chain_id)
+        old_path, new_path = (
+            self._layers / name.removeprefix("sha256:") for name in (layer_id, chain_id)
         )
-        fresh = self._links / f"new-{secrets.token_hex(4)}"
-        fresh.symlink_to(f"../{after.name}/diff")
-        self._trash.discard(after)
+        new_link = self._links / f"new-{secrets.token_hex(4)}"
+        new_link.symlink_to(f"../{new_path.name}/diff")
+        self._trash.discard(new_path)
         with self._rename_lock:
-            before.rename(after)
-            fresh.rename(self._links / link)
+            old_path.rename(new_path)
+            new_link.rename(self._links / link)
 
 
-def _forget_volatile(tree: Path) -> None:
-    """Remove the mark by which the kernel refuses to mount a tree a second time."""
-    mark = tree / "work" / "work" / "incompat" / "volatile"
-    if mark.exists():
-        (mark / "dirty").unlink(missing_ok=True)
-        mark.rmdir()
+def _remove_volatile_marker(snapshot_dir: Path) -> None:
+    """Remove the marker that makes the kernel refuse a second mount of a volatile overlay."""
+    marker = snapshot_dir / "work" / "work" / "incompat" / "volatile"
+    if marker.exists():
+        (marker / "dirty").unlink(missing_ok=True)
+        marker.rmdir()

@@ -1,4 +1,4 @@
-"""Look into trees of steps."""
+"""Mount a layer chain read-only, to read its files."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from engine.builder.fileops.file_tree import FileTree
 
 
 @asynccontextmanager
-async def view_layers(env: BuildEnv, tree: Sequence[str]) -> AsyncIterator[FileTree]:
-    """Lend a read-only mount of a tree. Errors: NotFound (a layer), Internal."""
+async def view_layers(env: BuildEnv, chain: Sequence[str]) -> AsyncIterator[FileTree]:
+    """Yield a read-only mount of a layer chain. Errors: NotFound (a layer), Internal."""
     key = new_id()
     view = await env.pins.create_mount_point(key, 0)
     try:
-        async with env.snapshotter.open_layers(env.cache.disk_names(tree), view) as layers:
-            yield FileTree(view, tuple(reversed(layers)))
+        async with env.snapshotter.open_layers(env.cache.disk_names(chain), view) as directories:
+            yield FileTree(view, tuple(reversed(directories)))
     finally:
         await env.pins.release(key)

@@ -1,4 +1,4 @@
-"""Look a step up in the build cache."""
+"""Compute a step's cache keys, and look them up in the build cache."""
 
 from __future__ import annotations
 
@@ -28,96 +28,102 @@ from engine.builder.plan.steps import (
 from engine.builder.snapshots.views import view_layers
 from engine.builder.solver.job import BuildJob
 
-# Stands in a key for the tree of another step, whatever that is.
-_ANY_TREE = "any tree"
+# Replaces the digest of another step's layers in the fallback key. The text is part of stored keys.
+_ANY_LAYERS = "any tree"
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
-    """A step with the tree below it, and its cache keys.
+class CacheQuery:
+    """A step, its parent layers and its cache keys.
 
-    The first is exact. Where the step reads trees of others there is a second, the same whatever
-    these hold; `sources` are these trees.
+    The first key is exact. A step that reads other steps' results (`COPY --from`) also has a
+    fallback key, which ignores those results; `sources` are their layer chains.
     """
 
     step: BuildStep
-    below: LayerChain
+    parents: LayerChain
     keys: list[str]
     sources: list[LayerChain]
 
 
-async def wanted(
-    job: BuildJob, step: BuildStep, below: LayerChain, trees: Mapping[str, LayerChain]
-) -> Wanted:
-    """Return a step with its keys: a digest is made of what it reads of the client's files.
+async def create_query(
+    job: BuildJob, step: BuildStep, parents: LayerChain, results: Mapping[str, LayerChain]
+) -> CacheQuery:
+    """Compute a step's cache keys. This hashes the contents of the context files that it reads.
 
-    Errors:  PathMissing, and what sources raise.
+    Errors:  NoSuchSource, and errors of fetching a source.
     """
     parts = inputs_of(step.action)
-    sources = [trees[part.source.step] for part in parts if isinstance(part.source, StepFiles)]
-    words = [await _word(job, step, part, trees) for part in parts]
-    keys = [_key(job, step, below, words)]
+    sources = [results[part.source.step] for part in parts if isinstance(part.source, StepFiles)]
+    input_digests = [await _digest_input(job, step, part, results) for part in parts]
+    keys = [_compute_key(job, step, parents, input_digests)]
     if sources:
-        pairs = zip(parts, words, strict=True)
-        loose = [_ANY_TREE if isinstance(each.source, StepFiles) else word for each, word in pairs]
-        keys.append(_key(job, step, below, loose))
-    return Wanted(step, below, keys, sources)
+        pairs = zip(parts, input_digests, strict=True)
+        fallback_digests = [
+            _ANY_LAYERS if isinstance(part.source, StepFiles) else digest for part, digest in pairs
+        ]
+        keys.append(_compute_key(job, step, parents, fallback_digests))
+    return CacheQuery(step, parents, keys, sources)
 
 
-async def find(job: BuildJob, asked: Wanted) -> StepRecord | None:
-    """Return the layer of an equal step, None if there is none.
+async def find_cached(job: BuildJob, query: CacheQuery) -> StepRecord | None:
+    """Return the cached layer for a step, or None on a cache miss.
 
-    Where a tree that is read was made anew, but holds the same there, the layer is as good.
+    A match on the fallback key is a hit if the files that the step reads from other steps have the
+    same contents as before, even though those steps were rebuilt.
     """
     cache = job.env.cache
-    made = cache.find(asked.keys[0]) or await _imported(job, asked)
-    if made is not None or not asked.sources:
-        return made
-    kin = cache.find(asked.keys[1])
-    if kin is None or not _are_here(job, kin):
+    record = cache.find(query.keys[0]) or await _find_imported(job, query)
+    if record is not None or not query.sources:
+        return record
+    candidate = cache.find(query.keys[1])
+    if candidate is None or not _has_sources(job, candidate):
         return None
-    parts = [each for each in inputs_of(asked.step.action) if isinstance(each.source, StepFiles)]
-    with cache.hold([kin.id, *(layer for tree in kin.sources for layer in tree)]):
-        for part, now, before in zip(parts, asked.sources, kin.sources, strict=True):
-            if now != tuple(before) and await _digest(job, asked.step, part, now) != (
-                await _digest(job, asked.step, part, tuple(before))
-            ):
+    parts = [part for part in inputs_of(query.step.action) if isinstance(part.source, StepFiles)]
+    with cache.hold([candidate.id, *(layer for chain in candidate.sources for layer in chain)]):
+        for part, current, previous in zip(parts, query.sources, candidate.sources, strict=True):
+            if current != tuple(previous) and await _hash_layers(
+                job, query.step, part, current
+            ) != (await _hash_layers(job, query.step, part, tuple(previous))):
                 return None
-        kin = replace(cache.get(kin.id) or kin, keys=[asked.keys[0], *kin.keys])
-        cache.add(kin)
-    return kin
+        candidate = replace(
+            cache.get(candidate.id) or candidate, keys=[query.keys[0], *candidate.keys]
+        )
+        cache.add(candidate)
+    return candidate
 
 
-async def _imported(job: BuildJob, asked: Wanted) -> StepRecord | None:
-    """Return the layer from another machine's cache, None where none has it."""
+async def _find_imported(job: BuildJob, query: CacheQuery) -> StepRecord | None:
+    """Return the step's layer from a `--cache-from` cache, or None if none has it."""
     if job.imported_cache is None:
         return None
-    action = asked.step.action
-    below = () if isinstance(action, CopyFiles) and action.is_link else asked.below
-    return await job.imported_cache.take(asked.keys[0], asked.step.name, below)
+    action = query.step.action
+    parents = () if isinstance(action, CopyFiles) and action.is_link else query.parents
+    return await job.imported_cache.import_layer(query.keys[0], query.step.name, parents)
 
 
-async def _word(
-    job: BuildJob, step: BuildStep, part: CopyPart, trees: Mapping[str, LayerChain]
+async def _digest_input(
+    job: BuildJob, step: BuildStep, part: CopyPart, results: Mapping[str, LayerChain]
 ) -> str:
+    """Return the digest that represents one input in the cache key."""
     match part.source:
         case StepFiles(step=other):
-            return layers_digest(trees[other])
+            return layers_digest(results[other])
         case InlineFiles():
             return inline_digest(part.source)
         case _:
             files = await job.open_source(part.source)
             is_archive = job.options.context_kind is ContextKind.ARCHIVE
             has_owners = is_archive and part.source == LocalFiles(CONTEXT)
-            return await _content(job, step, part, files, with_owners=has_owners)
+            return await _hash_files(job, step, part, files, with_owners=has_owners)
 
 
-async def _digest(job: BuildJob, step: BuildStep, part: CopyPart, tree: LayerChain) -> str:
-    async with view_layers(job.env, tree) as files:
-        return await _content(job, step, part, files, with_owners=True)
+async def _hash_layers(job: BuildJob, step: BuildStep, part: CopyPart, chain: LayerChain) -> str:
+    async with view_layers(job.env, chain) as files:
+        return await _hash_files(job, step, part, files, with_owners=True)
 
 
-async def _content(
+async def _hash_files(
     job: BuildJob, step: BuildStep, part: CopyPart, files: FileTree, *, with_owners: bool
 ) -> str:
     copy = step.action if isinstance(step.action, CopyFiles) else None
@@ -130,16 +136,18 @@ async def _content(
     )
 
 
-def _are_here(job: BuildJob, record: StepRecord) -> bool:
-    """Tell whether the trees that a step once read still are."""
-    layers = [layer for tree in record.sources for layer in tree]
-    has = job.env.images.snapshotter.has_layer
-    return all(map(has, job.env.cache.disk_names(layers)))
+def _has_sources(job: BuildJob, record: StepRecord) -> bool:
+    """Return whether the layers that a cached step read still exist."""
+    layers = [layer for chain in record.sources for layer in chain]
+    has_layer = job.env.images.snapshotter.has_layer
+    return all(map(has_layer, job.env.cache.disk_names(layers)))
 
 
-def _key(job: BuildJob, step: BuildStep, below: LayerChain, words: Sequence[str]) -> str:
+def _compute_key(
+    job: BuildJob, step: BuildStep, parents: LayerChain, input_digests: Sequence[str]
+) -> str:
     options = job.options
-    around = RunEnvironment(
+    environment = RunEnvironment(
         add_hosts=options.add_hosts, network=options.network, hostname=options.hostname
     )
-    return cache_key(below, step.action, words, around)
+    return cache_key(parents, step.action, input_digests, environment)

@@ -9,25 +9,25 @@ from msgspec.structs import replace
 from engine.builder.cache.record import StepRecord
 from engine.builder.env import BuildEnv
 from engine.builder.plan.steps import CopyFiles
-from engine.builder.solver.cache_lookup import Wanted
+from engine.builder.solver.cache_lookup import CacheQuery
 from engine.builder.solver.job import BuildJob
 
 
-async def keep(job: BuildJob, tree_id: str, asked: Wanted) -> StepRecord:
-    """Make a layer of a step's tree and remember it; `write_records` follows, beside other steps.
+async def commit_layer(job: BuildJob, snapshot_id: str, query: CacheQuery) -> StepRecord:
+    """Commit a snapshot as a layer and add its cache record; `write_records` persists it later.
 
     Errors:  NoSpaceLeft, Internal.
     """
     layer_id = f"sha256:{secrets.token_hex(32)}"
-    await job.env.snapshotter.commit(tree_id, layer_id)
-    action, now = asked.step.action, job.now_ns()
-    stands_alone = isinstance(action, CopyFiles) and action.is_link
+    await job.env.snapshotter.commit(snapshot_id, layer_id)
+    action, now = query.step.action, job.now_ns()
+    is_linked = isinstance(action, CopyFiles) and action.is_link
     record = StepRecord(
         id=layer_id,
-        name=asked.step.name,
-        keys=asked.keys,
-        below=[] if stands_alone else list(asked.below),
-        sources=[list(tree) for tree in asked.sources],
+        name=query.step.name,
+        keys=query.keys,
+        below=[] if is_linked else list(query.parents),
+        sources=[list(chain) for chain in query.sources],
         size=-1,
         created_ns=now,
         used_ns=now,
@@ -37,11 +37,11 @@ async def keep(job: BuildJob, tree_id: str, asked: Wanted) -> StepRecord:
 
 
 async def write_records(env: BuildEnv) -> None:
-    """Write what was remembered, with the sizes of new layers. Errors: Internal."""
-    for layer_id in [each.id for each in env.cache.unwritten()]:
+    """Measure the new layers, and persist the unwritten cache records. Errors: Internal."""
+    for layer_id in [unwritten.id for unwritten in env.cache.unwritten()]:
         if (record := env.cache.get(layer_id)) is not None and record.size < 0:
             with env.cache.hold([layer_id]):
                 size = await env.snapshotter.layer_usage(record.disk_name)
-            if (now := env.cache.get(layer_id)) is not None:
-                env.cache.add(replace(now, size=size))
+            if (current := env.cache.get(layer_id)) is not None:
+                env.cache.add(replace(current, size=size))
     await env.cache.write()

@@ -1,4 +1,4 @@
-"""Do what a step says, and make a layer of it."""
+"""Execute a step that is not cached: RUN, COPY, ADD or WORKDIR."""
 
 from __future__ import annotations
 
@@ -11,67 +11,77 @@ from engine.builder.executor.run_step import run_command
 from engine.builder.executor.runc import Output
 from engine.builder.plan.steps import CopyFiles, MakeDirectory, RunCommand, StepFiles, UseImage
 from engine.builder.snapshots.views import view_layers
-from engine.builder.solver.cache_lookup import Wanted
-from engine.builder.solver.commit import keep
+from engine.builder.solver.cache_lookup import CacheQuery
+from engine.builder.solver.commit import commit_layer
 from engine.builder.solver.job import BuildJob
 from process.tasks import run_to_completion
 
 
-async def make_step(
-    job: BuildJob, asked: Wanted, trees: Mapping[str, LayerChain], output: Output
+async def execute_step(
+    job: BuildJob, query: CacheQuery, results: Mapping[str, LayerChain], output: Output
 ) -> StepRecord:
-    """Return the layer that a step makes over the tree below it; a failure leaves nothing.
+    """Execute a step in a new snapshot, and commit it as a layer. A failure discards it.
 
-    Errors:  StepFailed, PathMissing, InvalidArgument, NoSpaceLeft, Internal.
+    Errors:  StepFailed, NoSuchSource, InvalidArgument, NoSpaceLeft, Internal.
     """
-    tree_id = new_id()
+    snapshot_id = new_id()
     try:
-        await _do(job, tree_id, asked, trees, output)
-        return await keep(job, tree_id, asked)
+        await _run_action(job, snapshot_id, query, results, output)
+        return await commit_layer(job, snapshot_id, query)
     except BaseException:
-        await run_to_completion(job.env.snapshotter.discard(tree_id))
+        await run_to_completion(job.env.snapshotter.discard(snapshot_id))
         raise
 
 
-async def _do(
-    job: BuildJob, tree_id: str, asked: Wanted, trees: Mapping[str, LayerChain], output: Output
+async def _run_action(
+    job: BuildJob,
+    snapshot_id: str,
+    query: CacheQuery,
+    results: Mapping[str, LayerChain],
+    output: Output,
 ) -> None:
     env = job.env
-    match asked.step.action:
+    match query.step.action:
         case RunCommand() as command:
-            is_anew = asked.step.ignores_cache
+            no_cache = query.step.ignores_cache
             await run_command(
-                job.executor, tree_id, asked.below, command, trees, output, is_anew=is_anew
+                job.executor,
+                snapshot_id,
+                query.parents,
+                command,
+                results,
+                output,
+                no_cache=no_cache,
             )
         case CopyFiles() as copy:
-            await _copy(job, tree_id, asked.below, copy, trees)
+            await _copy(job, snapshot_id, query.parents, copy, results)
         case MakeDirectory() as directory:
             layer = await env.snapshotter.create_unmounted(
-                tree_id, env.cache.disk_names(asked.below)
+                snapshot_id, env.cache.disk_names(query.parents)
             )
             ids = env.settings.current.id_maps
             await env.files.make_directory(directory, layer, ids)
         case UseImage():
-            raise AssertionError("an image's layers are not to be made")
+            raise AssertionError("a base image is not executed")
 
 
 async def _copy(
     job: BuildJob,
-    tree_id: str,
-    below: LayerChain,
+    snapshot_id: str,
+    parents: LayerChain,
     action: CopyFiles,
-    trees: Mapping[str, LayerChain],
+    results: Mapping[str, LayerChain],
 ) -> None:
     env = job.env
     async with AsyncExitStack() as views:
         sources = [
-            await views.enter_async_context(view_layers(job.env, trees[part.source.step]))
+            await views.enter_async_context(view_layers(job.env, results[part.source.step]))
             if isinstance(part.source, StepFiles)
             else await job.open_source(part.source)
             for part in action.parts
         ]
         await views.enter_async_context(env.running_steps.slots)
         layer = await env.snapshotter.create_unmounted(
-            tree_id, () if action.is_link else env.cache.disk_names(below)
+            snapshot_id, () if action.is_link else env.cache.disk_names(parents)
         )
         await env.files.copy(sources, action, layer, env.settings.current.id_maps)

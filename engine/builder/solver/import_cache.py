@@ -1,4 +1,4 @@
-"""Take the layers of steps from caches elsewhere, or in images here (`--cache-from`)."""
+"""Import layers from external caches (`--cache-from`): registries, directories and images."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from api.references import parse_normalized
 from engine.builder.cache.core.manifest import (
     CACHE_CONFIG,
     MAX_CACHE_BYTES,
-    SharedStep,
-    inline_of,
-    read_cache,
+    ExportedStep,
+    get_inline_cache,
+    parse_cache_config,
 )
 from engine.builder.cache.record import StepRecord
 from engine.builder.client import BuildClient
@@ -36,51 +36,51 @@ from engine.images.release import release
 
 
 @dataclass(frozen=True, slots=True)
-class _Offer:
-    """A step's layer that can be had, and where."""
+class _ImportedLayer:
+    """A layer that an imported cache contains, and its location."""
 
-    step: SharedStep
-    place: RemoteBlobStore
+    step: ExportedStep
+    store: RemoteBlobStore
     blob: Descriptor
 
 
 class ImportedCache:
-    """What the caches of one build offer; one that cannot be read offers nothing."""
+    """The caches that one build imports. An unreadable cache counts as empty."""
 
     def __init__(self, env: BuildEnv, client: BuildClient, journal: ProgressJournal) -> None:
         self._env = env
         self._images = env.images
         self._client = client
         self._journal = journal
-        self._offers: dict[str, _Offer] = {}
+        self._layers: dict[str, _ImportedLayer] = {}
 
     async def load(self, entries: Sequence[CacheEntry]) -> None:
-        """Read what caches there are; clients see what is wrong with one."""
-        await asyncio.gather(*(self._load(each) for each in entries))
+        """Read the cache manifests. Failures are reported as progress, and do not fail the build."""
+        await asyncio.gather(*(self._load(entry) for entry in entries))
 
-    async def take(self, key: str, name: str, below: Sequence[str]) -> StepRecord | None:
-        """Fetch the layer of a step with this cache key, and remember it; None if none is offered.
+    async def import_layer(self, key: str, name: str, parents: Sequence[str]) -> StepRecord | None:
+        """Fetch the layer with this cache key and add it to the local cache; None on a miss.
 
-        It must stand on the same layers as where it was made.
+        Its parent layers must be the same as when it was built.
         """
-        offer = self._offers.get(key)
-        chains = self._chains(below)
-        if offer is None or list(below) != offer.step.below or chains is None:
+        imported = self._layers.get(key)
+        chains = self._get_chain_ids(parents)
+        if imported is None or list(parents) != imported.step.below or chains is None:
             return None
-        shown = f"importing layer of {name}"
-        news = Vertex(id=vertex_id(f"{shown} {key}"), name=shown)
+        title = f"importing layer of {name}"
+        vertex = Vertex(id=vertex_id(f"{title} {key}"), name=title)
         try:
-            with report_step(self._journal, self._images.clock.now_ns, news):
-                return await self._fetch(offer, below, chains, news.id)
+            with report_step(self._journal, self._images.clock.now_ns, vertex):
+                return await self._fetch(imported, parents, chains, vertex.id)
         except SkepError:
-            return None  # the client was told; the step can be made here
+            return None  # the failure was reported, and the step can still be executed
 
     async def _load(self, entry: CacheEntry) -> None:
-        where = entry.attributes.get("ref") or entry.attributes.get("src") or entry.kind
-        name = f"importing cache manifest from {where}"
-        news = Vertex(id=vertex_id(name), name=name)
+        location = entry.attributes.get("ref") or entry.attributes.get("src") or entry.kind
+        name = f"importing cache manifest from {location}"
+        vertex = Vertex(id=vertex_id(name), name=name)
         try:
-            with report_step(self._journal, self._images.clock.now_ns, news):
+            with report_step(self._journal, self._images.clock.now_ns, vertex):
                 await self._read(entry)
         except SkepError:
             return
@@ -98,67 +98,69 @@ class ImportedCache:
                 else:
                     await self._read_image(RemoteBlobStore(self._images, reference), image)
             case "local":
-                store = f"local:{entry.attributes.get('src', '')}"
+                store_name = f"local:{entry.attributes.get('src', '')}"
                 digest = entry.attributes.get("digest", "")
                 await self._read_manifest(
-                    open_client_store(self._images, self._client, store, digest)
+                    open_client_store(self._images, self._client, store_name, digest)
                 )
             case _:
                 raise Unsupported(f"cache of type {entry.kind[:64]!r} cannot be imported")
 
-    async def _read_image(self, place: RemoteBlobStore, image: ImageRecord) -> None:
-        """Read the cache that an image brought here."""
+    async def _read_image(self, store: RemoteBlobStore, image: ImageRecord) -> None:
+        """Read the inline cache of a local image."""
         config = await asyncio.to_thread(self._images.blobs.read, image.id)
         blobs = [
-            Descriptor(digest=each, size=self._images.blobs.size(each))
-            for each in image.layer_digests
+            Descriptor(digest=digest, size=self._images.blobs.size(digest))
+            for digest in image.layer_digests
         ]
-        self._take(place, inline_of(config), blobs)
+        self._add_layers(store, get_inline_cache(config), blobs)
 
-    async def _read_manifest(self, place: RemoteBlobStore) -> None:
-        """Read a cache, or that of an image, where it is."""
-        manifest = await place.fetch_manifest(self._images.platform)
-        config = await place.fetch_blob(manifest.config, MAX_CACHE_BYTES)
-        is_alone = manifest.config.mediaType == CACHE_CONFIG
-        self._take(place, config if is_alone else inline_of(config), manifest.layers)
+    async def _read_manifest(self, store: RemoteBlobStore) -> None:
+        """Read a remote cache manifest, or the inline cache of a remote image."""
+        manifest = await store.fetch_manifest(self._images.platform)
+        config = await store.fetch_blob(manifest.config, MAX_CACHE_BYTES)
+        is_standalone = manifest.config.mediaType == CACHE_CONFIG
+        self._add_layers(
+            store, config if is_standalone else get_inline_cache(config), manifest.layers
+        )
 
-    def _take(
-        self, place: RemoteBlobStore, cache: bytes | None, blobs: Sequence[Descriptor]
+    def _add_layers(
+        self, store: RemoteBlobStore, cache: bytes | None, blobs: Sequence[Descriptor]
     ) -> None:
         if cache is None:
-            raise InvalidArgument(f"{place.reference.familiar} has no build cache")
-        for key, (step, layer) in read_cache(cache).items():
+            raise InvalidArgument(f"{store.reference.familiar} has no build cache")
+        for key, (step, layer) in parse_cache_config(cache).items():
             if 0 <= layer < len(blobs):
-                self._offers.setdefault(key, _Offer(step, place, blobs[layer]))
+                self._layers.setdefault(key, _ImportedLayer(step, store, blobs[layer]))
 
-    def _chains(self, below: Sequence[str]) -> list[str] | None:
-        """Return the chain ids of layers, None where one was never part of an image."""
-        records = [self._env.cache.get(each) for each in below]
+    def _get_chain_ids(self, parents: Sequence[str]) -> list[str] | None:
+        """Return the layers' chain IDs, or None if a layer has never been part of an image."""
+        records = [self._env.cache.get(layer) for layer in parents]
         chains = [
             record.chain_id if record else layer
-            for record, layer in zip(records, below, strict=True)
+            for record, layer in zip(records, parents, strict=True)
         ]
         return chains if all(chains) else None
 
     async def _fetch(
-        self, offer: _Offer, below: Sequence[str], chains: Sequence[str], step: str
+        self, imported: _ImportedLayer, parents: Sequence[str], chains: Sequence[str], step: str
     ) -> StepRecord:
-        images, shared = self._images, offer.step
+        images, exported = self._images, imported.step
         parent = chains[-1] if chains else None
-        chain = chain_id(parent, shared.diff_id)
+        chain = chain_id(parent, exported.diff_id)
         plan = LayerPlan(
-            blob=offer.blob, diff_id=shared.diff_id, chain_id=chain, parent=parent,
+            blob=imported.blob, diff_id=exported.diff_id, chain_id=chain, parent=parent,
             unpacked=False, fetched=False,
         )  # fmt: skip
-        shown = PullProgress(self._journal, images.clock.now_ns, step)
-        with images.store.holding([offer.blob.digest, chain, *chains]):
-            layer = await offer.place.fetch_layer(plan, shown)
+        progress = PullProgress(self._journal, images.clock.now_ns, step)
+        with images.store.holding([imported.blob.digest, chain, *chains]):
+            layer = await imported.store.fetch_layer(plan, progress)
             now = images.clock.now_ns()
             record = StepRecord(
-                id=shared.id, name=shared.name, keys=shared.keys, below=list(below),
-                sources=shared.sources, size=layer.size, created_ns=shared.created_ns, used_ns=now,
+                id=exported.id, name=exported.name, keys=exported.keys, below=list(parents),
+                sources=exported.sources, size=layer.size, created_ns=exported.created_ns, used_ns=now,
                 diff_id=layer.diff_id, chain_id=layer.chain_id,
             )  # fmt: skip
             self._env.cache.add(record)
-        await release(images, [offer.blob.digest], [])
+        await release(images, [imported.blob.digest], [])
         return record

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.executor.executor import RunExecutor, start_executor
-from engine.builder.executor.limits import in_time
+from engine.builder.executor.limits import limit_duration
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import Source
@@ -49,11 +49,11 @@ async def start_job(
     Errors:  InvalidArgument (limits, extra hosts), Forbidden (a missing entitlement),
              Expired (the build timeout).
     """
-    with env.running_steps.counting():
+    with env.running_steps.track_build():
         async with start_executor(env, options, client, open_source) as executor:
             job = BuildJob(env, options, journal, executor, open_source, imported_cache)
             try:
-                async with in_time(env):
+                async with limit_duration(env):
                     yield job
             finally:
                 env.cache.release(job.used_layers)

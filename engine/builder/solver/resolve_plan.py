@@ -1,4 +1,4 @@
-"""Plan a build, with the images that it turns out to stand on."""
+"""Plan a build, resolving base images as the planner requests them."""
 
 from __future__ import annotations
 
@@ -18,48 +18,52 @@ from engine.builder.progress.journal import ProgressJournal
 from engine.builder.sources.base_images import BaseImages
 from engine.builder.sources.read_dockerfile import BuildDefinition
 
-Outcome = TypeVar("Outcome")
+T = TypeVar("Outcome")
 
-CHECKS = "BUILDKIT_DOCKERFILE_CHECK"
-"""The build argument that chooses the checks, in place of the Dockerfile's own line."""
-_QUOTED_BYTES = 4 << 20
+CHECK_ARG = "BUILDKIT_DOCKERFILE_CHECK"
+"""The build arg that configures the build checks; it overrides the `# check=` directive."""
+_MAX_QUOTED_BYTES = 4 << 20
 
 
-async def with_images(
-    images: BaseImages, plan: Callable[[Mapping[ImageRequest, BaseImage]], Outcome | MissingImages]
-) -> Outcome:
-    """Return what a function makes of a Dockerfile, asked until no image is missing.
+async def plan_with_images(
+    images: BaseImages, plan: Callable[[Mapping[ImageRequest, BaseImage]], T | MissingImages]
+) -> T:
+    """Call `plan` repeatedly, resolving the images that it reports missing, until it succeeds.
 
-    The function runs in a thread.
+    `plan` runs in a thread.
 
-    Errors:  those of the function, and of `BaseImages.resolve`.
+    Errors:  those of `plan` and of `BaseImages.resolve`.
     """
-    while isinstance(found := await asyncio.to_thread(plan, dict(images.resolved)), MissingImages):
-        await images.resolve(found.requests)
-    return found
+    while isinstance(result := await asyncio.to_thread(plan, dict(images.resolved)), MissingImages):
+        await images.resolve(result.requests)
+    return result
 
 
-async def checked_plan(
+async def resolve_plan(
     definition: BuildDefinition, options: BuildOptions, images: BaseImages, linter: Linter
 ) -> BuildPlan:
-    """Return a build's plan; the build checks add what they find.
+    """Plan a build, and collect the warnings of the build checks.
 
     Errors:  DockerfileError, and those of `BaseImages.resolve`.
     """
     dockerfile = definition.dockerfile
-    ignored = await asyncio.to_thread(PathPatterns, definition.ignored)
+    ignore_patterns = await asyncio.to_thread(PathPatterns, definition.ignored)
     await asyncio.to_thread(check_dockerfile, dockerfile, linter)
-    return await with_images(
+    return await plan_with_images(
         images,
-        lambda found: plan_build(dockerfile, options, found, images.platform, linter, ignored),
+        lambda base_images: plan_build(
+            dockerfile, options, base_images, images.platform, linter, ignore_patterns
+        ),
     )
 
 
-def tell_findings(linter: Linter, definition: BuildDefinition, journal: ProgressJournal) -> None:
-    """Show the findings to the client. Errors: DockerfileError, if they are to fail the build."""
+def report_lint_warnings(
+    linter: Linter, definition: BuildDefinition, journal: ProgressJournal
+) -> None:
+    """Send the lint warnings to the client. Errors: DockerfileError, if they fail the build."""
     for number, finding in enumerate(linter.warnings, 1):
         news = to_vertex_warning(finding, definition.dockerfile, definition.step)
         # Each warning carries the whole Dockerfile, for the client to quote.
-        is_quoted = number * len(news.source) <= _QUOTED_BYTES
+        is_quoted = number * len(news.source) <= _MAX_QUOTED_BYTES
         journal.add(news if is_quoted else replace(news, source=b"", lines=()))
     linter.raise_if_error(definition.dockerfile)

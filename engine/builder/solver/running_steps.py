@@ -1,4 +1,4 @@
-"""Steps that run now: equal ones run once, for all builds that want their result."""
+"""Deduplicate running steps: identical steps run once, for all builds that need them."""
 
 from __future__ import annotations
 
@@ -12,85 +12,89 @@ from engine.builder.cache.record import StepRecord
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.executor.runc import Output
 
-_SHOWN_BYTES = 2 << 20
-_LEAST_SLOTS = 4
+_MAX_BACKLOG_BYTES = 2 << 20
+_MIN_SLOTS = 4
 
 
 @dataclass(slots=True)
-class _Running:
-    """A step at work; `outcome` stays None where it was given up."""
+class _RunningStep:
+    """A running step. `outcome` stays None if it is cancelled or fails for its own build only."""
 
-    ended: asyncio.Event = field(default_factory=asyncio.Event)
+    finished: asyncio.Event = field(default_factory=asyncio.Event)
     outcome: StepRecord | StepFailed | None = None
-    readers: list[Output] = field(default_factory=list)
-    printed: list[tuple[int, bytes]] = field(default_factory=list)
-    size: int = 0
+    subscribers: list[Output] = field(default_factory=list)
+    backlog: list[tuple[int, bytes]] = field(default_factory=list)
+    backlog_bytes: int = 0
 
-    def tell(self, stream: int, content: bytes) -> None:
-        """Hand output to all who wait, and keep it for those who come later."""
-        if self.size < _SHOWN_BYTES:
-            self.size += len(content)
-            self.printed.append((stream, content))
-        for reader in self.readers:
-            reader(stream, content)
+    def broadcast(self, stream: int, content: bytes) -> None:
+        """Send output to all waiting builds, and buffer it for builds that join later."""
+        if self.backlog_bytes < _MAX_BACKLOG_BYTES:
+            self.backlog_bytes += len(content)
+            self.backlog.append((stream, content))
+        for subscriber in self.subscribers:
+            subscriber(stream, content)
 
 
 class RunningSteps:
-    """By cache key. `slots` bounds how many commands run at a time, in all builds."""
+    """The running steps by cache key, and the running builds.
+
+    `slots` limits how many steps run concurrently, across all builds.
+    """
 
     def __init__(self, cpus: int) -> None:
-        self._running: dict[str, _Running] = {}
-        self.slots = asyncio.Semaphore(max(_LEAST_SLOTS, 2 * cpus))
+        self._running: dict[str, _RunningStep] = {}
+        self.slots = asyncio.Semaphore(max(_MIN_SLOTS, 2 * cpus))
         self._builds: dict[asyncio.Event, asyncio.Task[Any]] = {}
 
     @contextmanager
-    def counting(self) -> Iterator[None]:
-        """Have `close` cancel the task, and wait for the end of the block."""
+    def track_build(self) -> Iterator[None]:
+        """Register the current task as a build, so that `close` cancels it and waits for the block."""
         task = asyncio.current_task()
         assert task is not None
-        ended = asyncio.Event()
-        self._builds[ended] = task
+        finished = asyncio.Event()
+        self._builds[finished] = task
         try:
             yield
         finally:
-            del self._builds[ended]
-            ended.set()
+            del self._builds[finished]
+            finished.set()
 
     async def close(self) -> None:
-        """Cancel all builds, and return when they have cleaned up."""
+        """Cancel all builds, and wait until they have cleaned up."""
         builds = dict(self._builds)
         for task in builds.values():
             task.cancel()
-        for ended in builds:
-            await ended.wait()
+        for finished in builds:
+            await finished.wait()
 
-    async def share(
+    async def run_once(
         self, key: str, work: Callable[[Output], Awaitable[StepRecord]], output: Output
     ) -> StepRecord:
-        """Return what a step makes, by this caller's work or that of another who came first.
+        """Run `work`, or wait for the result of a running step with the same key.
 
-        A build that ends early gives its steps up; then the next one that waits does the work.
-        Errors:  StepFailed, to all who wait; others to the worker alone.
+        If the build that runs the step is cancelled, the next waiting build takes over.
+
+        Errors:  StepFailed is raised in all waiting builds, other errors only in the running one.
         """
         while (running := self._running.get(key)) is not None:
-            for stream, content in running.printed:
+            for stream, content in running.backlog:
                 output(stream, content)
-            running.readers.append(output)
+            running.subscribers.append(output)
             try:
-                await running.ended.wait()
+                await running.finished.wait()
             finally:
-                running.readers.remove(output)
+                running.subscribers.remove(output)
             if isinstance(running.outcome, StepFailed):
                 raise running.outcome
             if running.outcome is not None:
                 return running.outcome
-        running = self._running[key] = _Running(readers=[output])
+        running = self._running[key] = _RunningStep(subscribers=[output])
         try:
-            made = running.outcome = await work(running.tell)
+            record = running.outcome = await work(running.broadcast)
         except StepFailed as error:
             running.outcome = error
             raise
         finally:
             del self._running[key]
-            running.ended.set()
-        return made
+            running.finished.set()
+        return record

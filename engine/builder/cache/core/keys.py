@@ -1,7 +1,7 @@
-"""Cache keys: digests of what a step does and reads. Equal keys mean equal results.
+"""Cache keys: digests of a step's action and inputs. Equal keys mean equal results.
 
-What a step reads is told by `reads`, a word for each source in order: the digest of what is read,
-or `layers_digest` for the tree of another step, which names it without a look at its files.
+Each input is represented by one digest: the content hash of the files that are read, or
+`layers_digest` for another step's result, which identifies it without reading its files.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from engine.builder.plan.steps import (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunEnvironment:
-    """What all commands of a build find around them: hosts (name, address), network, host name."""
+    """Build options that affect every RUN step: extra hosts (name, address), network, hostname."""
 
     add_hosts: tuple[tuple[str, str], ...] = ()
     network: str = ""
@@ -34,7 +34,7 @@ class RunEnvironment:
 
 
 def inputs_of(action: Action) -> tuple[CopyPart, ...]:
-    """Return what an action reads beside its own tree, in the order of `reads`."""
+    """Return the files that an action reads besides its own rootfs, in cache key order."""
     match action:
         case CopyFiles(parts=parts):
             return parts
@@ -48,9 +48,9 @@ def inputs_of(action: Action) -> tuple[CopyPart, ...]:
             return ()
 
 
-def layers_digest(tree: Sequence[str]) -> str:
-    """Return the name of a tree: of all its layers, base first."""
-    return _digest("tree", tuple(tree))
+def layers_digest(chain: Sequence[str]) -> str:
+    """Return the digest that identifies a layer chain, given base first."""
+    return _digest("tree", tuple(chain))
 
 
 def inline_digest(source: InlineFiles) -> str:
@@ -59,23 +59,27 @@ def inline_digest(source: InlineFiles) -> str:
 
 
 def cache_key(
-    tree: Sequence[str], action: Action, reads: Sequence[str], surroundings: RunEnvironment
+    parents: Sequence[str],
+    action: Action,
+    input_digests: Sequence[str],
+    environment: RunEnvironment,
 ) -> str:
-    """Return the key of an action on a tree.
+    """Return the cache key of an action that runs on top of `parents`.
 
-    Values of secrets and the client's proxies do not count, nor do limits of memory and time. What
-    `COPY --link` makes stands alone, so the tree below it does not count either.
+    Secret values, the client's proxy variables, and memory and time limits are not part of the key.
+    `COPY --link` produces an independent layer, so its parents are not part of its key either.
     """
-    below = () if isinstance(action, CopyFiles) and action.is_link else tuple(tree)
+    base = () if isinstance(action, CopyFiles) and action.is_link else tuple(parents)
     match action:
         case RunCommand():
-            mounts = tuple(replace(each, source=None) for each in action.mounts)
-            what: Any = replace(action, mounts=mounts, proxies=()), surroundings
+            mounts = tuple(replace(mount, source=None) for mount in action.mounts)
+            definition: Any = replace(action, mounts=mounts, proxies=()), environment
         case CopyFiles():
-            what = replace(action, parts=()), [part.paths for part in action.parts]
+            definition = replace(action, parts=()), [part.paths for part in action.parts]
         case UseImage() | MakeDirectory():
-            what = action
-    return _digest(type(action).__name__, below, what, tuple(reads))
+            definition = action
+    # Keys are stored and exported: renaming an action's class or fields invalidates all caches.
+    return _digest(type(action).__name__, base, definition, tuple(input_digests))
 
 
 def _digest(*parts: Any) -> str:

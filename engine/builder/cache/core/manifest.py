@@ -1,9 +1,9 @@
-"""Build caches that registries hold, in the envelope of BuildKit's.
+"""The format of exported caches: BuildKit's cache config, with Skep's own records.
 
-An image carries one in its configuration, beside the layers that it speaks of ("inline"); others
-are manifests of their own, with a configuration of BuildKit's type. What a step is found by is
-Skep's own: BuildKit's keys are digests of its inner graph, which no documentation describes. So
-BuildKit passes over these records, and Skep over BuildKit's.
+An inline cache is stored in an image's config and refers to that image's layers. Other caches are
+manifests whose config has BuildKit's media type. The keys are Skep's own, because BuildKit's are
+undocumented digests of its internal graph. So BuildKit and Skep ignore each other's records.
+
 Source:  BuildKit's description of the distributable build cache, version 0.
 """
 
@@ -19,11 +19,11 @@ from api.errors import InvalidArgument
 CACHE_CONFIG = "application/vnd.buildkit.cacheconfig.v0"
 MAX_CACHE_BYTES = 32 << 20
 
-_INLINE = "moby.buildkit.cache.v0"
+_INLINE_FIELD = "moby.buildkit.cache.v0"
 
 
-class SharedStep(Struct, frozen=True, kw_only=True):
-    """A step's layer as the build cache knows it: see `StepRecord`. `diff_id` is of its content."""
+class ExportedStep(Struct, frozen=True, kw_only=True):
+    """The exported form of a `StepRecord`. `diff_id` is the digest of the layer's content."""
 
     id: str
     name: str = ""
@@ -34,74 +34,74 @@ class SharedStep(Struct, frozen=True, kw_only=True):
     diff_id: str = ""
 
 
-class LayerUse(Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """Which of the layers a record means."""
+class LayerRef(Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """A reference to a layer, by its index in the cache config."""
 
     layer: int
 
 
 class CacheRecord(Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """What BuildKit finds a result by, and ours beside it."""
+    """A record in BuildKit's format, with Skep's data in an extra field."""
 
     digest: str
-    layers: list[LayerUse] = field(default_factory=list)
-    skep: SharedStep | None = None
+    layers: list[LayerRef] = field(default_factory=list)
+    skep: ExportedStep | None = None
 
 
 class CacheLayer(Struct, frozen=True, kw_only=True):
-    """A blob, and the number of the layer below it, -1 for none."""
+    """A layer's blob, and the index of its parent layer, -1 for none."""
 
     blob: str
     parent: int = -1
 
 
 class CacheConfig(Struct, frozen=True, kw_only=True):
-    """A whole cache."""
+    """The config document of an exported cache."""
 
     layers: list[CacheLayer] = field(default_factory=list)
     records: list[CacheRecord] = field(default_factory=list)
 
 
-def make_cache(steps: list[tuple[SharedStep, int]], blobs: list[str]) -> CacheConfig:
-    """Return a cache of steps, each with the number of its layer's blob."""
+def create_cache_config(steps: list[tuple[ExportedStep, int]], blobs: list[str]) -> CacheConfig:
+    """Return the cache config for the steps, each given with the index of its layer's blob."""
     return CacheConfig(
-        layers=[CacheLayer(blob=blob, parent=number - 1) for number, blob in enumerate(blobs)],
+        layers=[CacheLayer(blob=blob, parent=index - 1) for index, blob in enumerate(blobs)],
         records=[
-            CacheRecord(digest=step.keys[0], layers=[LayerUse(layer=number)], skep=step)
-            for step, number in steps
+            CacheRecord(digest=step.keys[0], layers=[LayerRef(layer=index)], skep=step)
+            for step, index in steps
             if step.keys
         ],
     )
 
 
-def read_cache(document: bytes) -> dict[str, tuple[SharedStep, int]]:
-    """Return a cache's steps by their exact keys, with the numbers of their layers.
+def parse_cache_config(document: bytes) -> dict[str, tuple[ExportedStep, int]]:
+    """Parse a cache config; return its steps by exact key, with their layer indexes.
 
     Errors:  InvalidArgument.
     """
     try:
-        found = msgspec.json.decode(document, type=CacheConfig)
+        config = msgspec.json.decode(document, type=CacheConfig)
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"malformed build cache: {error}") from error
     return {
-        each.skep.keys[0]: (each.skep, each.layers[0].layer)
-        for each in found.records
-        if each.skep is not None and each.skep.keys and each.layers
+        record.skep.keys[0]: (record.skep, record.layers[0].layer)
+        for record in config.records
+        if record.skep is not None and record.skep.keys and record.layers
     }
 
 
-def with_inline(config: bytes, cache: CacheConfig) -> bytes:
-    """Return an image's configuration with a cache in it."""
+def add_inline_cache(config: bytes, cache: CacheConfig) -> bytes:
+    """Return an image config with an inline cache added."""
     document = msgspec.json.decode(config, type=dict[str, msgspec.Raw])
     text = base64.b64encode(msgspec.json.encode(cache)).decode()
-    document[_INLINE] = msgspec.Raw(msgspec.json.encode(text))
+    document[_INLINE_FIELD] = msgspec.Raw(msgspec.json.encode(text))
     return msgspec.json.encode(document, order="sorted")
 
 
-def inline_of(config: bytes) -> bytes | None:
-    """Return the cache in an image's configuration, None without one. Errors: InvalidArgument."""
+def get_inline_cache(config: bytes) -> bytes | None:
+    """Return an image config's inline cache, or None if it has none. Errors: InvalidArgument."""
     try:
-        found = msgspec.json.decode(config, type=dict[str, msgspec.Raw]).get(_INLINE)
-        return None if found is None else msgspec.json.decode(found, type=bytes)
+        encoded = msgspec.json.decode(config, type=dict[str, msgspec.Raw]).get(_INLINE_FIELD)
+        return None if encoded is None else msgspec.json.decode(encoded, type=bytes)
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"malformed build cache in an image: {error}") from error

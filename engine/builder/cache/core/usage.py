@@ -1,4 +1,4 @@
-"""What the build cache takes of the disk, and which of it goes when space is wanted."""
+"""Cache usage entries, and the rules that select entries for pruning."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from api.errors import InvalidArgument
 
 REGULAR = "regular"  # a step's layer
 CACHE_MOUNT = "exec.cachemount"
-LOCAL_FILES = "source.local"  # the copy of a client's folder
+LOCAL_FILES = "source.local"  # the copy of a client's local directory
 DIRECTORY_KINDS = frozenset({CACHE_MOUNT, LOCAL_FILES})
 
-_FLAGS = ("inuse", "shared", "private", "mutable", "immutable")
-_TEXTS = ("id", "parent", "parents", "type", "description")
+_FLAG_FILTERS = ("inuse", "shared", "private", "mutable", "immutable")
+_TEXT_FILTERS = ("id", "parent", "parents", "type", "description")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CacheUsage:
-    """An entry of the build cache, as disk usage shows it; `size` in bytes, times are nanoseconds.
+    """A cache entry as `docker buildx du` lists it. `size` is in bytes.
 
-    One that is shared belongs to an image too: without it no space is won. Entries stand on their
-    `parents`, and go before them.
+    A shared entry also belongs to an image, so pruning it frees no space. An entry depends on its
+    `parents`, and is pruned before them.
     """
 
     id: str
@@ -39,18 +39,18 @@ class CacheUsage:
 
     @property
     def is_mutable(self) -> bool:
-        """Tell whether builds go on writing to it."""
+        """Whether later builds write to the entry."""
         return self.kind in DIRECTORY_KINDS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PruneRule:
-    """What may go, and how much shall stay; 0 is no limit.
+    """Selects the entries to prune, and how much to keep. A limit of 0 is unset.
 
-    `filters` are texts by name, one of each name must fit. `all` takes what images share as well.
-    Entries used within `keep_ns` stay. `reserved_bytes` are never taken; above them entries go
-    until at most `max_used_bytes` are used and `min_free_bytes` of the disk are free. Without any
-    of the three everything goes.
+    An entry must match one value of each of the `filters`. `all` includes entries that images
+    share. Entries used within `keep_ns` are kept. Pruning continues until at most `max_used_bytes`
+    are used and `min_free_bytes` of the disk are free, but never goes below `reserved_bytes`. If
+    none of these three is set, all matching entries are pruned.
     """
 
     filters: Mapping[str, Collection[str]] = field(default_factory=dict)
@@ -62,7 +62,7 @@ class PruneRule:
 
 
 def default_rule(disk_bytes: int) -> PruneRule:
-    """Return the rule for operators who have none: shares of the disk, as BuildKit has them."""
+    """Return the default garbage collection rule: BuildKit's fractions of the disk."""
     return PruneRule(
         reserved_bytes=disk_bytes // 10,
         max_used_bytes=disk_bytes * 6 // 10,
@@ -71,48 +71,48 @@ def default_rule(disk_bytes: int) -> PruneRule:
 
 
 def check_filters(filters: Mapping[str, Collection[str]]) -> None:
-    """Refuse names of filters that there are not. Errors: InvalidArgument."""
+    """Reject unknown filters. Errors: InvalidArgument."""
     for name in filters:
-        if name not in {*_FLAGS, *_TEXTS}:
+        if name not in {*_FLAG_FILTERS, *_TEXT_FILTERS}:
             raise InvalidArgument(f"invalid filter '{name}'")
 
 
 def matches_filters(entry: CacheUsage, filters: Mapping[str, Collection[str]]) -> bool:
-    """Tell whether an entry has one of the values of each filter; a flag without value is true."""
-    return all(_has(entry, name, values) for name, values in filters.items())
+    """Return whether an entry matches a value of each filter. A flag without a value matches."""
+    return all(_matches(entry, name, values) for name, values in filters.items())
 
 
 def plan_prune(
     entries: Sequence[CacheUsage], rule: PruneRule, now_ns: int, free_bytes: int
 ) -> list[CacheUsage]:
-    """Return what goes, in that order: the longest unused first, each after what stands on it."""
-    total = sum(each.size for each in entries if not each.is_shared)
-    kept = _kept_bytes(rule, total, free_bytes)
-    by_id = {each.id: each for each in entries}
-    standing = Counter(parent for each in entries for parent in each.parents)
-    waiting = [(each.used_ns, each.id) for each in entries if not standing[each.id]]
-    heapify(waiting)
-    gone: list[CacheUsage] = []
-    while waiting and (kept is None or total > kept):
-        entry = by_id[heappop(waiting)[1]]
-        if not _may_go(entry, rule, now_ns):
+    """Return the entries to prune, in order: least recently used first, children before parents."""
+    total = sum(entry.size for entry in entries if not entry.is_shared)
+    target_bytes = _compute_target_bytes(rule, total, free_bytes)
+    by_id = {entry.id: entry for entry in entries}
+    child_counts = Counter(parent for entry in entries for parent in entry.parents)
+    leaves = [(entry.used_ns, entry.id) for entry in entries if not child_counts[entry.id]]
+    heapify(leaves)
+    pruned: list[CacheUsage] = []
+    while leaves and (target_bytes is None or total > target_bytes):
+        entry = by_id[heappop(leaves)[1]]
+        if not _may_prune(entry, rule, now_ns):
             continue
-        gone.append(entry)
+        pruned.append(entry)
         total -= 0 if entry.is_shared else entry.size
         for parent in entry.parents:
-            standing[parent] -= 1
-            if not standing[parent] and parent in by_id:
-                heappush(waiting, (by_id[parent].used_ns, parent))
-    return gone
+            child_counts[parent] -= 1
+            if not child_counts[parent] and parent in by_id:
+                heappush(leaves, (by_id[parent].used_ns, parent))
+    return pruned
 
 
 def reclaimed_bytes(entries: Iterable[CacheUsage]) -> int:
-    """Return the space that is won without these entries."""
-    return sum(each.size for each in entries if not each.is_shared)
+    """Return the space that pruning these entries frees."""
+    return sum(entry.size for entry in entries if not entry.is_shared)
 
 
-def _kept_bytes(rule: PruneRule, total: int, free_bytes: int) -> int | None:
-    """Return how much may stay, None where nothing need to."""
+def _compute_target_bytes(rule: PruneRule, total: int, free_bytes: int) -> int | None:
+    """Return how many bytes the cache may keep, or None to prune all matching entries."""
     if not (rule.reserved_bytes or rule.max_used_bytes or rule.min_free_bytes):
         return None
     limits = [rule.max_used_bytes] if rule.max_used_bytes else []
@@ -123,14 +123,14 @@ def _kept_bytes(rule: PruneRule, total: int, free_bytes: int) -> int | None:
     return max(rule.reserved_bytes, min(limits, default=0))
 
 
-def _may_go(entry: CacheUsage, rule: PruneRule, now_ns: int) -> bool:
+def _may_prune(entry: CacheUsage, rule: PruneRule, now_ns: int) -> bool:
     if entry.is_in_use or (entry.is_shared and not rule.all):
         return False
     return now_ns - entry.used_ns >= rule.keep_ns and matches_filters(entry, rule.filters)
 
 
-def _has(entry: CacheUsage, name: str, values: Collection[str]) -> bool:
-    if name in _FLAGS:
+def _matches(entry: CacheUsage, name: str, values: Collection[str]) -> bool:
+    if name in _FLAG_FILTERS:
         flags = {
             "inuse": entry.is_in_use,
             "shared": entry.is_shared,
@@ -138,7 +138,7 @@ def _has(entry: CacheUsage, name: str, values: Collection[str]) -> bool:
             "mutable": entry.is_mutable,
             "immutable": not entry.is_mutable,
         }
-        return not values or any((each in {"", "1", "true"}) == flags[name] for each in values)
+        return not values or any((value in {"", "1", "true"}) == flags[name] for value in values)
     texts = {
         "id": [entry.id],
         "parent": entry.parents,
@@ -147,5 +147,5 @@ def _has(entry: CacheUsage, name: str, values: Collection[str]) -> bool:
         "description": [entry.description],
     }[name]
     if name == "description":
-        return any(each in text for each in values for text in texts)
-    return any(each in texts for each in values)
+        return any(value in text for value in values for text in texts)
+    return any(value in texts for value in values)

@@ -1,4 +1,4 @@
-"""The configuration blob of a built image: its layers, and when each step was made."""
+"""Finalize the config of a built image: its layers, and the timestamps of its history."""
 
 from __future__ import annotations
 
@@ -10,53 +10,54 @@ from engine.core.images.image_config import ConfigRootFS, History, ImageConfigFi
 from engine.core.timestamps import parse_timestamp
 
 
-def finished(
+def finalize_config(
     config: ImageConfigFile,
     diff_ids: Sequence[str],
-    made: Sequence[str],
+    layer_times: Sequence[str],
     epoch: str = "",
 ) -> ImageConfigFile:
-    """Return a planned image's configuration with its layers and times, all as RFC 3339 text.
+    """Return a planned image config with its layers and timestamps, which are RFC 3339 text.
 
-    `made` are the times of the same layers, "" for those of images. Unchanged layers give the same
-    bytes in every build: a step without a layer has the time of the new layer that comes next, else
-    that of the step before. With `epoch` (SOURCE_DATE_EPOCH) nothing is younger than that.
+    `layer_times` are the layers' creation times, "" for those of base images. Unchanged layers give
+    the same config in every build: a history entry without a layer gets the time of the next new
+    layer, or else that of the previous entry. `epoch` (SOURCE_DATE_EPOCH) clamps all times.
+
     Source:  how BuildKit fills in times.
     """
-    history = _with_layer_times(config.history, made)
-    history = _with_other_times(history)
+    history = _fill_layer_times(config.history, layer_times)
+    history = _fill_remaining_times(history)
     if epoch:
         limit = parse_timestamp(epoch)
         history = [
-            replace(each, created=epoch)
-            if not each.created or parse_timestamp(each.created) > limit
-            else each
-            for each in history
+            replace(entry, created=epoch)
+            if not entry.created or parse_timestamp(entry.created) > limit
+            else entry
+            for entry in history
         ]
-    created = epoch or next((each.created for each in reversed(history) if each.created), "")
+    created = epoch or next((entry.created for entry in reversed(history) if entry.created), "")
     return replace(
         config, created=created, rootfs=ConfigRootFS(diff_ids=list(diff_ids)), history=history
     )
 
 
-def _with_layer_times(history: Sequence[History], made: Sequence[str]) -> list[History]:
-    layered = [number for number, each in enumerate(history) if not each.empty_layer]
-    # An image may not tell of all its layers; the last ones are ours.
-    times = dict(zip(reversed(layered), reversed(made), strict=False))
+def _fill_layer_times(history: Sequence[History], layer_times: Sequence[str]) -> list[History]:
+    layer_entries = [index for index, entry in enumerate(history) if not entry.empty_layer]
+    # A base image's history may omit layers, so match from the end, where the new layers are.
+    times = dict(zip(reversed(layer_entries), reversed(layer_times), strict=False))
     return [
-        replace(each, created=each.created or times.get(number, ""))
-        for number, each in enumerate(history)
+        replace(entry, created=entry.created or times.get(index, ""))
+        for index, entry in enumerate(history)
     ]
 
 
-def _with_other_times(history: Sequence[History]) -> list[History]:
-    """Fill in the times that steps without a layer lack."""
-    first_gap = next((n for n, each in enumerate(history) if not each.created), len(history))
-    later = (each.created for each in history[first_gap:] if each.created)
-    earlier = (each.created for each in reversed(history[:first_gap]))
+def _fill_remaining_times(history: Sequence[History]) -> list[History]:
+    """Fill in the times of history entries that have no layer."""
+    first_gap = next((n for n, entry in enumerate(history) if not entry.created), len(history))
+    later = (entry.created for entry in history[first_gap:] if entry.created)
+    earlier = (entry.created for entry in reversed(history[:first_gap]))
     time = next(later, next(earlier, ""))
-    filled = list(history[:first_gap])
-    for each in history[first_gap:]:
-        time = each.created or time
-        filled.append(replace(each, created=time))
-    return filled
+    result = list(history[:first_gap])
+    for entry in history[first_gap:]:
+        time = entry.created or time
+        result.append(replace(entry, created=time))
+    return result

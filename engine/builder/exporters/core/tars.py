@@ -1,22 +1,24 @@
-"""Tars made of tars."""
+"""Concatenate tar streams."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 
-_END = bytes(1024)
+_END_OF_ARCHIVE = bytes(1024)
 
 
-async def joined(tars: Iterable[AsyncGenerator[bytes, None]]) -> AsyncGenerator[bytes, None]:
-    """Yield one tar with the members of all; each of them ends with two blocks of zeros."""
+async def concatenate_tars(
+    tars: Iterable[AsyncGenerator[bytes, None]],
+) -> AsyncGenerator[bytes, None]:
+    """Yield one tar with the members of all `tars`. Each must end with two zero blocks."""
     for tar in tars:
-        kept = b""
+        tail = b""
         async with aclosing(tar) as chunks:
             async for chunk in chunks:
-                kept += chunk
-                if len(kept) > len(_END):
-                    yield kept[: -len(_END)]
-                    kept = kept[-len(_END) :]
-        assert kept == _END, "a tar without an end"
-    yield _END
+                tail += chunk
+                if len(tail) > len(_END_OF_ARCHIVE):
+                    yield tail[: -len(_END_OF_ARCHIVE)]
+                    tail = tail[-len(_END_OF_ARCHIVE) :]
+        assert tail == _END_OF_ARCHIVE, "the tar has no end-of-archive marker"
+    yield _END_OF_ARCHIVE

@@ -38,7 +38,9 @@ async def both(work: Work) -> tuple[list[object], list[bytes]]:
     for number in range(2):
         output = printed[number]
         tasks.append(
-            asyncio.create_task(steps.share("k", work, lambda _, text, to=output: to.extend(text)))
+            asyncio.create_task(
+                steps.run_once("k", work, lambda _, text, to=output: to.extend(text))
+            )
         )
         await asyncio.sleep(0)
     work.may_end.set()
@@ -73,7 +75,7 @@ async def test_other_errors_are_the_workers_alone() -> None:
 async def test_who_waits_takes_over_when_the_worker_is_cancelled() -> None:
     steps, work = RunningSteps(1), Work()
     first, second = (
-        asyncio.create_task(steps.share("k", work, lambda _, __: None)) for _ in range(2)
+        asyncio.create_task(steps.run_once("k", work, lambda _, __: None)) for _ in range(2)
     )
     await asyncio.sleep(0)
 

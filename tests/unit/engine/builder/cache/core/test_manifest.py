@@ -8,29 +8,29 @@ import pytest
 
 from api.errors import InvalidArgument
 from engine.builder.cache.core.manifest import (
-    SharedStep,
-    inline_of,
-    make_cache,
-    read_cache,
-    with_inline,
+    ExportedStep,
+    add_inline_cache,
+    create_cache_config,
+    get_inline_cache,
+    parse_cache_config,
 )
 
-STEP = SharedStep(id="sha256:a", name="[2/2] RUN x", keys=["sha256:k", "sha256:l"], below=["b"])
+STEP = ExportedStep(id="sha256:a", name="[2/2] RUN x", keys=["sha256:k", "sha256:l"], below=["b"])
 
 
 def test_cache_in_an_image_is_read_as_it_was_written() -> None:
-    cache = make_cache([(STEP, 1)], ["sha256:0", "sha256:1"])
+    cache = create_cache_config([(STEP, 1)], ["sha256:0", "sha256:1"])
 
-    config = with_inline(b'{"os":"linux","config":{"Env":null}}', cache)
+    config = add_inline_cache(b'{"os":"linux","config":{"Env":null}}', cache)
 
     assert {"os", "config", "moby.buildkit.cache.v0"} == json.loads(config).keys()
-    found = inline_of(config)
+    found = get_inline_cache(config)
     assert found is not None
-    assert {"sha256:k": (STEP, 1)} == read_cache(found)
+    assert {"sha256:k": (STEP, 1)} == parse_cache_config(found)
 
 
 def test_image_without_a_cache_has_none() -> None:
-    assert inline_of(b'{"os":"linux"}') is None
+    assert get_inline_cache(b'{"os":"linux"}') is None
 
 
 def test_records_of_buildkit_are_passed_over() -> None:
@@ -47,10 +47,10 @@ def test_records_of_buildkit_are_passed_over() -> None:
         ],
     }  # fmt: skip
 
-    assert {} == read_cache(json.dumps(document).encode())
+    assert {} == parse_cache_config(json.dumps(document).encode())
 
 
 @pytest.mark.parametrize("document", [b"", b"[]", b'{"records":[{"skep":1}]}'])
 def test_malformed_cache_is_refused(document: bytes) -> None:
     with pytest.raises(InvalidArgument, match="malformed build cache"):
-        read_cache(document)
+        parse_cache_config(document)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.builder.exporters.core.image_config import finished
+from engine.builder.exporters.core.image_config import finalize_config
 from engine.core.images.image_config import History, ImageConfigFile
 
 BASE, ONE, TWO = "2026-01-01T00:00:00Z", "2026-02-01T00:00:00.5Z", "2026-03-01T00:00:00Z"
@@ -11,7 +11,7 @@ BASE, ONE, TWO = "2026-01-01T00:00:00Z", "2026-02-01T00:00:00.5Z", "2026-03-01T0
 def made(*history: History, times: tuple[str, ...] = (), epoch: str = "") -> ImageConfigFile:
     """Return a configuration with these steps behind a base image's."""
     config = ImageConfigFile(history=[History(created=BASE, created_by="base"), *history])
-    return finished(config, ["d"] * (1 + len(times)), ["", *times], epoch)
+    return finalize_config(config, ["d"] * (1 + len(times)), ["", *times], epoch)
 
 
 def times(config: ImageConfigFile) -> list[str]:
@@ -50,6 +50,6 @@ def test_nothing_is_younger_than_the_epoch_of_the_sources() -> None:
 
 
 def test_an_image_of_nothing_has_no_time() -> None:
-    config = finished(ImageConfigFile(history=[History(empty_layer=True)]), [], [])
+    config = finalize_config(ImageConfigFile(history=[History(empty_layer=True)]), [], [])
 
     assert "" == config.created
