@@ -56,7 +56,7 @@ class StepMounts:
     async def write_secrets(
         self, directory: Path, secrets: Sequence[tuple[bytes, FileAccess]]
     ) -> list[Path]:
-        """Mount a tmpfs on an empty directory and write the secrets there, so none reaches the disk.
+        """Mount a tmpfs on an empty directory and write the secrets there, never to disk.
 
         Returns one path per secret. Errors: Internal.
         """

@@ -97,7 +97,8 @@ async def _lint(
 
 def _format_warnings(warnings: Sequence[LintWarning], filename: str) -> str:
     return "\n".join(
-        f"WARNING: {warning.rule.name} - {warning.rule.url}\n{warning.text}\n{filename}:{warning.lines.first}\n"
+        f"WARNING: {warning.rule.name} - {warning.rule.url}\n"
+        f"{warning.text}\n{filename}:{warning.lines.first}\n"
         for warning in warnings
     )
 

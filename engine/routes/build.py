@@ -1,4 +1,4 @@
-"""Builds over HTTP, for clients without BuildKit."""
+"""The routes of the classic builder, for clients without BuildKit, and cache pruning."""
 
 from __future__ import annotations
 
@@ -10,10 +10,15 @@ from api.http.query import Query
 from api.types.system import BuildPruneReport
 from engine.builder.cache.core.usage import reclaimed_bytes
 from engine.builder.cache.prune import prune
-from engine.builder.classic.build import ClassicOrder, FilesFrom, build_classic
+from engine.builder.classic.build import ClassicBuildSpec, ContextSource, build_classic
 from engine.builder.client import RegistryCredentials
 from engine.core.images.auth import MalformedAuth, auths_from_header
-from engine.routes.build_query import build_exports, build_request, files_from, prune_rule
+from engine.routes.build_query import (
+    parse_build_request,
+    parse_context_source,
+    parse_exporters,
+    parse_prune_rule,
+)
 from engine.routes.envs import BuildKit, Builds
 from engine.routes.progress import ProgressFeed, stream_progress
 
@@ -21,39 +26,39 @@ log = structlog.get_logger(__name__)
 
 router = APIRouter()
 
-_UPLOAD = f"{FilesFrom.OTHER_REQUEST.value}:"
+_UPLOAD_PREFIX = f"{ContextSource.OTHER_REQUEST.value}:"
 
 
 @router.post("/build")
 async def build_image(request: Request, env: Builds, server: BuildKit, query: Query) -> Response:
     """Build an image, or receive the context for a build that another request started."""
     build_id = query.text("buildid")
-    if build_id.startswith(_UPLOAD):
-        name = build_id.removeprefix(_UPLOAD)
-        await while_connected(request, env.active_builds.bring(name, request.stream()))
+    if build_id.startswith(_UPLOAD_PREFIX):
+        target_id = build_id.removeprefix(_UPLOAD_PREFIX)
+        await while_connected(request, env.active_builds.put_context(target_id, request.stream()))
         return Empty(200)
-    order = ClassicOrder(
-        request=build_request(query, env.images.platform),
-        exports=build_exports(query),
-        logins=_logins(request.headers.get("x-registry-config", "")),
+    spec = ClassicBuildSpec(
+        request=parse_build_request(query, env.images.platform),
+        exports=parse_exporters(query),
+        logins=_parse_credentials(request.headers.get("x-registry-config", "")),
         build_id=build_id,
         session=query.text("session"),
-        files=files_from(query),
+        context_source=parse_context_source(query),
         is_quiet=query.boolean("q"),
         wants_trace=query.text("version") == "2",
     )
 
-    async def make(feed: ProgressFeed) -> None:
-        await build_classic(env, server, order, request.stream(), feed)
+    async def run(feed: ProgressFeed) -> None:
+        await build_classic(env, server, spec, request.stream(), feed)
 
-    return StreamAnswer(await while_connected(request, stream_progress(env.clock, make)))
+    return StreamAnswer(await while_connected(request, stream_progress(env.clock, run)))
 
 
 @router.post("/build/prune")
 async def prune_cache(env: Builds, query: Query) -> Answer:
     """Prune the build cache."""
-    gone = await prune(env, prune_rule(query, env.clock.now_ns()))
-    return Answer(BuildPruneReport([each.id for each in gone] or None, reclaimed_bytes(gone)))
+    pruned = await prune(env, parse_prune_rule(query, env.clock.now_ns()))
+    return Answer(BuildPruneReport([entry.id for entry in pruned] or None, reclaimed_bytes(pruned)))
 
 
 @router.post("/build/cancel")
@@ -63,10 +68,10 @@ async def cancel_build(env: Builds, query: Query) -> Empty:
     return Empty(200)
 
 
-def _logins(header: str) -> dict[str, RegistryCredentials]:
-    """Return logins by registry; a malformed header has none, as in Docker."""
+def _parse_credentials(header: str) -> dict[str, RegistryCredentials]:
+    """Return credentials by registry. A malformed header is ignored, as in Docker."""
     try:
-        found = auths_from_header(header)
+        auths = auths_from_header(header)
     except MalformedAuth as error:
         log.warning("registry.malformed_credentials_ignored", reason=error.message)
         return {}
@@ -74,5 +79,5 @@ def _logins(header: str) -> dict[str, RegistryCredentials]:
         domain: RegistryCredentials(auth.username, auth.password)
         if auth.username
         else RegistryCredentials("", auth.identitytoken)
-        for domain, auth in found.items()
+        for domain, auth in auths.items()
     }

@@ -1,4 +1,4 @@
-"""BuildKit's protocol: connections that begin as HTTP/1.1 and continue as HTTP/2."""
+"""The routes of BuildKit's protocol, which upgrade an HTTP/1.1 connection to HTTP/2."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ router = APIRouter()
 
 @router.post("/grpc")
 async def serve_calls(request: Request, server: BuildKit) -> Response:
-    """Answer calls about builds: 400 if the client requests no upgrade."""
+    """Serve BuildKit's gRPC services. Responds with 400 without an upgrade request."""
     _check_upgrade(request)
 
     async def serve(duplex: Duplex) -> None:
@@ -29,9 +29,9 @@ async def serve_calls(request: Request, server: BuildKit) -> Response:
 
 @router.post("/session")
 async def attend_session(request: Request, server: BuildKit) -> Response:
-    """Accept a connection on which the client answers calls: 400 if it requests no upgrade."""
+    """Accept a session, on which the client is the gRPC server; 400 without an upgrade."""
     _check_upgrade(request)
-    return Upgraded(partial(server.attend, headers=request.headers.items()), protocol="h2c")
+    return Upgraded(partial(server.serve_session, headers=request.headers.items()), protocol="h2c")
 
 
 def _check_upgrade(request: Request) -> None:

@@ -12,7 +12,7 @@ from api.http.hijack import connection_of
 
 @contextmanager
 def count_buildkit_connection(request: Request) -> Iterator[None]:
-    """Count a connection for BuildKit's calls as open while the block runs."""
+    """Count a BuildKit gRPC connection as open while the block runs."""
     request.app.state.buildkit_connections = _buildkit_connections(request) + 1
     try:
         yield
@@ -23,8 +23,8 @@ def count_buildkit_connection(request: Request) -> Iterator[None]:
 def is_from_buildx(request: Request) -> bool:
     """Return whether a request comes from buildx, or from compose, which contains it.
 
-    A local client is known by its program's name. Behind ssh, TCP or a proxy, buildx is a traced
-    client that has opened a BuildKit connection before.
+    A local client is recognized by its process name. Behind ssh, TCP or a proxy, buildx is
+    recognized by its tracing header while a BuildKit connection is open.
     """
     if "traceparent" in request.headers and _buildkit_connections(request) > 0:
         return True

@@ -1,6 +1,6 @@
-"""`POST /build` as docker-py and the docker command without BuildKit use it; the builder is a fake.
+"""`POST /build`, as docker-py and the docker CLI without BuildKit use it, with a fake builder.
 
-Source:  Engine API 1.56, ImageBuild; the lines are those of a current Docker.
+Source:  Engine API 1.56, ImageBuild; the expected lines are those of a current Docker.
 """
 
 from __future__ import annotations
@@ -43,8 +43,8 @@ from tests.fakes.clock import FakeClock
 IMAGE = f"sha256:{'5' * 64}"
 
 
-class Uploads:
-    """Fulfils `BuildUploads` with directories of its own."""
+class FakeUploads:
+    """Implements the receiver of uploaded contexts with a temporary directory."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -71,23 +71,23 @@ class Uploads:
             raise InvalidArgument("no tar") from error
 
 
-class Sessions:
-    """Fulfils `BuildSessions` as far as this API needs it; its client has files and a secret."""
+class FakeSessions:
+    """Implements `BuildSessions` with one client, which has files and a secret."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
 
-    async def client(self, session_id: str) -> BuildClient:
+    async def find_client(self, session_id: str) -> BuildClient:
         assert "s1" == session_id
         folders = dict.fromkeys(["context", "dockerfile"], self.root)
-        return FakeBuildClient(folders=folders, secrets={"s": b"geheim"})
+        return FakeBuildClient(folders=folders, secrets={"s": b"secret"})
 
-    async def tracer(self) -> Trace:
-        return lambda news: [type(each).__name__.encode() for each in news]
+    async def get_trace_encoder(self) -> Trace:
+        return lambda news: [type(event).__name__.encode() for event in news]
 
 
-class Builder:
-    """Runs RUN: prints its text, fails for `false`, waits for ever for `sleep`."""
+class FakeOperations:
+    """Fakes the builder's operations. RUN prints its text; `false` fails, and `sleep` blocks."""
 
     def __init__(self) -> None:
         self.requests: list[BuildRequest] = []
@@ -107,13 +107,17 @@ class Builder:
         self.secrets.append(await client.secret("s"))
         async with client.open_directory(LocalFilesRequest("context"), lambda _: None) as root:
             self.files = sorted(path.name for path in root.iterdir())
-        found = await client.read("dockerfile", [request.dockerfile])
-        dockerfile = parse_dockerfile(found.get(request.dockerfile, b"FROM remote\nRUN x"))
+        files = await client.read("dockerfile", [request.dockerfile])
+        dockerfile = parse_dockerfile(files.get(request.dockerfile, b"FROM remote\nRUN x"))
         if dockerfile.stages[0].image == "missing":
             raise NotFound("pull access denied for missing")
         journal.add(VertexStatus(id="abc", step="s", name="Downloading", current=1, total=2))
         journal.add(VertexStatus(id="abc", step="s", name="Pull complete"))
-        runs = [each for each in dockerfile.stages[0].instructions if each.name == "RUN"]
+        runs = [
+            instruction
+            for instruction in dockerfile.stages[0].instructions
+            if instruction.name == "RUN"
+        ]
         steps = [
             Vertex(id=run.text, name=run.text, lines=(run.lines.first, run.lines.last))
             for run in runs
@@ -147,7 +151,7 @@ class Builder:
         journal: ProgressJournal,
     ) -> dict[str, str]:
         self.exports += exports
-        names = ",".join(each.attributes["name"] for each in exports)
+        names = ",".join(exporter.attributes["name"] for exporter in exports)
         return {"containerimage.config.digest": IMAGE, "image.name": names}
 
     def release(self, env: BuildEnv, built: BuildResult) -> None:
@@ -155,21 +159,21 @@ class Builder:
 
 
 @pytest.fixture
-async def builder() -> Builder:
-    return Builder()
+async def builder() -> FakeOperations:
+    return FakeOperations()
 
 
 @pytest.fixture
 async def client(
-    builder: Builder, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    builder: FakeOperations, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[Client]:
     """Return a client of the build routes."""
     for operation in ("build", "export", "release"):
         monkeypatch.setattr(classic_build, operation, getattr(builder, operation))
     app = Api()
-    app.state.build_server = Sessions(tmp_path)
+    app.state.build_server = FakeSessions(tmp_path)
     app.state.build_env = SimpleNamespace(
-        uploads=Uploads(tmp_path),
+        uploads=FakeUploads(tmp_path),
         active_builds=ActiveBuilds(),
         clock=FakeClock(),
         images=SimpleNamespace(platform=Platform(os="linux", architecture="amd64")),
@@ -181,13 +185,13 @@ async def client(
 
 def context(**files: str) -> bytes:
     """Return a tar of files."""
-    found = io.BytesIO()
-    with tarfile.open(fileobj=found, mode="w") as tar:
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as tar:
         for name, text in files.items():
             entry = tarfile.TarInfo(name)
             entry.size = len(text)
             tar.addfile(entry, io.BytesIO(text.encode()))
-    return found.getvalue()
+    return buffer.getvalue()
 
 
 async def post(client: Client, content: bytes, headers: str = "", **query: Any) -> Reply:
@@ -199,16 +203,16 @@ def lines(reply: Reply) -> list[dict[str, Any]]:
     return [json.loads(line) for line in reply.body.splitlines()]
 
 
-async def test_build_is_told_in_the_words_of_the_first_builder(
-    client: Client, builder: Builder
+async def test_progress_uses_the_classic_builder_format(
+    client: Client, builder: FakeOperations
 ) -> None:
     file = "FROM a\nENV A=b\nRUN x"
 
     reply = await post(client, context(Dockerfile=file, f=""), t=["a", "r.io/b:1"])
 
     assert (200, "application/json") == (reply.status, reply.headers["content-type"])
-    moving, *others = lines(reply)
-    assert ("abc", {"current": 1, "total": 2}) == (moving["id"], moving["progressDetail"])
+    download, *others = lines(reply)
+    assert ("abc", {"current": 1, "total": 2}) == (download["id"], download["progressDetail"])
     assert [
         {"status": "Pull complete", "progressDetail": {}, "id": "abc"},
         {"stream": "Step 1/3 : FROM a\n"},
@@ -224,7 +228,7 @@ async def test_build_is_told_in_the_words_of_the_first_builder(
     assert 1 == builder.released
 
 
-async def test_all_arguments_reach_the_builder(client: Client, builder: Builder) -> None:
+async def test_all_arguments_reach_the_builder(client: Client, builder: FakeOperations) -> None:
     await post(
         client,
         context(sub="FROM a"),
@@ -275,13 +279,13 @@ async def test_all_arguments_reach_the_builder(client: Client, builder: Builder)
     )
 
 
-async def test_quiet_build_tells_the_id_alone(client: Client) -> None:
+async def test_quiet_build_prints_only_the_image_id(client: Client) -> None:
     reply = await post(client, context(Dockerfile="FROM a\nRUN x"), q=1)
 
     assert [{"stream": f"{IMAGE}\n"}] == lines(reply)
 
 
-async def test_failing_command_is_the_last_line(client: Client) -> None:
+async def test_failing_command_ends_the_stream_with_an_error(client: Client) -> None:
     reply = await post(client, context(Dockerfile="FROM a\nRUN false\nRUN x"), q=1)
 
     *before, last = lines(reply)
@@ -291,7 +295,7 @@ async def test_failing_command_is_the_last_line(client: Client) -> None:
 
 
 async def test_missing_base_image_is_an_error_of_the_first_step(client: Client) -> None:
-    """Not of the request: docker-py tells BuildError and APIError apart."""
+    """The request itself succeeds: docker-py distinguishes BuildError from APIError."""
     reply = await post(client, context(Dockerfile="FROM missing\nRUN x"))
 
     assert 200 == reply.status
@@ -302,7 +306,7 @@ async def test_missing_base_image_is_an_error_of_the_first_step(client: Client) 
     ] == lines(reply)
 
 
-async def test_trace_has_the_news_of_buildkit(client: Client) -> None:
+async def test_version_2_streams_buildkit_traces(client: Client) -> None:
     reply = await post(client, context(Dockerfile="FROM a\nRUN x"), version=2)
 
     *traces, last = lines(reply)
@@ -311,30 +315,32 @@ async def test_trace_has_the_news_of_buildkit(client: Client) -> None:
     assert {"id": "moby.image.id", "aux": {"ID": IMAGE}} == last
 
 
-async def test_remote_context_is_the_builders_to_fetch(client: Client, builder: Builder) -> None:
+async def test_remote_context_url_is_passed_to_the_builder(
+    client: Client, builder: FakeOperations
+) -> None:
     reply = await post(client, b"", remote="https://r.io/a.git#main")
 
     assert "https://r.io/a.git#main" == builder.requests[0].context
     assert {"stream": "Step 1/1 : RUN x\n"} in lines(reply)
 
 
-async def test_another_request_brings_the_files_of_a_session(
-    client: Client, builder: Builder
-) -> None:
-    """As the docker command of Debian 12 does it, for a tar on its standard input."""
+async def test_upload_request_supplies_the_context(client: Client, builder: FakeOperations) -> None:
+    """The docker CLI of Debian 12 does this for a tar on its stdin."""
     query = {"version": 2, "session": "s1", "remote": "upload-request", "buildid": "b1"}
 
-    building = asyncio.create_task(post(client, b"", **query))
-    brought = await post(client, context(Dockerfile="FROM a\nRUN x"), buildid="upload-request:b1")
+    build_task = asyncio.create_task(post(client, b"", **query))
+    upload_reply = await post(
+        client, context(Dockerfile="FROM a\nRUN x"), buildid="upload-request:b1"
+    )
 
-    assert (200, b"") == (brought.status, brought.body)
-    assert {"id": "moby.image.id", "aux": {"ID": IMAGE}} == lines(await building)[-1]
+    assert (200, b"") == (upload_reply.status, upload_reply.body)
+    assert {"id": "moby.image.id", "aux": {"ID": IMAGE}} == lines(await build_task)[-1]
     assert ["Dockerfile"] == builder.files
-    assert [b"geheim"] == builder.secrets
+    assert [b"secret"] == builder.secrets
 
 
-async def test_session_has_the_files_itself(
-    client: Client, builder: Builder, tmp_path: Path
+async def test_client_session_supplies_the_context(
+    client: Client, builder: FakeOperations, tmp_path: Path
 ) -> None:
     (tmp_path / "Dockerfile").write_text("FROM a\nRUN x")
 
@@ -344,7 +350,9 @@ async def test_session_has_the_files_itself(
     assert "" == builder.requests[0].context
 
 
-async def test_logins_come_with_the_request(client: Client, builder: Builder) -> None:
+async def test_credentials_are_read_from_x_registry_config(
+    client: Client, builder: FakeOperations
+) -> None:
     config = {"https://index.docker.io/v1/": {"username": "ann", "password": "a"}}
     header = base64.urlsafe_b64encode(json.dumps(config).encode()).decode()
 
@@ -375,8 +383,8 @@ async def test_logins_come_with_the_request(client: Client, builder: Builder) ->
         (b"", {"shmsize": "x"}, 'invalid value for shmsize: "x" is not a number'),
     ],
 )
-async def test_mistakes_are_told_before_the_build_begins(
-    client: Client, builder: Builder, content: bytes, query: dict[str, str], message: str
+async def test_invalid_input_is_rejected_before_the_build_starts(
+    client: Client, builder: FakeOperations, content: bytes, query: dict[str, str], message: str
 ) -> None:
     reply = await post(client, content, **query)
 
@@ -384,7 +392,7 @@ async def test_mistakes_are_told_before_the_build_begins(
     assert [] == builder.requests
 
 
-async def test_client_that_hangs_up_ends_its_build(client: Client, builder: Builder) -> None:
+async def test_client_disconnect_cancels_the_build(client: Client, builder: FakeOperations) -> None:
     content = context(Dockerfile="FROM a\nRUN sleep")
     _, writer = await client.open()
     writer.write(
@@ -399,16 +407,16 @@ async def test_client_that_hangs_up_ends_its_build(client: Client, builder: Buil
         await builder.ended.wait()
 
 
-async def test_build_is_canceled_by_its_id(client: Client, builder: Builder) -> None:
+async def test_build_is_canceled_by_its_id(client: Client, builder: FakeOperations) -> None:
     content = context(Dockerfile="FROM a\nRUN sleep")
-    building = asyncio.create_task(post(client, content, buildid="b1"))
+    build_task = asyncio.create_task(post(client, content, buildid="b1"))
     async with asyncio.timeout(10):
         await builder.sleeping.wait()
 
     assert 200 == (await client.request("POST", "/build/cancel?id=b1")).status
     assert 200 == (await client.request("POST", "/build/cancel?id=unknown")).status
 
-    assert "context canceled" == lines(await building)[-1]["error"]
+    assert "context canceled" == lines(await build_task)[-1]["error"]
 
 
 @pytest.mark.parametrize(
@@ -435,7 +443,7 @@ async def test_request_that_cannot_be_built_is_a_400(
 async def test_context_for_a_build_that_never_starts_is_refused(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("engine.builder.classic.active_builds._UPLOAD_S", 0)
+    monkeypatch.setattr("engine.builder.classic.active_builds._UPLOAD_TIMEOUT_S", 0)
 
     reply = await post(client, context(Dockerfile="FROM a"), buildid="upload-request:lost")
 

@@ -1,4 +1,4 @@
-"""BuildKit's protocol by a client that does more than docker's: old ways, and bad ones."""
+"""BuildKit's protocol with a scripted client: legacy requests, invalid ones, and failures."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ from protos.buildkit.control_pb2 import CacheOptions, Exporter, SolveRequest, So
 from protos.buildkit.files_pb2 import Packet, Stat
 from tests.api import served
 from tests.fakes.builder import DIGEST, FakeBuilder
-from tests.fakes.buildkit_client import FILES, calling, folder_of, offering
+from tests.fakes.buildkit_client import FILES, connect_grpc, create_sync_handler, serve_session
 from tests.fakes.carrier import SocketCarrier, exchanged
 
 SOLVE = "/moby.buildkit.v1.Control/Solve"
 
 
 @dataclass
-class Bed:
-    """Build routes on a socket, a connection for calls, and a folder to build."""
+class ProtocolHarness:
+    """The BuildKit routes on a socket, a gRPC client, and a build context."""
 
     builder: FakeBuilder
     socket: Path
@@ -37,17 +37,19 @@ class Bed:
     context: Path
 
     async def build(self, ref: str = "r", **fields: object) -> dict[str, str]:
-        """Build the old way, with everything in one call; return the exporter's response."""
+        """Build with a single `Control.Solve` call; return the exporter response."""
         request = SolveRequest(
             **{"Ref": ref, "Session": "s", "Frontend": "dockerfile.v0", **fields}
         )
-        (answer,) = await exchanged(self.calls, SOLVE, [request.SerializeToString()])
-        return dict(SolveResponse.FromString(answer).ExporterResponse)
+        (response,) = await exchanged(self.calls, SOLVE, [request.SerializeToString()])
+        return dict(SolveResponse.FromString(response).ExporterResponse)
 
 
 @pytest.fixture
-async def bed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Bed]:
-    """Lend the routes."""
+async def harness(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[ProtocolHarness]:
+    """Serve the routes with a fake builder."""
     builder, app = FakeBuilder(tmp_path), Api()
     app.state.build_server = builder.create_server(monkeypatch)
     app.include_router(buildkit.router)
@@ -55,67 +57,69 @@ async def bed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[
     context.mkdir()
     (context / "Dockerfile").write_text("COPY . /\n")
     socket = tmp_path / "daemon.sock"
-    async with served.serve(app, socket), calling(socket) as calls:
-        yield Bed(builder, socket, calls, context)
+    async with served.serve(app, socket), connect_grpc(socket) as calls:
+        yield ProtocolHarness(builder, socket, calls, context)
 
 
-async def test_everything_in_one_call(bed: Bed) -> None:
-    """Clients before 2022 build so."""
-    async with offering(bed.socket, "s", {FILES: folder_of(bed.context)}):
-        response = await bed.build(Exporters=[Exporter(Type="moby", Attrs={"name": "a"})])
+async def test_solve_with_frontend_builds_in_one_call(harness: ProtocolHarness) -> None:
+    """Clients from before 2022 build this way."""
+    async with serve_session(harness.socket, "s", {FILES: create_sync_handler(harness.context)}):
+        response = await harness.build(Exporters=[Exporter(Type="moby", Attrs={"name": "a"})])
 
     assert DIGEST == response["containerimage.digest"]
-    assert [{"Dockerfile": b"COPY . /\n"}] == bed.builder.contexts
+    assert [{"Dockerfile": b"COPY . /\n"}] == harness.builder.contexts
 
 
-async def test_version_may_stand_in_the_path(bed: Bed) -> None:
-    handlers = {FILES: folder_of(bed.context)}
+async def test_paths_accept_an_api_version_prefix(harness: ProtocolHarness) -> None:
+    handlers = {FILES: create_sync_handler(harness.context)}
     async with (
-        offering(bed.socket, "s", handlers, "/v1.47/session"),
-        calling(bed.socket, "/v1.47/grpc") as calls,
+        serve_session(harness.socket, "s", handlers, "/v1.47/session"),
+        connect_grpc(harness.socket, "/v1.47/grpc") as calls,
     ):
-        bed.calls = calls
+        harness.calls = calls
 
-        assert {} == await bed.build()
+        assert {} == await harness.build()
 
 
-async def test_http2_needs_no_upgrade(bed: Bed) -> None:
-    """So do clients that know API 1.53."""
-    carrier = SocketCarrier(*await asyncio.open_unix_connection(bed.socket))
-    bed.calls = Client(carrier)
-    serving = asyncio.create_task(bed.calls.serve())
-    async with offering(bed.socket, "s", {FILES: folder_of(bed.context)}):
-        assert {} == await bed.build()
+async def test_http2_needs_no_upgrade(harness: ProtocolHarness) -> None:
+    """Clients of API 1.53 and later use HTTP/2 with prior knowledge."""
+    carrier = SocketCarrier(*await asyncio.open_unix_connection(harness.socket))
+    harness.calls = Client(carrier)
+    serving = asyncio.create_task(harness.calls.serve())
+    async with serve_session(harness.socket, "s", {FILES: create_sync_handler(harness.context)}):
+        assert {} == await harness.build()
 
     carrier.close()
     await cancel(serving)
 
 
-async def test_session_that_comes_late_is_waited_for(bed: Bed) -> None:
-    building = asyncio.create_task(bed.build())
+async def test_solve_waits_for_a_late_session(harness: ProtocolHarness) -> None:
+    build_task = asyncio.create_task(harness.build())
     await asyncio.sleep(0)
 
-    async with offering(bed.socket, "s", {FILES: folder_of(bed.context)}):
-        assert {} == await building
+    async with serve_session(harness.socket, "s", {FILES: create_sync_handler(harness.context)}):
+        assert {} == await build_task
 
 
-async def test_session_that_never_comes_is_named(bed: Bed, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_missing_session_is_reported_by_id(
+    harness: ProtocolHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("engine.builder.buildkit.sessions._FIND_TIMEOUT_S", 0)
 
     with pytest.raises(NotFound, match="no active session for s"):
-        await bed.build()
+        await harness.build()
 
 
-async def test_build_of_a_name_that_runs_is_refused(bed: Bed) -> None:
-    (bed.context / "Dockerfile").write_text("RUN sleep\n")
-    async with offering(bed.socket, "s", {FILES: folder_of(bed.context)}):
-        first = asyncio.create_task(bed.build())
-        await bed.builder.is_sleeping.wait()
+async def test_duplicate_build_ref_is_rejected(harness: ProtocolHarness) -> None:
+    (harness.context / "Dockerfile").write_text("RUN sleep\n")
+    async with serve_session(harness.socket, "s", {FILES: create_sync_handler(harness.context)}):
+        first = asyncio.create_task(harness.build())
+        await harness.builder.is_sleeping.wait()
 
         with pytest.raises(SkepError, match="exists already"):
-            await bed.build()
+            await harness.build()
         first.cancel()
-        await bed.builder.was_cancelled.wait()
+        await harness.builder.was_cancelled.wait()
 
 
 @pytest.mark.parametrize(
@@ -136,48 +140,50 @@ async def test_build_of_a_name_that_runs_is_refused(bed: Bed) -> None:
         ({"FrontendAttrs": {"context": "git://host/r", "contextsubdir": "d"}}, Unsupported),
     ],
 )
-async def test_bad_request_is_refused(
-    bed: Bed, fields: dict[str, object], error: type[SkepError]
+async def test_invalid_solve_request_is_rejected(
+    harness: ProtocolHarness, fields: dict[str, object], error: type[SkepError]
 ) -> None:
-    async with offering(bed.socket, "s", {FILES: folder_of(bed.context)}):
+    async with serve_session(harness.socket, "s", {FILES: create_sync_handler(harness.context)}):
         with pytest.raises(error):
-            await bed.build(**fields)
+            await harness.build(**fields)
 
-        assert {} == await bed.build("next")
+        assert {} == await harness.build("next")
 
 
-async def test_two_builds_of_a_folder_at_once_do_not_meet(bed: Bed) -> None:
-    (bed.context / "f").write_bytes(os.urandom(1 << 20))
-    async with offering(bed.socket, "s", {FILES: folder_of(bed.context)}):
-        await asyncio.gather(*(bed.build(str(number)) for number in range(4)))
+async def test_concurrent_builds_of_one_context_do_not_interfere(harness: ProtocolHarness) -> None:
+    (harness.context / "f").write_bytes(os.urandom(1 << 20))
+    async with serve_session(harness.socket, "s", {FILES: create_sync_handler(harness.context)}):
+        await asyncio.gather(*(harness.build(str(number)) for number in range(4)))
 
-    first, *others = bed.builder.contexts
+    first, *others = harness.builder.contexts
     assert [first] * 3 == others
-    assert (bed.context / "f").read_bytes() == first["f"]
+    assert (harness.context / "f").read_bytes() == first["f"]
 
 
-async def test_client_that_dies_while_it_sends_ends_its_build_alone(bed: Bed) -> None:
-    """What it had sent is put right by the next build."""
-    (bed.context / "f").write_text("whole")
-    async with offering(bed.socket, "s", {FILES: _dying(bed.context)}) as connection:
-        building = asyncio.create_task(bed.build())
-        await bed.builder.is_fetching.wait()
+async def test_disconnect_during_file_sync_fails_only_that_build(harness: ProtocolHarness) -> None:
+    """The next build repairs the partial copy."""
+    (harness.context / "f").write_text("whole")
+    async with serve_session(
+        harness.socket, "s", {FILES: _create_stalling_handler(harness.context)}
+    ) as connection:
+        build_task = asyncio.create_task(harness.build())
+        await harness.builder.is_fetching.wait()
         connection.close()
 
         with pytest.raises(Unavailable):
-            await building
+            await build_task
 
-    async with offering(bed.socket, "s", {FILES: folder_of(bed.context)}):
-        await bed.build("next")
-    assert b"whole" == bed.builder.contexts[-1]["f"]
+    async with serve_session(harness.socket, "s", {FILES: create_sync_handler(harness.context)}):
+        await harness.build("next")
+    assert b"whole" == harness.builder.contexts[-1]["f"]
 
 
-def _dying(root: Path) -> Handler:
-    """Return the method that sends a Dockerfile, and of a context a list without an end."""
+def _create_stalling_handler(root: Path) -> Handler:
+    """Return a handler that sends the Dockerfile, but never finishes listing the context."""
 
     async def send(call: Call) -> None:
         if call.header("dir-name") == "dockerfile":
-            await folder_of(root)(call)
+            await create_sync_handler(root)(call)
             return
         await call.send(Packet(stat=Stat(path=b"f", size=5, mode=0o644)).SerializeToString())
         await asyncio.Event().wait()
@@ -185,61 +191,65 @@ def _dying(root: Path) -> Handler:
     return send
 
 
-async def test_file_that_changes_while_it_is_sent_is_fetched_again(bed: Bed) -> None:
-    """Its size tells the next build that the copy is not what was listed."""
+async def test_file_that_changes_while_it_is_sent_is_fetched_again(
+    harness: ProtocolHarness,
+) -> None:
+    """The copy's size differs from the listed size, so the next build requests it again."""
 
-    async def growing(call: Call) -> None:
+    async def send_growing_file(call: Call) -> None:
         if call.header("dir-name") == "dockerfile":
-            await folder_of(bed.context)(call)
+            await create_sync_handler(harness.context)(call)
             return
         entry = Stat(path=b"f", size=1, mode=0o644, modTime=5)
         await call.send(Packet(stat=entry).SerializeToString(), Packet().SerializeToString())
-        (asked,) = await call.receive()
-        assert Packet.PACKET_REQ == Packet.FromString(asked).type
+        (request_packet,) = await call.receive()
+        assert Packet.PACKET_REQ == Packet.FromString(request_packet).type
         for data in (b"grown", b""):
             packet = Packet(type=Packet.PACKET_DATA, ID=0, data=data)
             await call.send(packet.SerializeToString())
         await call.receive()
 
-    async with offering(bed.socket, "s", {FILES: growing}):
-        await bed.build("one")
-        await bed.build("two")
+    async with serve_session(harness.socket, "s", {FILES: send_growing_file}):
+        await harness.build("one")
+        await harness.build("two")
 
-    assert [{"f": b"grown"}] * 2 == bed.builder.contexts
+    assert [{"f": b"grown"}] * 2 == harness.builder.contexts
 
 
-async def test_request_without_an_upgrade_is_refused(bed: Bed) -> None:
+async def test_request_without_an_upgrade_is_refused(harness: ProtocolHarness) -> None:
     for target in ("/grpc", "/session"):
-        reply = await served.Client(bed.socket).request("POST", target)
+        reply = await served.Client(harness.socket).request("POST", target)
 
         assert 400 == reply.status
 
 
-async def test_solve_without_frontend_and_gateway_client_ends(
-    bed: Bed, monkeypatch: pytest.MonkeyPatch
+async def test_solve_without_frontend_or_gateway_client_times_out(
+    harness: ProtocolHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("engine.builder.buildkit.builds._GATEWAY_TIMEOUT_S", 0)
 
     with pytest.raises(InvalidArgument, match="names no frontend"):
-        await bed.build(Frontend="")
+        await harness.build(Frontend="")
 
 
-async def test_deprecated_fields_and_cache_imports_of_the_request_count(bed: Bed) -> None:
+async def test_deprecated_fields_and_request_cache_imports_are_honored(
+    harness: ProtocolHarness,
+) -> None:
     cache = CacheOptions(
         ExportRefDeprecated="r.test/out",
         ExportAttrsDeprecated={"mode": "max"},
         ImportRefsDeprecated=["r.test/old"],
         Imports=[{"Type": "registry", "Attrs": {"ref": ref}} for ref in ("r.test/a", "r.test/b")],
     )
-    async with offering(bed.socket, "s", {FILES: folder_of(bed.context)}):
-        await bed.build(
+    async with serve_session(harness.socket, "s", {FILES: create_sync_handler(harness.context)}):
+        await harness.build(
             Cache=cache,
             FrontendAttrs={"cache-from": "r.test/a", "hostname": "h", "unheard": "1"},
             ExporterDeprecated="image",
             ExporterAttrsDeprecated={"name": "a"},
         )
 
-    [request], [export] = bed.builder.requests, bed.builder.exports
+    [request], [export] = harness.builder.requests, harness.builder.exports
     imported = [each.attributes["ref"] for each in request.cache_from]
     assert imported == ["r.test/a", "r.test/b", "r.test/old"]
     assert [each.attributes for each in request.cache_to] == [{"ref": "r.test/out", "mode": "max"}]
@@ -248,10 +258,10 @@ async def test_deprecated_fields_and_cache_imports_of_the_request_count(bed: Bed
     assert request.warnings == ("frontend option unheard is not supported and has no effect",)
 
 
-async def test_session_that_lists_no_methods_is_asked_anyway(bed: Bed) -> None:
+async def test_session_without_method_list_is_still_called(harness: ProtocolHarness) -> None:
     """Dockerode opens its session without the headers that list methods."""
-    handlers = {FILES: folder_of(bed.context)}
-    async with offering(bed.socket, "s", handlers, lists_methods=False):
-        await bed.build()
+    handlers = {FILES: create_sync_handler(harness.context)}
+    async with serve_session(harness.socket, "s", handlers, lists_methods=False):
+        await harness.build()
 
-    assert bed.builder.contexts == [{"Dockerfile": b"COPY . /\n"}]
+    assert harness.builder.contexts == [{"Dockerfile": b"COPY . /\n"}]

@@ -1,4 +1,4 @@
-"""`docker build` of several versions against the routes, with a builder that makes nothing."""
+"""Several versions of `docker build` against the BuildKit routes, with a fake builder."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ _VERSION = b'{"Version":"0","ApiVersion":"1.47","MinAPIVersion":"1.24","Os":"lin
 
 
 @dataclass
-class Bed:
-    """A daemon's build routes, a client for them, and a folder to build."""
+class DockerBuildHarness:
+    """The BuildKit routes, a client for them, and a build context."""
 
     builder: FakeBuilder
     client: Client
@@ -40,7 +40,7 @@ class Bed:
     context: Path
 
     async def start(self, *arguments: str) -> asyncio.subprocess.Process:
-        """Start a docker command in the folder."""
+        """Start a docker command in the context directory."""
         return await asyncio.create_subprocess_exec(
             "docker", *arguments,
             cwd=self.context,
@@ -56,10 +56,10 @@ class Bed:
         )  # fmt: skip
 
     async def docker(self, *arguments: str) -> tuple[int | None, str]:
-        """Run a docker command; return its exit code and all that it printed."""
+        """Run a docker command; return its exit code and its combined output."""
         process = await self.start(*arguments)
-        printed, _ = await process.communicate()
-        return process.returncode, printed.decode()
+        output, _ = await process.communicate()
+        return process.returncode, output.decode()
 
     def write(self, dockerfile: str) -> None:
         """Write the Dockerfile."""
@@ -67,10 +67,10 @@ class Bed:
 
 
 @pytest.fixture(params=CONFIGS, ids=lambda path: path.name)
-async def bed(
+async def harness(
     request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> AsyncIterator[Bed]:
-    """Lend the routes, for each version of the client."""
+) -> AsyncIterator[DockerBuildHarness]:
+    """Serve the routes, once for each version of the client."""
     builder, app = FakeBuilder(tmp_path / "folders"), Api()
     app.state.build_server = builder.create_server(monkeypatch)
     app.include_router(buildkit.router)
@@ -79,7 +79,7 @@ async def bed(
     context = tmp_path / "context"
     context.mkdir()
     async with serve(app, tmp_path / "daemon.sock") as client:
-        yield Bed(builder, client, request.param, context)
+        yield DockerBuildHarness(builder, client, request.param, context)
 
 
 async def _ping(request: Request) -> Response:
@@ -91,124 +91,126 @@ async def _version(request: Request) -> Response:
     return Whole(200, head, _VERSION)
 
 
-async def test_worker_is_listed(bed: Bed) -> None:
-    _, printed = await bed.docker("buildx", "ls")
+async def test_worker_is_listed(harness: DockerBuildHarness) -> None:
+    _, output = await harness.docker("buildx", "ls")
 
-    assert "running" in printed
-    assert "linux/amd64" in printed
-
-
-async def test_build_gets_the_context_and_prints_the_id(bed: Bed) -> None:
-    bed.write("COPY . /\n")
-    (bed.context / "sub").mkdir()
-    (bed.context / "sub/file").write_text("text")
-
-    code, printed = await bed.docker("build", "-q", "-t", "a:1", "--build-arg", "V=2", ".")
-
-    assert (0, f"{DIGEST}\n") == (code, printed)
-    assert [{"Dockerfile": b"COPY . /\n", "sub/file": b"text"}] == bed.builder.contexts
-    assert {"V": "2"} == bed.builder.requests[-1].options.build_args
-    assert [Export(kind="moby", attributes={"name": "a:1"})] == bed.builder.exports
+    assert "running" in output
+    assert "linux/amd64" in output
 
 
-async def test_progress_is_shown(bed: Bed) -> None:
-    bed.write("RUN echo seen\n")
+async def test_build_gets_the_context_and_prints_the_id(harness: DockerBuildHarness) -> None:
+    harness.write("COPY . /\n")
+    (harness.context / "sub").mkdir()
+    (harness.context / "sub/file").write_text("text")
 
-    _, printed = await bed.docker("build", "--progress=plain", ".")
+    code, output = await harness.docker("build", "-q", "-t", "a:1", "--build-arg", "V=2", ".")
 
-    assert "[1] RUN echo seen" in printed
-    assert "echo seen\n" in printed.partition("DONE")[0]
-
-
-async def test_failure_shows_the_lines(bed: Bed) -> None:
-    bed.write("RUN true\nRUN false\n")
-
-    code, printed = await bed.docker("build", "--progress=plain", ".")
-
-    assert 1 == code
-    assert ">>> RUN false" in printed
-    assert "exit code: 1" in printed
+    assert (0, f"{DIGEST}\n") == (code, output)
+    assert [{"Dockerfile": b"COPY . /\n", "sub/file": b"text"}] == harness.builder.contexts
+    assert {"V": "2"} == harness.builder.requests[-1].options.build_args
+    assert [Export(kind="moby", attributes={"name": "a:1"})] == harness.builder.exports
 
 
-async def test_missing_dockerfile_is_told(bed: Bed) -> None:
-    code, printed = await bed.docker("build", "--progress=plain", "-f", "Other", ".")
+async def test_progress_is_shown(harness: DockerBuildHarness) -> None:
+    harness.write("RUN echo seen\n")
+
+    _, output = await harness.docker("build", "--progress=plain", ".")
+
+    assert "[1] RUN echo seen" in output
+    assert "echo seen\n" in output.partition("DONE")[0]
+
+
+async def test_failure_shows_the_dockerfile_lines(harness: DockerBuildHarness) -> None:
+    harness.write("RUN true\nRUN false\n")
+
+    code, output = await harness.docker("build", "--progress=plain", ".")
 
     assert 1 == code
-    assert "Other" in printed
+    assert ">>> RUN false" in output
+    assert "exit code: 1" in output
 
 
-async def test_interrupted_client_cancels_the_build(bed: Bed) -> None:
-    bed.write("RUN sleep\n")
-    process = await bed.start("build", "--progress=plain", ".")
-    await bed.builder.is_sleeping.wait()
+async def test_missing_dockerfile_is_reported(harness: DockerBuildHarness) -> None:
+    code, output = await harness.docker("build", "--progress=plain", "-f", "Other", ".")
+
+    assert 1 == code
+    assert "Other" in output
+
+
+async def test_interrupted_client_cancels_the_build(harness: DockerBuildHarness) -> None:
+    harness.write("RUN sleep\n")
+    process = await harness.start("build", "--progress=plain", ".")
+    await harness.builder.is_sleeping.wait()
 
     process.send_signal(signal.SIGINT)
-    printed, _ = await process.communicate()
+    output, _ = await process.communicate()
 
     assert process.returncode != 0
-    assert "CANCELED" in printed.decode()
+    assert "CANCELED" in output.decode()
 
 
-async def test_killed_client_cancels_the_build(bed: Bed) -> None:
-    bed.write("RUN sleep\n")
-    process = await bed.start("build", "--progress=plain", ".")
-    await bed.builder.is_sleeping.wait()
+async def test_killed_client_cancels_the_build(harness: DockerBuildHarness) -> None:
+    harness.write("RUN sleep\n")
+    process = await harness.start("build", "--progress=plain", ".")
+    await harness.builder.is_sleeping.wait()
 
     process.kill()
 
-    await bed.builder.was_cancelled.wait()
+    await harness.builder.was_cancelled.wait()
     await process.communicate()
 
 
-async def test_result_is_released_with_the_client(bed: Bed) -> None:
-    bed.write("RUN true\n")
+async def test_result_is_released_when_the_client_disconnects(harness: DockerBuildHarness) -> None:
+    harness.write("RUN true\n")
 
-    await bed.docker("build", ".")
+    await harness.docker("build", ".")
 
-    await bed.builder.was_released.wait()
+    await harness.builder.was_released.wait()
 
 
-async def test_bake_builds_one_target_on_another(bed: Bed) -> None:
-    bed.write("RUN true\n")
-    (bed.context / "docker-bake.hcl").write_text(
+async def test_bake_uses_one_target_as_context_of_another(harness: DockerBuildHarness) -> None:
+    harness.write("RUN true\n")
+    (harness.context / "docker-bake.hcl").write_text(
         'target "p" {}\ntarget "q" { contexts = { base = "target:p" } }\n'
     )
 
-    code, printed = await bed.docker("buildx", "bake", "--progress=plain", "p", "q")
+    code, output = await harness.docker("buildx", "bake", "--progress=plain", "p", "q")
 
-    assert 0 == code, printed
-    (second,) = [request for request in bed.builder.requests if request.inputs]
+    assert 0 == code, output
+    (second,) = [request for request in harness.builder.requests if request.inputs]
     (key,) = second.inputs
     assert {"base": f"input:{key}"} == second.options.named_contexts
 
 
-async def test_cache_is_listed_and_pruned(bed: Bed) -> None:
-    _, listed = await bed.docker("buildx", "du")
-    _, pruned = await bed.docker("builder", "prune", "-af")
-    _, after = await bed.docker("buildx", "du")
+async def test_cache_is_listed_and_pruned(harness: DockerBuildHarness) -> None:
+    _, listing = await harness.docker("buildx", "du")
+    _, pruned = await harness.docker("builder", "prune", "-af")
+    _, after = await harness.docker("buildx", "du")
 
-    assert "5MB" in listed
+    assert "5MB" in listing
     assert "5MB" in pruned
     assert "layer" not in after
 
 
-async def test_ended_builds_are_kept(bed: Bed) -> None:
-    bed.write("RUN echo seen\nRUN false\n")
-    await bed.docker("build", ".")
-    _, listed = await bed.docker("buildx", "history", "ls")
-    if "unknown command" in listed or "Usage:  docker buildx" in listed:
+async def test_history_lists_exports_and_removes_finished_builds(
+    harness: DockerBuildHarness,
+) -> None:
+    harness.write("RUN echo seen\nRUN false\n")
+    await harness.docker("build", ".")
+    _, listing = await harness.docker("buildx", "history", "ls")
+    if "unknown command" in listing or "Usage:  docker buildx" in listing:
         pytest.skip("this buildx knows no history")
 
-    _, shown = await bed.docker("buildx", "history", "logs", "--progress=plain")
-    _, inspected = await bed.docker("buildx", "history", "inspect")
-    await bed.docker("buildx", "history", "export", "-o", str(bed.context / "build.tar.gz"))
-    await bed.docker("buildx", "history", "rm", "--all")
-    _, after = await bed.docker("buildx", "history", "ls")
+    _, logs = await harness.docker("buildx", "history", "logs", "--progress=plain")
+    _, inspected = await harness.docker("buildx", "history", "inspect")
+    await harness.docker("buildx", "history", "export", "-o", str(harness.context / "build.tar.gz"))
+    await harness.docker("buildx", "history", "rm", "--all")
+    _, after = await harness.docker("buildx", "history", "ls")
 
-    assert "Error" in listed
-    assert "echo seen" in shown
+    assert "Error" in listing
+    assert "echo seen" in logs
     assert "exit code: 1" in inspected
     assert "Error" not in after
-    with tarfile.open(bed.context / "build.tar.gz") as bundle:
-        blobs = [bundle.extractfile(each) for each in bundle if each.isfile()]
+    with tarfile.open(harness.context / "build.tar.gz") as bundle:
+        blobs = [bundle.extractfile(member) for member in bundle if member.isfile()]
         assert any(b"echo seen" in blob.read() for blob in blobs if blob)

@@ -1,4 +1,4 @@
-"""A builder that reads what a client offers and makes an image of nothing."""
+"""A fake builder that reads the client's files and returns an empty image."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ MACHINE = Platform(os="linux", architecture="amd64")
 DIGEST = f"sha256:{'5' * 64}"
 
 
-class FakeFolders:
-    """Directories below one, by key; a second user of a key gets another."""
+class FakeCacheDirectories:
+    """Directories by key under one root. A concurrent user of a key gets another one."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -40,7 +40,7 @@ class FakeFolders:
 
     @asynccontextmanager
     async def lease_local_copy(self, key: str) -> AsyncIterator[Path]:
-        """Fulfil `Builder.lease_local_copy`."""
+        """Implement `CacheDirectories.lease_local_copy`."""
         name = hashlib.sha256(key.encode()).hexdigest()[:16]
         path = next(
             path
@@ -56,7 +56,7 @@ class FakeFolders:
 
 
 class NoUploads:
-    """Receives nothing."""
+    """Rejects uploaded contexts."""
 
     def receive(
         self,
@@ -65,19 +65,20 @@ class NoUploads:
         *,
         is_classic: bool = False,
     ) -> AbstractAsyncContextManager[BuildClient]:
-        """Fulfil `BuildUploads.receive`."""
+        """Implement `BuildUploads.receive`."""
         raise Unsupported("no context can be received here")
 
 
 class FakeBuilder:
-    """Knows three instructions: COPY fetches the context, RUN logs its text, `RUN false` fails.
+    """Fakes the builder's operations for a tiny subset of Dockerfiles.
 
-    `RUN sleep` waits until it is cancelled.
+    COPY fetches the context, and RUN logs its arguments. `RUN false` fails, and `RUN sleep` waits
+    until it is cancelled.
     """
 
     def __init__(self, root: Path) -> None:
         self.root = root
-        self.folders = FakeFolders(root / "folders")
+        self.cache_dirs = FakeCacheDirectories(root / "folders")
         self.cache = [CacheUsage(id="layer", description="[1] RUN x", size=5_000_000)]
         self.requests: list[BuildRequest] = []
         self.exports: list[Export] = []
@@ -98,7 +99,7 @@ class FakeBuilder:
         env = SimpleNamespace(
             version="0.0",
             images=SimpleNamespace(platform=MACHINE),
-            cache_dirs=self.folders,
+            cache_dirs=self.cache_dirs,
             uploads=NoUploads(),
             history_dir=self.root / "history",
             host_gateway="172.17.0.1",
@@ -109,19 +110,19 @@ class FakeBuilder:
         """Return the native platform only."""
         return [MACHINE]
 
-    def release(self, env: BuildEnv, built: BuildResult) -> None:
+    def release(self, env: BuildEnv, result: BuildResult) -> None:
         """Record that a result was released."""
         self.was_released.set()
 
     async def build(
         self, env: BuildEnv, request: BuildRequest, client: BuildClient, journal: ProgressJournal
     ) -> BuildResult:
-        """Fulfil `Builder.build`."""
+        """Record the request, and run each line of the Dockerfile as a step."""
         self.requests.append(request)
-        read = await client.read(request.dockerfile_dir, [request.dockerfile])
-        if request.dockerfile not in read:
+        files = await client.read(request.dockerfile_dir, [request.dockerfile])
+        if request.dockerfile not in files:
             raise NotFound(f"no such file: {request.dockerfile}")
-        source = read[request.dockerfile]
+        source = files[request.dockerfile]
         for number, line in enumerate(source.decode().splitlines(), 1):
             await self._step(client, journal, number, line, source)
         target = BuildTarget(
@@ -133,33 +134,33 @@ class FakeBuilder:
     async def export(
         self,
         env: BuildEnv,
-        built: BuildResult,
+        result: BuildResult,
         exports: Sequence[Export],
         client: BuildClient,
         journal: ProgressJournal,
     ) -> dict[str, str]:
-        """Fulfil `Builder.export`."""
+        """Record the exporters, and return a fixed digest."""
         self.exports += exports
         return dict.fromkeys(("containerimage.config.digest", "containerimage.digest"), DIGEST)
 
     async def usage(self, env: BuildEnv) -> list[CacheUsage]:
-        """Fulfil `Builder.usage`."""
+        """Return the cache entries."""
         return self.cache
 
     async def prune(self, env: BuildEnv, rule: PruneRule) -> list[CacheUsage]:
-        """Fulfil `Builder.prune`."""
-        gone, self.cache = self.cache, []
-        return gone
+        """Remove and return all cache entries, whatever the rule."""
+        pruned, self.cache = self.cache, []
+        return pruned
 
     async def _step(
         self, client: BuildClient, journal: ProgressJournal, number: int, line: str, source: bytes
     ) -> None:
-        news = Vertex(
+        vertex = Vertex(
             id=f"sha256:{hashlib.sha256(line.encode()).hexdigest()}",
             name=f"[{number}] {line}",
             started_ns=time.time_ns(),
         )
-        journal.add(news)
+        journal.add(vertex)
         error = ""
         try:
             if line.startswith("COPY"):
@@ -172,7 +173,7 @@ class FakeBuilder:
                 await asyncio.Event().wait()
             elif line.startswith("RUN"):
                 data = f"{line[4:]}\n".encode()
-                journal.add(VertexLog(step=news.id, stream=1, data=data, at_ns=time.time_ns()))
+                journal.add(VertexLog(step=vertex.id, stream=1, data=data, at_ns=time.time_ns()))
         except asyncio.CancelledError:
             error = CANCELED
             self.was_cancelled.set()
@@ -180,9 +181,9 @@ class FakeBuilder:
         finally:
             journal.add(
                 Vertex(
-                    id=news.id,
-                    name=news.name,
-                    started_ns=news.started_ns,
+                    id=vertex.id,
+                    name=vertex.name,
+                    started_ns=vertex.started_ns,
                     completed_ns=time.time_ns(),
                     error=error,
                 )

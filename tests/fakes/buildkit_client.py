@@ -1,4 +1,4 @@
-"""A client of BuildKit's protocol that a test can have do anything."""
+"""A scriptable client of BuildKit's protocol."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from tests.fakes.carrier import SocketCarrier
 FILES = "/moby.filesync.v1.FileSync/DiffCopy"
 
 
-def folder_of(root: Path) -> Handler:
-    """Return the method that sends a folder's files, whichever are asked for."""
+def create_sync_handler(root: Path) -> Handler:
+    """Return a DiffCopy handler that sends all files of a directory, ignoring any filter."""
 
     async def send(call: Call) -> None:
         await send_directory(call, root)
@@ -29,14 +29,14 @@ def folder_of(root: Path) -> Handler:
 
 
 @asynccontextmanager
-async def upgraded(path: Path, target: str, headers: str = "") -> AsyncIterator[SocketCarrier]:
-    """Lend a connection that the daemon on a unix socket goes on with in HTTP/2."""
+async def open_upgraded(path: Path, target: str, headers: str = "") -> AsyncIterator[SocketCarrier]:
+    """Yield a connection to the daemon's unix socket, upgraded to HTTP/2."""
     reader, writer = await asyncio.open_unix_connection(path)
     head = f"POST {target} HTTP/1.1\r\nHost: \r\nConnection: Upgrade\r\nUpgrade: h2c\r\n"
     writer.write(f"{head}{headers}Content-Length: 0\r\n\r\n".encode())
-    answer = await reader.readuntil(b"\r\n\r\n")
-    assert answer.startswith(b"HTTP/1.1 101 "), answer
-    assert b"\r\nupgrade: h2c\r\n" in answer.lower()
+    response = await reader.readuntil(b"\r\n\r\n")
+    assert response.startswith(b"HTTP/1.1 101 "), response
+    assert b"\r\nupgrade: h2c\r\n" in response.lower()
     try:
         yield SocketCarrier(reader, writer)
     finally:
@@ -44,9 +44,9 @@ async def upgraded(path: Path, target: str, headers: str = "") -> AsyncIterator[
 
 
 @asynccontextmanager
-async def calling(path: Path, target: str = "/grpc") -> AsyncIterator[Client]:
-    """Lend a connection for calls to the daemon."""
-    async with upgraded(path, target) as carrier:
+async def connect_grpc(path: Path, target: str = "/grpc") -> AsyncIterator[Client]:
+    """Yield a gRPC client that is connected to the daemon."""
+    async with open_upgraded(path, target) as carrier:
         client = Client(carrier)
         serving = asyncio.create_task(client.serve())
         try:
@@ -56,7 +56,7 @@ async def calling(path: Path, target: str = "/grpc") -> AsyncIterator[Client]:
 
 
 @asynccontextmanager
-async def offering(
+async def serve_session(
     path: Path,
     session_id: str,
     handlers: Mapping[str, Handler],
@@ -64,11 +64,11 @@ async def offering(
     *,
     lists_methods: bool = True,
 ) -> AsyncIterator[SocketCarrier]:
-    """Offer services to the daemon in a session; lend its connection, to be broken at will."""
+    """Serve `handlers` in a session. Yield its connection, which a test may close."""
     name = "X-Docker-Expose-Session"
     headers = f"{name}-Uuid: {session_id}\r\n{name}-Sharedkey: folder:machine\r\n"
     headers += "".join(f"{name}-Grpc-Method: {method}\r\n" for method in handlers if lists_methods)
-    async with upgraded(path, target, headers) as carrier:
+    async with open_upgraded(path, target, headers) as carrier:
         serving = asyncio.create_task(Server(carrier, handlers, _describe).serve())
         try:
             yield carrier

@@ -1,1 +1,1 @@
-"""BuildKit's services as docker clients speak them."""
+"""BuildKit's gRPC services and client sessions, as `docker build` and buildx use them."""

@@ -1,4 +1,4 @@
-"""The service LLBBridge: a client describes its build, and says which result it wants."""
+"""The LLBBridge service (gateway API): a client solves its build and returns the result."""
 
 from __future__ import annotations
 
@@ -7,20 +7,20 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from api.errors import InvalidArgument, NotFound, Unsupported
-from engine.builder.buildkit.builds import Builds, ClientBuild
+from engine.builder.buildkit.builds import BuildRegistry, ClientBuild
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.http2.methods import one
 from engine.builder.buildkit.http2.server import Handler
-from engine.builder.buildkit.llb_sources import read_remote
-from engine.builder.buildkit.readable_refs import LookedInto
-from engine.builder.buildkit.solver import Solver
-from engine.builder.buildkit.worker import worker
+from engine.builder.buildkit.llb_sources import parse_remote_source
+from engine.builder.buildkit.readable_refs import ReadableRef
+from engine.builder.buildkit.solver import BuildKitSolver
+from engine.builder.buildkit.worker import describe_worker
 from engine.builder.env import BuildEnv
 from protos.buildkit import gateway_pb2 as wire
 
 _BUILD_HEADER = "buildkit-controlapi-buildid"
-# Without `return` clients never end a build; `reference.output` lets one build stand on another.
-_FEATURES = (
+# Clients need `return` to finish a build, and `reference.output` to base one build on another.
+_FRONTEND_CAPS = (
     "solve.base",
     "return",
     "returnmap",
@@ -33,9 +33,9 @@ _FEATURES = (
     "readfile",
     "statfile",
 )
-# By the first three clients know that they may ask for attestations, for several results at once,
-# and for limits of the cache. The others are in graphs that mean files behind an address.
-_GRAPH_FEATURES = (
+# The first three tell clients that they may request attestations, several exporters, and cache
+# size limits. The others occur in LLB definitions of Git and HTTP sources.
+_LLB_CAPS = (
     "exporter.image.attestations",
     "exporter.multiple",
     "gc.freespacefilter",
@@ -55,16 +55,16 @@ _GRAPH_FEATURES = (
 )
 
 
-class Bridge:
-    """Answers the service's methods."""
+class BridgeService:
+    """Implements the LLBBridge service."""
 
-    def __init__(self, env: BuildEnv, solver: Solver, builds: Builds) -> None:
+    def __init__(self, env: BuildEnv, solver: BuildKitSolver, builds: BuildRegistry) -> None:
         self._env = env
         self._solver = solver
         self._builds = builds
 
     def handlers(self) -> Mapping[str, Handler]:
-        """Return the methods by their paths."""
+        """Return the handlers by gRPC method path."""
         methods = {
             "Ping": one(wire.PingRequest, self._ping),
             "Solve": one(wire.SolveRequest, self._solve),
@@ -74,27 +74,31 @@ class Bridge:
             "Return": one(wire.ReturnRequest, self._return),
         }
         prefix = "/moby.buildkit.v1.frontend.LLBBridge"
-        return {f"{prefix}/{name}": each for name, each in methods.items()}
+        return {f"{prefix}/{name}": handler for name, handler in methods.items()}
 
     async def _ping(self, _: wire.PingRequest, call: Call) -> wire.PongResponse:
         if call.header(_BUILD_HEADER):
             with suppress(NotFound):
-                await self._build(call)  # tells `Control.Solve` that its client is here
-        features, graph_features = (
-            [wire.APICap(ID=each, Enabled=True) for each in names]
-            for names in (_FEATURES, _GRAPH_FEATURES)
+                await self._find_build(
+                    call
+                )  # signals to `Control.Solve` that the client is connected
+        frontend_caps, llb_caps = (
+            [wire.APICap(ID=name, Enabled=True) for name in names]
+            for names in (_FRONTEND_CAPS, _LLB_CAPS)
         )
         return wire.PongResponse(
-            FrontendAPICaps=features, LLBCaps=graph_features, Workers=[await worker(self._env)]
+            FrontendAPICaps=frontend_caps,
+            LLBCaps=llb_caps,
+            Workers=[await describe_worker(self._env)],
         )
 
     async def _solve(self, request: wire.SolveRequest, call: Call) -> wire.SolveResponse:
-        """Run the steps of a build and return its result, which stays here."""
-        build = await self._build(call)
+        """Run a build, and return references to its result, which stays in the daemon."""
+        build = await self._find_build(call)
         if request.SourcePolicies:
             raise Unsupported("source policies are not supported")
         if not request.Frontend:
-            files = await self._solver.fetch(build, read_remote(request.Definition))
+            files = await self._solver.fetch(build, parse_remote_source(request.Definition))
             return wire.SolveResponse(result=files)
         result = await self._solver.solve(
             build, request.Frontend, request.FrontendOpt, request.FrontendInputs
@@ -102,35 +106,35 @@ class Bridge:
         return wire.SolveResponse(result=result)
 
     async def _evaluate(self, request: wire.EvaluateRequest, _: Call) -> wire.EvaluateResponse:
-        """Return once a result is made: `Solve` has done it."""
-        self._builds.result(request.Ref)
+        """Check that the result exists. `Solve` has already evaluated it."""
+        self._builds.get_result(request.Ref)
         return wire.EvaluateResponse()
 
     async def _read_file(self, request: wire.ReadFileRequest, call: Call) -> wire.ReadFileResponse:
-        files, part = await self._files(request.Ref, call), request.Range
+        files, part = await self._find_readable_ref(request.Ref, call), request.Range
         data = await asyncio.to_thread(files.read, request.FilePath, part.Offset, part.Length)
         return wire.ReadFileResponse(Data=data)
 
     async def _stat_file(self, request: wire.StatFileRequest, call: Call) -> wire.StatFileResponse:
-        files = await self._files(request.Ref, call)
+        files = await self._find_readable_ref(request.Ref, call)
         return wire.StatFileResponse(stat=await asyncio.to_thread(files.stat, request.Path))
 
-    async def _files(self, ref: str, call: Call) -> LookedInto:
-        """Return files that a client has fetched. Errors: NotFound."""
-        build = await self._build(call)
-        if ref not in build.files:
+    async def _find_readable_ref(self, ref: str, call: Call) -> ReadableRef:
+        """Return a remote source that the client has fetched. Errors: NotFound."""
+        build = await self._find_build(call)
+        if ref not in build.readable_refs:
             raise NotFound(f"no such files: {ref[:200]}")
-        return build.files[ref]
+        return build.readable_refs[ref]
 
     async def _return(self, request: wire.ReturnRequest, call: Call) -> wire.ReturnResponse:
-        """Take the client's choice: `Control.Solve` goes on with it."""
-        build = await self._build(call)
+        """Accept the client's final result, which `Control.Solve` then exports."""
+        build = await self._find_build(call)
         if build.returned.done():
             raise InvalidArgument("the build has been returned already")
         build.returned.set_result(request)
         return wire.ReturnResponse()
 
-    async def _build(self, call: Call) -> ClientBuild:
+    async def _find_build(self, call: Call) -> ClientBuild:
         """Return the build that a call belongs to. Errors: NotFound."""
         build = await self._builds.find(call.header(_BUILD_HEADER))
         build.has_gateway.set()

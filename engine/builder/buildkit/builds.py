@@ -1,7 +1,7 @@
-"""The builds of BuildKit's clients, by the name that a client gives each.
+"""The builds of BuildKit clients, by the ref that the client chose.
 
-A client speaks of one build in several calls, which come in any order: the first to name it makes
-its entry, and those that come before `Control.Solve` wait for that.
+One build consists of several calls, which arrive in any order. The first call creates the entry,
+and calls that arrive before `Control.Solve` wait for it.
 """
 
 from __future__ import annotations
@@ -14,49 +14,49 @@ from itertools import count
 from typing import Any, TypeVar
 
 from api.errors import Conflict, InvalidArgument, NotFound
-from engine.builder.buildkit.readable_refs import LookedInto
+from engine.builder.buildkit.readable_refs import ReadableRef
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildResult, BuiltImage
 from protos.buildkit.control_pb2 import SolveRequest
 from protos.buildkit.gateway_pb2 import ReturnRequest
 
-_BEGIN_TIMEOUT_S = 5.0
+_START_TIMEOUT_S = 5.0
 _GATEWAY_TIMEOUT_S = 30.0
 
-Outcome = TypeVar("Outcome")
+T = TypeVar("T")
 
 
 class ClientBuild:
-    """One build: what was asked, what happened, what its client returned.
+    """One build: its request, its progress, its results, and the result that the client returned.
 
-    `files` are those from elsewhere that the client reads, by names for them; `lent` gives them
-    back in the end.
+    `readable_refs` are the remote sources that the client may read, by ref. `cleanup` releases them
+    when the build ends.
     """
 
     def __init__(self, ref: str) -> None:
         self.ref = ref
         self.journal = ProgressJournal()
         self.request = SolveRequest()
-        self.begun_ns = 0
-        self.begun = asyncio.Event()
+        self.started_ns = 0
+        self.started = asyncio.Event()
         self.has_gateway = asyncio.Event()
         self.returned: asyncio.Future[ReturnRequest] = asyncio.get_running_loop().create_future()
         self.results: dict[str, tuple[BuildResult, BuiltImage]] = {}
-        self.built: list[BuildResult] = []
-        self.files: dict[str, LookedInto] = {}
-        self.lent = ExitStack()
+        self.build_results: list[BuildResult] = []
+        self.readable_refs: dict[str, ReadableRef] = {}
+        self.cleanup = ExitStack()
         self.has_ended = False
         self.connections: set[int] = set()
-        self._work: set[asyncio.Task[Any]] = set()
+        self._tasks: set[asyncio.Task[Any]] = set()
 
-    def keep(self, built: BuildResult) -> list[str]:
-        """Keep a result until the build is dropped; return a name for each of its images."""
-        self.built.append(built)
-        names = []
-        for image in built.images:
-            names.append(f"{self.ref}/{len(self.results)}")
-            self.results[names[-1]] = built, image
-        return names
+    def add_result(self, result: BuildResult) -> list[str]:
+        """Hold a result until the build is dropped; return a result ID for each of its images."""
+        self.build_results.append(result)
+        result_ids = []
+        for image in result.images:
+            result_ids.append(f"{self.ref}/{len(self.results)}")
+            self.results[result_ids[-1]] = result, image
+        return result_ids
 
     async def wait_for_return(self) -> ReturnRequest:
         """Return the result that the client chooses over LLBBridge.
@@ -73,40 +73,40 @@ class ClientBuild:
             ) from None
         return await self.returned
 
-    async def work(self, doing: Coroutine[Any, Any, Outcome]) -> Outcome:
-        """Return the outcome of a part of the build, which `stop` cancels."""
-        task = asyncio.create_task(doing)
-        self._work.add(task)
+    async def run_task(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        """Run part of the build as a task that `stop` can cancel, and return its result."""
+        task = asyncio.create_task(coroutine)
+        self._tasks.add(task)
         try:
             return await task
         finally:
-            self._work.discard(task)
+            self._tasks.discard(task)
 
     async def stop(self) -> None:
-        """Cancel what still works, and return when it has cleaned up."""
-        if work := list(self._work):
-            for task in work:
+        """Cancel the build's tasks, and wait until they have cleaned up."""
+        if tasks := list(self._tasks):
+            for task in tasks:
                 task.cancel()
-            await asyncio.wait(work)
+            await asyncio.wait(tasks)
 
 
-class Builds:
-    """Entries of builds by name.
+class BuildRegistry:
+    """The current builds by ref.
 
-    One that has ended stays while a connection of its time is open: its client may still ask for
-    its progress, and other builds stand on its results.
+    A finished build stays until all connections that were open at its end have closed: its client
+    may still request its progress, and other builds may use its results as inputs.
     """
 
     def __init__(self, release: Callable[[BuildResult], None]) -> None:
-        """Begin. release: called with each result that nobody can name any more."""
+        """`release` is called with each result when its build is dropped."""
         self._release = release
         self._builds: dict[str, ClientBuild] = {}
         self._connections: set[int] = set()
         self._numbers = count()
 
     @contextmanager
-    def connection(self) -> Iterator[None]:
-        """Note that a client's connection is open during the block."""
+    def track_connection(self) -> Iterator[None]:
+        """Track a client connection as open during the block."""
         number = next(self._numbers)
         self._connections.add(number)
         try:
@@ -118,64 +118,64 @@ class Builds:
                 if build.has_ended and not build.connections:
                     self._drop(build)
 
-    def begin(self, request: SolveRequest) -> ClientBuild:
-        """Return the entry of a build that `Control.Solve` begins. Errors: Conflict."""
+    def start(self, request: SolveRequest) -> ClientBuild:
+        """Start the build of a `Control.Solve` request. Errors: InvalidArgument, Conflict."""
         if not request.Ref:
             raise InvalidArgument("a build without a name")
-        build = self._entry(request.Ref)
-        if build.begun.is_set():
+        build = self._ensure_entry(request.Ref)
+        if build.started.is_set():
             raise Conflict(f"build {request.Ref} exists already")
         build.request = request
-        build.begun_ns = time.time_ns()
-        build.begun.set()
+        build.started_ns = time.time_ns()
+        build.started.set()
         return build
 
-    def running(self) -> list[ClientBuild]:
-        """Return the builds that users know of and that have not ended."""
+    def list_running(self) -> list[ClientBuild]:
+        """Return the unfinished builds, except the internal ones of clients."""
         return [
             build
             for build in self._builds.values()
-            if build.begun.is_set() and not build.has_ended and not build.request.Internal
+            if build.started.is_set() and not build.has_ended and not build.request.Internal
         ]
 
     def __contains__(self, ref: str) -> bool:
-        """Tell whether a client named such a build a short time ago."""
+        """Return whether a build with this ref is pending, running or recently finished."""
         return ref in self._builds
 
     async def find(self, ref: str) -> ClientBuild:
-        """Return a build that has begun, or begins in a moment. Errors: NotFound."""
-        build = self._entry(ref)
+        """Return a started build, waiting briefly for its start. Errors: NotFound."""
+        build = self._ensure_entry(ref)
         with suppress(TimeoutError):
-            async with asyncio.timeout(_BEGIN_TIMEOUT_S):
-                await build.begun.wait()
-        if not build.begun.is_set():
+            async with asyncio.timeout(_START_TIMEOUT_S):
+                await build.started.wait()
+        if not build.started.is_set():
             self._builds.pop(ref, None)
             raise NotFound(f"no such build: {ref}")
         return build
 
-    def end(self, build: ClientBuild) -> None:
-        """Note that a build has been answered."""
+    def finish(self, build: ClientBuild) -> None:
+        """Mark a build as finished, and release the sources that it fetched."""
         build.has_ended = True
         build.journal.close()
-        build.files.clear()
-        build.lent.close()
+        build.readable_refs.clear()
+        build.cleanup.close()
         build.connections = set(self._connections)
         if not build.connections:
             self._drop(build)
 
-    def result(self, result_id: str) -> tuple[BuildResult, BuiltImage]:
-        """Return a result of any of the builds. Errors: NotFound."""
+    def get_result(self, result_id: str) -> tuple[BuildResult, BuiltImage]:
+        """Return a result of any build by its ID. Errors: NotFound."""
         build = self._builds.get(result_id.rpartition("/")[0])
         if build is None or result_id not in build.results:
             raise NotFound(f"no such result: {result_id}")
         return build.results[result_id]
 
-    def _entry(self, ref: str) -> ClientBuild:
+    def _ensure_entry(self, ref: str) -> ClientBuild:
         if ref not in self._builds:
             self._builds[ref] = ClientBuild(ref)
         return self._builds[ref]
 
     def _drop(self, build: ClientBuild) -> None:
         self._builds.pop(build.ref, None)
-        for built in build.built:
-            self._release(built)
+        for result in build.build_results:
+            self._release(result)

@@ -1,4 +1,4 @@
-"""The service Control: builds as a whole, the cache, and what is known of the builder."""
+"""The Control service: solve, status, sessions, disk usage, prune, history and workers."""
 
 from __future__ import annotations
 
@@ -6,19 +6,19 @@ import time
 from collections.abc import AsyncGenerator, Mapping
 
 from api.errors import SkepError, Unsupported
-from engine.builder.buildkit.builds import Builds, ClientBuild
-from engine.builder.buildkit.errors import Returned, to_status
+from engine.builder.buildkit.builds import BuildRegistry, ClientBuild
+from engine.builder.buildkit.errors import ClientReportedError, to_status
 from engine.builder.buildkit.history import BuildHistory
-from engine.builder.buildkit.history_records import listen, to_past
+from engine.builder.buildkit.history_records import create_history_record, watch_history
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.http2.methods import many, one
 from engine.builder.buildkit.http2.server import Handler
 from engine.builder.buildkit.http2.status import CANCELLED
 from engine.builder.buildkit.progress import to_responses
-from engine.builder.buildkit.solver import Solver, read_exports
+from engine.builder.buildkit.solver import BuildKitSolver, parse_exporters
 from engine.builder.buildkit.tunnel import Tunnel
 from engine.builder.buildkit.usage import to_filters, to_record, to_rule
-from engine.builder.buildkit.worker import builder_version, worker
+from engine.builder.buildkit.worker import builder_version, describe_worker
 from engine.builder.cache.core.usage import matches_filters
 from engine.builder.cache.prune import prune
 from engine.builder.cache.usage import usage
@@ -30,11 +30,11 @@ from protos.buildkit import control_pb2 as wire
 from protos.buildkit.status_pb2 import Status
 
 
-class Control:
-    """Answers the service's methods."""
+class ControlService:
+    """Implements the Control service."""
 
     def __init__(
-        self, env: BuildEnv, solver: Solver, builds: Builds, history: BuildHistory
+        self, env: BuildEnv, solver: BuildKitSolver, builds: BuildRegistry, history: BuildHistory
     ) -> None:
         self._env = env
         self._solver = solver
@@ -42,7 +42,7 @@ class Control:
         self._history = history
 
     def handlers(self) -> Mapping[str, Handler]:
-        """Return the methods by their paths."""
+        """Return the handlers by gRPC method path."""
         methods = {
             "ListWorkers": one(wire.ListWorkersRequest, self._list_workers),
             "Info": one(wire.InfoRequest, self._info),
@@ -54,17 +54,17 @@ class Control:
             "ListenBuildHistory": many(wire.BuildHistoryRequest, self._listen),
             "UpdateBuildHistory": one(wire.UpdateBuildHistoryRequest, self._update_history),
         }
-        return {f"/moby.buildkit.v1.Control/{name}": each for name, each in methods.items()}
+        return {f"/moby.buildkit.v1.Control/{name}": handler for name, handler in methods.items()}
 
     async def _list_workers(self, _: wire.ListWorkersRequest, __: Call) -> wire.ListWorkersResponse:
-        return wire.ListWorkersResponse(record=[await worker(self._env)])
+        return wire.ListWorkersResponse(record=[await describe_worker(self._env)])
 
     async def _info(self, _: wire.InfoRequest, __: Call) -> wire.InfoResponse:
         return wire.InfoResponse(buildkitVersion=builder_version(self._env))
 
     async def _solve(self, request: wire.SolveRequest, _: Call) -> wire.SolveResponse:
-        """Run a build to its end; a client that resets the call cancels it."""
-        build = self._builds.begin(request)
+        """Run a build to completion. Resetting the call cancels the build."""
+        build = self._builds.start(request)
         outcome: dict[str, str] | Status = Status(code=CANCELLED, message=CANCELED)
         try:
             outcome = await self._run(build)
@@ -73,41 +73,41 @@ class Control:
             raise
         finally:
             await build.stop()
-            self._builds.end(build)
+            self._builds.finish(build)
             if not request.Internal:
-                await run_to_completion(self._keep(build, outcome))
+                await run_to_completion(self._add_to_history(build, outcome))
         return wire.SolveResponse(ExporterResponse=outcome)
 
-    async def _keep(self, build: ClientBuild, outcome: dict[str, str] | Status) -> None:
-        """Add a build that has ended to the history."""
-        past, documents = await to_past(build, outcome, time.time_ns())
-        await self._history.add(past, build.journal.events, documents)
+    async def _add_to_history(self, build: ClientBuild, outcome: dict[str, str] | Status) -> None:
+        """Add a finished build to the history."""
+        record, documents = await create_history_record(build, outcome, time.time_ns())
+        await self._history.add(record, build.journal.events, documents)
 
     async def _run(self, build: ClientBuild) -> dict[str, str]:
-        """Return what the client is told of the export."""
+        """Solve and export a build; return the exporter response."""
         request = build.request
         if request.HasField("SourcePolicy"):
             raise Unsupported("source policies are not supported")
         if getattr(request.Definition, "def"):
             raise Unsupported("LLB definitions are not supported: use the frontend dockerfile.v0")
-        for export in read_exports(request):
+        for export in parse_exporters(request):
             check_exporter(export.kind, export.attributes)
         if request.Frontend:
-            # The way of clients before 2022: all is in this one call.
+            # Clients from before 2022 send the whole request in this call, without LLBBridge.
             result = await self._solver.solve(
                 build, request.Frontend, request.FrontendAttrs, request.FrontendInputs
             )
         else:
             returned = await build.wait_for_return()
             if returned.HasField("error"):
-                raise Returned(returned.error)
+                raise ClientReportedError(returned.error)
             result = returned.result
         return await self._solver.export(build, result)
 
     async def _status(
         self, request: wire.StatusRequest, _: Call
     ) -> AsyncGenerator[wire.StatusResponse, None]:
-        """Yield a build's progress from its beginning to its end; also of one that has ended."""
+        """Stream a build's progress from its start, also if the build has finished."""
         if request.Ref not in self._builds and await self._history.has(request.Ref):
             for response in to_responses(await self._history.news(request.Ref)):
                 yield response
@@ -118,13 +118,13 @@ class Control:
                 yield response
 
     async def _session(self, call: Call) -> None:
-        """Attend a session inside of this call until the client ends it."""
+        """Serve a session tunneled through this call, until the client closes it."""
         await self._solver.sessions.serve(Tunnel(call), call.headers)
 
     async def _disk_usage(self, request: wire.DiskUsageRequest, _: Call) -> wire.DiskUsageResponse:
         filters = to_filters(request.filter)
-        found = [each for each in await usage(self._env) if matches_filters(each, filters)]
-        return wire.DiskUsageResponse(record=map(to_record, found))
+        entries = [entry for entry in await usage(self._env) if matches_filters(entry, filters)]
+        return wire.DiskUsageResponse(record=map(to_record, entries))
 
     async def _prune(
         self, request: wire.PruneRequest, _: Call
@@ -135,7 +135,7 @@ class Control:
     def _listen(
         self, request: wire.BuildHistoryRequest, _: Call
     ) -> AsyncGenerator[wire.BuildHistoryEvent, None]:
-        return listen(self._history, self._builds, request)
+        return watch_history(self._history, self._builds, request)
 
     async def _update_history(
         self, request: wire.UpdateBuildHistoryRequest, _: Call

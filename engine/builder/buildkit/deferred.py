@@ -1,4 +1,4 @@
-"""BuildKit's server, whose libraries are loaded when the first client comes, and not before."""
+"""A proxy for the BuildKit server that imports the gRPC libraries only for the first client."""
 
 from __future__ import annotations
 
@@ -21,32 +21,35 @@ Trace = Callable[[Sequence[ProgressEvent]], Iterable[bytes]]
 
 
 class DeferredBuildServer:
-    """Fulfils `BuildServer` and `BuildSessions` by a server that is made at the first call."""
+    """Creates the `BuildKitServer` at the first call, and forwards all calls to it."""
 
     def __init__(self, env: BuildEnv) -> None:
         self._env = env
-        self._made: BuildKitServer | None = None
+        self._instance: BuildKitServer | None = None
 
     async def serve(self, client: Duplex) -> None:
-        """Fulfil `BuildServer.serve`."""
-        await (await self._server()).serve(client)
+        """Serve gRPC calls on a client's connection, until either side closes it."""
+        await (await self._load_server()).serve(client)
 
-    async def attend(self, client: Duplex, headers: Sequence[tuple[str, str]]) -> None:
-        """Fulfil `BuildServer.attend`."""
-        await (await self._server()).attend(client, headers)
+    async def serve_session(self, client: Duplex, headers: Sequence[tuple[str, str]]) -> None:
+        """Serve a session, through which builds get files and secrets, until it closes.
 
-    async def client(self, session_id: str) -> BuildClient:
-        """Fulfil `BuildSessions.client`."""
-        return await (await self._server()).client(session_id)
+        `headers` are those of the client's request, with lowercase names. They name the session.
+        """
+        await (await self._load_server()).serve_session(client, headers)
 
-    async def tracer(self) -> Trace:
-        """Fulfil `BuildSessions.tracer`."""
-        return await (await self._server()).tracer()
+    async def find_client(self, session_id: str) -> BuildClient:
+        """Implement `BuildSessions.find_client`."""
+        return await (await self._load_server()).find_client(session_id)
 
-    async def _server(self) -> BuildKitServer:
-        if self._made is None:
+    async def get_trace_encoder(self) -> Trace:
+        """Implement `BuildSessions.get_trace_encoder`."""
+        return await (await self._load_server()).get_trace_encoder()
+
+    async def _load_server(self) -> BuildKitServer:
+        if self._instance is None:
             name = "engine.builder.buildkit.server"
             module = await asyncio.to_thread(importlib.import_module, name)
-            if self._made is None:
-                self._made = cast("BuildKitServer", module.BuildKitServer(self._env))
-        return self._made
+            if self._instance is None:
+                self._instance = cast("BuildKitServer", module.BuildKitServer(self._env))
+        return self._instance

@@ -1,4 +1,4 @@
-"""Errors of a build as BuildKit's clients are told them, with the lines of the Dockerfile."""
+"""Convert build errors to gRPC statuses, with the Dockerfile lines that they refer to."""
 
 from __future__ import annotations
 
@@ -6,18 +6,18 @@ from google.protobuf.any_pb2 import Any
 
 from api.errors import SkepError
 from engine.builder.buildkit.http2.status import UNKNOWN, code_of
-from engine.builder.buildkit.progress import ranges, source_info
+from engine.builder.buildkit.progress import to_ranges, to_source_info
 from engine.builder.dockerfile.errors import DockerfileError
 from protos.buildkit.errors_pb2 import Source
 from protos.buildkit.status_pb2 import Status
 
-_SOURCE = "errdefs.Source"
-_MESSAGE_LIMIT = 4_000  # characters: it travels in a header, and whole in the details
-_SOURCE_LIMIT = 512 << 10
+_SOURCE_TYPE_URL = "errdefs.Source"
+_MAX_MESSAGE_LENGTH = 4_000  # characters in the header; the details have the full message
+_MAX_SOURCE_BYTES = 512 << 10
 
 
-class Returned(SkepError):
-    """An error with which a client itself ended its build: it is to be told the same again."""
+class ClientReportedError(SkepError):
+    """An error reported by the client, returned to it unchanged."""
 
     def __init__(self, status: Status) -> None:
         super().__init__(status.message)
@@ -25,20 +25,20 @@ class Returned(SkepError):
 
 
 def to_status(error: SkepError) -> Status:
-    """Return an error as it travels; one of the Dockerfile's brings the lines that it is about."""
-    if isinstance(error, Returned):
+    """Convert an error to a gRPC status, with source lines for Dockerfile errors."""
+    if isinstance(error, ClientReportedError):
         return error.status
     if not isinstance(error, DockerfileError):
         return Status(code=code_of(error), message=error.message)
     status = Status(code=UNKNOWN, message=error.message)
-    if error.lines and len(error.source) <= _SOURCE_LIMIT:
-        info = source_info(error.filename, error.source)
-        detail = Source(info=info, ranges=ranges(error.lines))
-        status.details.append(Any(type_url=_SOURCE, value=detail.SerializeToString()))
+    if error.lines and len(error.source) <= _MAX_SOURCE_BYTES:
+        info = to_source_info(error.filename, error.source)
+        detail = Source(info=info, ranges=to_ranges(error.lines))
+        status.details.append(Any(type_url=_SOURCE_TYPE_URL, value=detail.SerializeToString()))
     return status
 
 
-def describe(error: SkepError) -> tuple[int, str, bytes]:
-    """Return an error as a call ends with it."""
+def to_trailers(error: SkepError) -> tuple[int, str, bytes]:
+    """Return the code, message and details for the trailers of a failed call."""
     status = to_status(error)
-    return status.code or UNKNOWN, status.message[:_MESSAGE_LIMIT], status.SerializeToString()
+    return status.code or UNKNOWN, status.message[:_MAX_MESSAGE_LENGTH], status.SerializeToString()

@@ -1,4 +1,4 @@
-"""Modes of files: those of Go's programs on the wire, the kernel's on disk."""
+"""Convert between Go's `fs.FileMode`, which the protocol uses, and `st_mode`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import stat
 from functools import lru_cache
 
 _PERMISSIONS = 0o777
-_KINDS = (
+_FILE_TYPES = (
     (1 << 31, stat.S_IFDIR),
     (1 << 27, stat.S_IFLNK),
     (1 << 26 | 1 << 21, stat.S_IFCHR),
@@ -14,19 +14,23 @@ _KINDS = (
     (1 << 25, stat.S_IFIFO),
     (1 << 24, stat.S_IFSOCK),
 )
-_EXTRAS = ((1 << 23, stat.S_ISUID), (1 << 22, stat.S_ISGID), (1 << 20, stat.S_ISVTX))
+_SPECIAL_BITS = ((1 << 23, stat.S_ISUID), (1 << 22, stat.S_ISGID), (1 << 20, stat.S_ISVTX))
 
 
-@lru_cache(1024)  # a folder's files have few modes
+@lru_cache(1024)  # a build context has few distinct modes
 def from_go(mode: int) -> int:
-    """Return the kernel's mode for one of Go's."""
-    kind = next((ours for theirs, ours in _KINDS if mode & theirs == theirs), stat.S_IFREG)
-    extras = sum(ours for theirs, ours in _EXTRAS if mode & theirs)
-    return kind | extras | mode & _PERMISSIONS
+    """Convert a Go file mode to an `st_mode`."""
+    kind = next(
+        (unix_bits for go_bits, unix_bits in _FILE_TYPES if mode & go_bits == go_bits), stat.S_IFREG
+    )
+    special_bits = sum(unix_bits for go_bits, unix_bits in _SPECIAL_BITS if mode & go_bits)
+    return kind | special_bits | mode & _PERMISSIONS
 
 
 def to_go(mode: int) -> int:
-    """Return Go's mode for one of the kernel's."""
-    kind = next((theirs for theirs, ours in _KINDS if stat.S_IFMT(mode) == ours), 0)
-    extras = sum(theirs for theirs, ours in _EXTRAS if mode & ours)
-    return kind | extras | mode & _PERMISSIONS
+    """Convert an `st_mode` to a Go file mode."""
+    kind = next(
+        (go_bits for go_bits, unix_bits in _FILE_TYPES if stat.S_IFMT(mode) == unix_bits), 0
+    )
+    special_bits = sum(go_bits for go_bits, unix_bits in _SPECIAL_BITS if mode & unix_bits)
+    return kind | special_bits | mode & _PERMISSIONS

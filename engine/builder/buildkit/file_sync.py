@@ -1,7 +1,7 @@
-"""A local copy of a client's folder, brought up to date: only what changed is asked for.
+"""Sync a local copy of a client's directory, requesting only the files that changed.
 
-The client lists its files in order; the copy is read along, directory by directory, so that
-neither side's list is ever in memory as a whole.
+This is the receiving side of fsutil's DiffCopy protocol. The client lists its files in sorted
+order, and the copy is compared directory by directory, so neither list is ever fully in memory.
 """
 
 from __future__ import annotations
@@ -20,19 +20,19 @@ from engine.adapters.trash import delete_tree
 from engine.builder.buildkit.file_modes import from_go
 from protos.buildkit.files_pb2 import Packet, Stat
 
-_OPEN_LIMIT = 64
+_MAX_OPEN_FILES = 64
 _NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 class BadListing(InvalidArgument):
-    """The client's list of files breaks a rule: a path that leads elsewhere, or out of order."""
+    """The client's file list is invalid: a path escapes the directory, or is out of order."""
 
-    def __init__(self, path: bytes, why: str) -> None:
-        super().__init__(f"invalid path in the build context: {os.fsdecode(path)!r}: {why}")
+    def __init__(self, path: bytes, reason: str) -> None:
+        super().__init__(f"invalid path in the build context: {os.fsdecode(path)!r}: {reason}")
 
 
-class _Wanted(NamedTuple):
-    """A file whose content was asked for."""
+class _PendingFile(NamedTuple):
+    """A file whose content was requested."""
 
     path: bytes
     mode: int
@@ -41,7 +41,7 @@ class _Wanted(NamedTuple):
 
 
 class _Directory:
-    """A directory that the list is in: its names in the copy, as far as they are not passed yet."""
+    """A directory that is being listed. `names` are the copy's entries not yet compared."""
 
     __slots__ = ("last", "names", "prefix", "times")
 
@@ -54,100 +54,99 @@ class _Directory:
         self.last = b""
 
 
-class FolderSync:
-    """Takes the client's packets and makes `root` what they say. Blocks: for threads.
+class DirectorySync:
+    """Applies the client's packets to `root`. The methods block, so call them in a thread.
 
-    Everything belongs to the owner of `root`, whatever the client says. A file that is as it was
-    keeps its inode; one that changed gets a new one, since layers may have the old one under names
-    of their own. Whatever moment this ends at, the next one puts the folder right: a file gets the
-    client's time last.
+    All files belong to the owner of `root`, whatever the client sends. An unchanged file keeps its
+    inode. A changed file gets a new one, because layers may hard-link the old one. A file's mtime
+    is set last, so the next sync repairs an interrupted one.
     """
 
     def __init__(self, root: bytes) -> None:
         self._root = root + b"/"
-        found = os.stat(root)
-        # None for our own, which new files have already: a call less for each.
-        owner = found.st_uid, found.st_gid
+        stats = os.stat(root)
+        # None if new files get this owner anyway, which saves a chown per file.
+        owner = stats.st_uid, stats.st_gid
         self._owner = None if owner == (os.geteuid(), os.getegid()) else owner
-        self._within = [_Directory(b"", os.listdir(root))]
-        self._next = 0
+        self._stack = [_Directory(b"", os.listdir(root))]
+        self._next_id = 0
         self._is_listed = False
-        self._wanted: dict[int, _Wanted] = {}
+        self._pending: dict[int, _PendingFile] = {}
         self._open: dict[int, int] = {}
         self._links: list[tuple[bytes, bytes]] = []
         self._times: list[tuple[bytes, tuple[int, int]]] = []
         self.is_complete = False
         self.received = 0
 
-    def take(self, messages: Sequence[bytes]) -> list[bytes]:
-        """Act on packets; return those to answer with.
+    def process(self, messages: Sequence[bytes]) -> list[bytes]:
+        """Process packets; return the packets to send back.
 
-        Errors:  InvalidArgument for what the client may not send, and for its own errors; OSError.
+        Errors:  InvalidArgument (invalid packets, or an error that the client reports), OSError.
         """
-        answers: list[bytes] = []
+        replies: list[bytes] = []
         for message in messages:
             try:
                 packet = Packet.FromString(message)
             except DecodeError as error:
-                raise InvalidArgument(f"the client sent a packet that is none: {error}") from error
+                raise InvalidArgument(f"the client sent a malformed packet: {error}") from error
             match packet.type:
                 case Packet.PACKET_DATA:
                     self._write(packet.ID, packet.data)
                 case Packet.PACKET_STAT if packet.HasField("stat"):
-                    if self._list(packet.stat):
-                        asking = Packet(type=Packet.PACKET_REQ, ID=self._next)
-                        answers.append(asking.SerializeToString())
-                    self._next += 1
+                    if self._process_entry(packet.stat):
+                        request = Packet(type=Packet.PACKET_REQ, ID=self._next_id)
+                        replies.append(request.SerializeToString())
+                    self._next_id += 1
                 case Packet.PACKET_STAT:
-                    while self._within:
+                    while self._stack:
                         self._leave()
                     self._is_listed = True
                 case Packet.PACKET_ERR:
                     raise InvalidArgument(packet.data.decode(errors="replace"))
-        if self._is_listed and not self._wanted and not self.is_complete:
+        if self._is_listed and not self._pending and not self.is_complete:
             self._finish()
             self.is_complete = True
-            answers.append(Packet(type=Packet.PACKET_FIN).SerializeToString())
-        return answers
+            replies.append(Packet(type=Packet.PACKET_FIN).SerializeToString())
+        return replies
 
     def close(self) -> None:
-        """Let go of files that were not received whole."""
+        """Close the files that were received only partially."""
         while self._open:
             os.close(self._open.popitem()[1])
 
-    def _list(self, entry: Stat) -> bool:
-        """Take the next entry of the list; return whether its content is wanted."""
+    def _process_entry(self, entry: Stat) -> bool:
+        """Process the next entry of the list; return whether its content is needed."""
         path = entry.path
-        directory, name = self._place(path)
-        old = self._old(directory, name)
-        full = self._root + path
+        directory, name = self._locate(path)
+        old = self._stat_existing(directory, name)
+        full_path = self._root + path
         mode = from_go(entry.mode)
         if entry.linkname and stat.S_ISREG(mode):
             self._links.append((entry.linkname, path))
             return False
         if old is not None and stat.S_IFMT(old.st_mode) != stat.S_IFMT(mode):
-            _remove(full)
+            _remove(full_path)
             old = None
         if stat.S_ISREG(mode):
-            if _is_same(old, entry, mode):
+            if _is_unchanged(old, entry, mode):
                 return False
             times = (entry.modTime, entry.modTime)
             attributes = dict(entry.xattrs) or None
-            self._wanted[self._next] = _Wanted(full, mode, times, attributes)
+            self._pending[self._next_id] = _PendingFile(full_path, mode, times, attributes)
             return True
         if stat.S_ISDIR(mode):
             self._enter(entry, mode, old)
         elif not stat.S_ISSOCK(mode):
-            _make_other(full, entry, mode, old, self._owner)
+            _create_special_file(full_path, entry, mode, old, self._owner)
         return False
 
-    def _place(self, path: bytes) -> tuple[_Directory, bytes]:
-        """Return the directory that an entry is in, and its name there. Errors: BadListing."""
-        if not self._within:
+    def _locate(self, path: bytes) -> tuple[_Directory, bytes]:
+        """Return an entry's parent directory and its base name. Errors: BadListing."""
+        if not self._stack:
             raise BadListing(path, "it comes after the end of the list")
-        while not path.startswith(self._within[-1].prefix):
+        while not path.startswith(self._stack[-1].prefix):
             self._leave()
-        directory = self._within[-1]
+        directory = self._stack[-1]
         name = path[len(directory.prefix) :]
         if name in {b"", b".", b".."} or b"/" in name or b"\0" in name:
             raise BadListing(path, "it is not in a directory that was listed before it")
@@ -156,8 +155,8 @@ class FolderSync:
         directory.last = name
         return directory, name
 
-    def _old(self, directory: _Directory, name: bytes) -> os.stat_result | None:
-        """Return what the copy has by this name; what it has before it is listed no more."""
+    def _stat_existing(self, directory: _Directory, name: bytes) -> os.stat_result | None:
+        """Stat the copy's entry of this name, deleting earlier entries that were not listed."""
         names = directory.names
         while names and names[-1] < name:
             _remove(self._root + directory.prefix + names.pop())
@@ -167,50 +166,50 @@ class FolderSync:
         return os.lstat(self._root + directory.prefix + name)
 
     def _enter(self, entry: Stat, mode: int, old: os.stat_result | None) -> None:
-        full = self._root + entry.path
+        full_path = self._root + entry.path
         if old is None:
-            os.mkdir(full)
+            os.mkdir(full_path)
             if self._owner:
-                os.chown(full, *self._owner)
+                os.chown(full_path, *self._owner)
         if old is None or old.st_mode != mode:
-            os.chmod(full, stat.S_IMODE(mode))
-        _set_attributes(full, entry.xattrs)
-        names = [] if old is None else os.listdir(full)
+            os.chmod(full_path, stat.S_IMODE(mode))
+        _set_xattrs(full_path, entry.xattrs)
+        names = [] if old is None else os.listdir(full_path)
         times = (entry.modTime, entry.modTime)
-        self._within.append(_Directory(entry.path + b"/", names, times))
+        self._stack.append(_Directory(entry.path + b"/", names, times))
 
     def _leave(self) -> None:
-        directory = self._within.pop()
+        directory = self._stack.pop()
         for name in directory.names:
             _remove(self._root + directory.prefix + name)
         if directory.times is not None:
-            # Set in the end: what is written into a directory changes its time.
+            # Set it at the end, because writing into a directory changes its mtime.
             self._times.append((self._root + directory.prefix, directory.times))
 
-    def _write(self, number: int, data: bytes) -> None:
-        """Take a piece of a file; an empty one ends it."""
-        wanted = self._wanted.get(number)
-        if wanted is None:
+    def _write(self, file_id: int, data: bytes) -> None:
+        """Write a chunk of a file. An empty chunk ends the file."""
+        pending = self._pending.get(file_id)
+        if pending is None:
             raise InvalidArgument("the client sent a file that was not asked for")
-        file = self._open.get(number)
+        file = self._open.get(file_id)
         if file is None:
-            if len(self._open) >= _OPEN_LIMIT:
+            if len(self._open) >= _MAX_OPEN_FILES:
                 raise InvalidArgument("the client sends too many files at a time")
-            file = self._open[number] = _new_file(wanted.path)
+            file = self._open[file_id] = _create_file(pending.path)
         if data:
             self.received += len(data)
             written = os.write(file, data)
             while written < len(data):
                 written += os.write(file, data[written:])
             return
-        del self._open[number], self._wanted[number]
+        del self._open[file_id], self._pending[file_id]
         try:
             if self._owner:
                 os.fchown(file, *self._owner)
-            os.fchmod(file, stat.S_IMODE(wanted.mode))
-            if wanted.attributes:
-                _set_attributes(file, wanted.attributes)
-            os.utime(file, ns=wanted.times)
+            os.fchmod(file, stat.S_IMODE(pending.mode))
+            if pending.attributes:
+                _set_xattrs(file, pending.attributes)
+            os.utime(file, ns=pending.times)
         finally:
             os.close(file)
 
@@ -218,40 +217,40 @@ class FolderSync:
         for target, path in self._links:
             self._link(target, path)
         for path, times in self._times:
-            # What is known of a directory holds until its own time of change is another.
+            # Avoid a needless utime: it changes the ctime, which invalidates cached hashes.
             if os.lstat(path).st_mtime_ns != times[1]:
                 os.utime(path, ns=times)
 
     def _link(self, target: bytes, path: bytes) -> None:
-        """Make a hard link to another file of the list. Errors: BadListing."""
-        origin = self._file(target)
+        """Create a hard link to another listed file. Errors: BadListing."""
+        origin = self._stat_file(target)
         if origin is None:
             raise BadListing(path, "it is a hard link to no file of the list")
-        full = self._root + path
+        full_path = self._root + path
         with suppress(FileNotFoundError):
-            if os.path.samestat(origin, os.lstat(full)):
+            if os.path.samestat(origin, os.lstat(full_path)):
                 return
-            _remove(full)
-        os.link(self._root + target, full, follow_symlinks=False)
+            _remove(full_path)
+        os.link(self._root + target, full_path, follow_symlinks=False)
 
-    def _file(self, path: bytes) -> os.stat_result | None:
-        """Return a file of the copy, which has nothing but what was listed by now."""
-        found = None
+    def _stat_file(self, path: bytes) -> os.stat_result | None:
+        """Stat a regular file in the copy without following symlinks; None if there is none."""
+        stats = None
         parts = path.split(b"/")
         for end, name in enumerate(parts, 1):
             if name in {b"", b".", b".."} or b"\0" in name:
                 return None
             try:
-                found = os.lstat(self._root + b"/".join(parts[:end]))
+                stats = os.lstat(self._root + b"/".join(parts[:end]))
             except FileNotFoundError:
                 return None
-            if not (stat.S_ISREG if end == len(parts) else stat.S_ISDIR)(found.st_mode):
+            if not (stat.S_ISREG if end == len(parts) else stat.S_ISDIR)(stats.st_mode):
                 return None
-        return found
+        return stats
 
 
-def _is_same(old: os.stat_result | None, entry: Stat, mode: int) -> bool:
-    """Tell whether a file of the copy is the client's still."""
+def _is_unchanged(old: os.stat_result | None, entry: Stat, mode: int) -> bool:
+    """Return whether the copy of a file has the client's size, mtime and mode."""
     return old is not None and (old.st_size, old.st_mtime_ns, old.st_mode) == (
         entry.size,
         entry.modTime,
@@ -259,14 +258,14 @@ def _is_same(old: os.stat_result | None, entry: Stat, mode: int) -> bool:
     )
 
 
-def _make_other(
+def _create_special_file(
     path: bytes,
     entry: Stat,
     mode: int,
     old: os.stat_result | None,
     owner: tuple[int, int] | None,
 ) -> None:
-    """Make a symbolic link, a pipe or a device, unless it is there."""
+    """Create a symlink, FIFO or device node. An identical symlink is kept."""
     is_link = stat.S_ISLNK(mode)
     if old is not None:
         if is_link and old.st_mtime_ns == entry.modTime and os.readlink(path) == entry.linkname:
@@ -283,7 +282,7 @@ def _make_other(
     os.utime(path, ns=(entry.modTime, entry.modTime), follow_symlinks=False)
 
 
-def _new_file(path: bytes) -> int:
+def _create_file(path: bytes) -> int:
     try:
         return os.open(path, _NEW_FILE, 0o600)
     except FileExistsError:
@@ -298,9 +297,9 @@ def _remove(path: bytes) -> None:
         delete_tree(Path(os.fsdecode(path)))
 
 
-def _set_attributes(place: bytes | int, attributes: Mapping[str, bytes]) -> None:
-    """Set extended attributes, but for those that mean something to this machine alone."""
+def _set_xattrs(file: bytes | int, attributes: Mapping[str, bytes]) -> None:
+    """Set capabilities and user xattrs. Other xattrs are specific to a host."""
     for name, value in attributes.items():
         if name == "security.capability" or name.startswith("user."):
             with suppress(OSError):
-                os.setxattr(place, name, value)
+                os.setxattr(file, name, value)

@@ -1,4 +1,4 @@
-"""What clients call a frontend's attributes: pairs of text that say what is to be built."""
+"""Parse the attributes of the Dockerfile frontend (`FrontendAttrs`) into a build request."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from engine.core.images.platform import parse_platform
 
 HOST_NETWORK = "network.host"
 INSECURE = "security.insecure"
-OWN_FRONTEND = "dockerfile.v0"
+DOCKERFILE_FRONTEND = "dockerfile.v0"
 
-_OWN_SYNTAX = re.compile(r"(docker\.io/)?docker/dockerfile(-upstream)?([:@].*)?")
-_FEATURES = frozenset({"subrequests", "inputs", "contexts", "gitquerystring"})
-_FOLDER = "dockerfile"  # of the client, where the Dockerfile is
-_UPLOAD = "http://buildkit-session"
+_DOCKERFILE_IMAGE = re.compile(r"(docker\.io/)?docker/dockerfile(-upstream)?([:@].*)?")
+_FRONTEND_CAPS = frozenset({"subrequests", "inputs", "contexts", "gitquerystring"})
+_DOCKERFILE_DIR = "dockerfile"  # the client's local directory with the Dockerfile
+_UPLOAD_URL = "http://buildkit-session"
 _CHOICES = {
     "force-network-mode": ("none", "host", "sandbox"),
     "image-resolve-mode": ("default", "pull", "local"),
@@ -41,65 +41,68 @@ _PREFIXES = (
 )  # fmt: skip
 
 
-class _Import(msgspec.Struct):
+class _CacheImport(msgspec.Struct):
     Type: str = ""
     Attrs: dict[str, str] | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Asked:
-    """A client's request. `question` is not empty when it wants an answer instead of a build.
+class FrontendRequest:
+    """A parsed frontend request. A non-empty `subrequest` asks for an analysis, not a build.
 
-    `sessions` are those of folders that another session offers, `hints` tell apart folders of the
-    same name; `upload` is the path of a context that the client got on its standard input.
-    `is_multi_platform`: the result is a list by platform, even of one.
+    By name of a local directory, `sessions` has the ID of another session that serves it, and
+    `shared_key_hints` distinguishes directories of the same name. `upload` is the path of a context
+    that the client reads from its stdin. With `is_multi_platform`, the result is keyed by platform
+    even if there is only one.
     """
 
     request: BuildRequest
-    question: str = ""
+    subrequest: str = ""
     sessions: Mapping[str, str] = field(default_factory=dict)
-    hints: Mapping[str, str] = field(default_factory=dict)
+    shared_key_hints: Mapping[str, str] = field(default_factory=dict)
     upload: str = ""
     is_multi_platform: bool = False
 
 
-def read_attributes(
+def parse_frontend_request(
     ref: str,
     frontend: str,
     attributes: Mapping[str, str],
     entitlements: Collection[str],
-    machine: Platform,
-) -> Asked:
-    """Return what a client asks of the Dockerfile frontend; unknown attributes get a warning.
+    native_platform: Platform,
+) -> FrontendRequest:
+    """Parse a request to the Dockerfile frontend. Unknown attributes produce a warning.
 
-    machine: what parts of platforms that the client left out are taken from.
+    `native_platform` supplies the defaults for incomplete platforms.
     Errors:  Unsupported (another frontend), Forbidden (an entitlement is missing), InvalidArgument.
     """
     _check_frontend(frontend, attributes)
     context = attributes.get("context", "")
-    upload = context.removeprefix(_UPLOAD) if context.startswith(f"{_UPLOAD}/") else ""
+    upload = context.removeprefix(_UPLOAD_URL) if context.startswith(f"{_UPLOAD_URL}/") else ""
     in_context = context and "dockerfilekey" not in attributes
-    question = attributes.get("requestid", "")
-    attestations = AttestationOptions() if question else parse_attestations(attributes)
-    return Asked(
+    subrequest = attributes.get("requestid", "")
+    attestations = AttestationOptions() if subrequest else parse_attestations(attributes)
+    return FrontendRequest(
         request=BuildRequest(
             ref=ref,
             options=replace(
-                _options(attributes, entitlements, machine),
+                _parse_options(attributes, entitlements, native_platform),
                 sbom_generator=attestations.sbom_generator,
             ),
             dockerfile=attributes.get("filename") or "Dockerfile",
-            dockerfile_dir=CONTEXT if in_context else attributes.get("dockerfilekey", _FOLDER),
+            dockerfile_dir=CONTEXT
+            if in_context
+            else attributes.get("dockerfilekey", _DOCKERFILE_DIR),
             context="" if upload else context,
-            cache_from=_imports(attributes),
+            cache_from=_parse_cache_imports(attributes),
             attestations=attestations,
             frontend=frontend,
             attributes=attributes,
             warnings=_check_options(attributes),
         ),
-        question=question,
-        sessions=_named(attributes, "local-sessionid:"),
-        hints=_named(attributes, "sharedkey:localdir:"),
+        subrequest=subrequest,
+        sessions=_select_by_prefix(attributes, "local-sessionid:"),
+        shared_key_hints=_select_by_prefix(attributes, "sharedkey:localdir:"),
         upload=upload,
         is_multi_platform=bool(
             attributes.get("multi-platform") and parse_bool_attribute(attributes, "multi-platform")
@@ -109,67 +112,69 @@ def read_attributes(
 
 def _check_frontend(frontend: str, attributes: Mapping[str, str]) -> None:
     source = attributes.get("source", "")
-    is_own = OWN_FRONTEND in {frontend, source}
-    if not is_own and not (frontend == "gateway.v0" and _OWN_SYNTAX.fullmatch(source)):
+    is_own = DOCKERFILE_FRONTEND in {frontend, source}
+    if not is_own and not (frontend == "gateway.v0" and _DOCKERFILE_IMAGE.fullmatch(source)):
         raise Unsupported(
             f"frontend {source or frontend} is not supported: only Dockerfiles are built here"
         )
     for feature in filter(None, attributes.get("frontend.caps", "").split(",")):
         name = feature.removeprefix("moby.buildkit.frontend.")
-        if not name.endswith("+forward") and name not in _FEATURES:
+        if not name.endswith("+forward") and name not in _FRONTEND_CAPS:
             raise Unsupported(f"the client needs {feature}, which is not supported")
 
 
-def _options(
-    attributes: Mapping[str, str], entitlements: Collection[str], machine: Platform
+def _parse_options(
+    attributes: Mapping[str, str], entitlements: Collection[str], native_platform: Platform
 ) -> BuildOptions:
-    arguments = _named(attributes, "build-arg:")
+    arguments = _select_by_prefix(attributes, "build-arg:")
     no_cache = attributes.get("no-cache")
     network = attributes.get("force-network-mode", "")
     if network == "host" and HOST_NETWORK not in entitlements:
         raise Forbidden(f"{HOST_NETWORK} is not allowed: the client did not grant it")
-    platforms = _texts(attributes, "platform")
+    platforms = _parse_list(attributes, "platform")
     return BuildOptions(
         target=attributes.get("target", ""),
         build_args=arguments,
-        labels=_named(attributes, "label:"),
-        platforms=tuple(parse_platform(each, machine) for each in platforms),
-        no_cache=None if no_cache is None else tuple(_texts(attributes, "no-cache")),
+        labels=_select_by_prefix(attributes, "label:"),
+        platforms=tuple(parse_platform(platform, native_platform) for platform in platforms),
+        no_cache=None if no_cache is None else tuple(_parse_list(attributes, "no-cache")),
         pull=attributes.get("image-resolve-mode") == "pull",
-        named_contexts=_named(attributes, "context:"),
-        add_hosts=tuple(_pair("add-hosts", each) for each in _texts(attributes, "add-hosts")),
+        named_contexts=_select_by_prefix(attributes, "context:"),
+        add_hosts=tuple(
+            _parse_pair("add-hosts", host) for host in _parse_list(attributes, "add-hosts")
+        ),
         network="" if network == "sandbox" else network,
         allow_insecure=INSECURE in entitlements,
         allow_host_network=HOST_NETWORK in entitlements,
         hostname=arguments.get(HOSTNAME) or attributes.get("hostname", ""),
         context_kind=remote_context_kind(attributes.get("context", "")),
         limits=StepLimits(
-            shm_bytes=_number(attributes, "shm-size"),
-            memory_bytes=_number(attributes, "memory"),
-            memory_swap_bytes=_number(attributes, "memswap"),
-            cpu_shares=_number(attributes, "cpushares"),
-            cpu_period_us=_number(attributes, "cpuperiod"),
-            cpu_quota_us=_number(attributes, "cpuquota"),
+            shm_bytes=_parse_int(attributes, "shm-size"),
+            memory_bytes=_parse_int(attributes, "memory"),
+            memory_swap_bytes=_parse_int(attributes, "memswap"),
+            cpu_shares=_parse_int(attributes, "cpushares"),
+            cpu_period_us=_parse_int(attributes, "cpuperiod"),
+            cpu_quota_us=_parse_int(attributes, "cpuquota"),
             cpuset_cpus=attributes.get("cpusetcpus", ""),
             cpuset_mems=attributes.get("cpusetmems", ""),
             cgroup_parent=attributes.get("cgroup-parent", ""),
-            ulimits=tuple(_ulimit(each) for each in _texts(attributes, "ulimit")),
+            ulimits=tuple(_parse_ulimit(ulimit) for ulimit in _parse_list(attributes, "ulimit")),
         ),
     )
 
 
-def _imports(attributes: Mapping[str, str]) -> tuple[CacheEntry, ...]:
+def _parse_cache_imports(attributes: Mapping[str, str]) -> tuple[CacheEntry, ...]:
     try:
         text = attributes.get("cache-imports") or "null"
-        listed = msgspec.json.decode(text, type=list[_Import] | None) or []
+        specs = msgspec.json.decode(text, type=list[_CacheImport] | None) or []
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"invalid cache-imports: {error}") from error
-    entries = [CacheEntry(kind=each.Type, attributes=each.Attrs or {}) for each in listed]
-    older = [
+    entries = [CacheEntry(kind=spec.Type, attributes=spec.Attrs or {}) for spec in specs]
+    legacy_entries = [
         CacheEntry(kind="registry", attributes={"ref": ref})
-        for ref in _texts(attributes, "cache-from")
+        for ref in _parse_list(attributes, "cache-from")
     ]
-    return (*entries, *(each for each in older if each not in entries))
+    return (*entries, *(entry for entry in legacy_entries if entry not in entries))
 
 
 def _check_options(attributes: Mapping[str, str]) -> tuple[str, ...]:
@@ -179,7 +184,7 @@ def _check_options(attributes: Mapping[str, str]) -> tuple[str, ...]:
             raise InvalidArgument(
                 f"invalid {name} {attributes[name][:64]!r}: use {' or '.join(values)}"
             )
-    # Without these two a build would succeed with other files than the client means.
+    # If these two were ignored, a build would succeed, but with the wrong files.
     if attributes.get("contextsubdir", "").strip("/.") and attributes.get("context"):
         raise Unsupported("contextsubdir is not supported: name the folder as in URL#ref:folder")
     if attributes.get("contextkey", CONTEXT) != CONTEXT:
@@ -191,8 +196,8 @@ def _check_options(attributes: Mapping[str, str]) -> tuple[str, ...]:
     )
 
 
-def _named(attributes: Mapping[str, str], prefix: str) -> dict[str, str]:
-    """Return the attributes that begin with a prefix, by the rest of their names."""
+def _select_by_prefix(attributes: Mapping[str, str], prefix: str) -> dict[str, str]:
+    """Return the attributes that start with a prefix, keyed by the rest of their names."""
     return {
         name.removeprefix(prefix): value
         for name, value in attributes.items()
@@ -200,26 +205,26 @@ def _named(attributes: Mapping[str, str], prefix: str) -> dict[str, str]:
     }
 
 
-def _texts(attributes: Mapping[str, str], name: str) -> Sequence[str]:
-    return [each.strip() for each in attributes.get(name, "").split(",") if each.strip()]
+def _parse_list(attributes: Mapping[str, str], name: str) -> Sequence[str]:
+    return [part.strip() for part in attributes.get(name, "").split(",") if part.strip()]
 
 
-def _number(attributes: Mapping[str, str], name: str) -> int:
+def _parse_int(attributes: Mapping[str, str], name: str) -> int:
     text = attributes.get(name) or "0"
     if not re.fullmatch(r"-?[0-9]{1,18}", text):
         raise InvalidArgument(f'invalid value for {name}: "{text[:64]}" is not a number')
     return int(text)
 
 
-def _pair(name: str, text: str) -> tuple[str, str]:
-    first, sign, second = text.partition("=")
-    if not (first and sign and second):
+def _parse_pair(name: str, text: str) -> tuple[str, str]:
+    key, separator, value = text.partition("=")
+    if not (key and separator and value):
         raise InvalidArgument(f'invalid value for {name}: "{text[:128]}" is not NAME=VALUE')
-    return first, second
+    return key, value
 
 
-def _ulimit(text: str) -> tuple[str, int, int]:
-    name, values = _pair("ulimit", text)
+def _parse_ulimit(text: str) -> tuple[str, int, int]:
+    name, values = _parse_pair("ulimit", text)
     if not re.fullmatch(r"-?[0-9]{1,18}(:-?[0-9]{1,18})?", values):
         raise InvalidArgument(f'invalid value for ulimit: "{text[:128]}" is not NAME=SOFT[:HARD]')
     soft, _, hard = values.partition(":")

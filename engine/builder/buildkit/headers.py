@@ -1,4 +1,4 @@
-"""Request headers of file transfers, which carry names that headers cannot hold as they are."""
+"""Encode file names in the gRPC metadata of file transfers, which allows only printable ASCII."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from urllib.parse import quote
 
 
-def encoded(name: str, values: Sequence[str]) -> list[tuple[str, str]]:
-    """Return a header for each value; all are quoted, and it is said, if one needs it."""
+def encode_headers(name: str, values: Sequence[str]) -> list[tuple[str, str]]:
+    """Return one header per value. If any needs escaping, escape all and add `NAME-encoded`."""
     if all(value.isascii() and value.isprintable() for value in values):
         return [(name, value) for value in values]
     return [(f"{name}-encoded", "1"), *((name, quote(value, safe="")) for value in values)]

@@ -1,4 +1,4 @@
-"""Builds that have ended: what they were asked for, how they ended, and all of their news."""
+"""The build history: the request, outcome and progress events of finished builds."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 
-_KEPT = 50  # and those that users pinned
+_MAX_RECORDS = 50  # not counting pinned records
 
 
 class HistoryExport(msgspec.Struct, frozen=True):
-    """Where a result went."""
+    """An exporter that a build used."""
 
     kind: str
     attributes: dict[str, str] = {}
 
 
 class HistoryProvenance(msgspec.Struct, frozen=True):
-    """A document that says how the image for a platform came to be."""
+    """The descriptor of the provenance document for one platform."""
 
     platform: str
     digest: str
@@ -39,10 +39,10 @@ class HistoryProvenance(msgspec.Struct, frozen=True):
 
 
 class HistoryRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """A build that has ended; `code` and `message` are those of its error, times nanoseconds.
+    """A finished build. `code` and `message` describe its error.
 
-    `log_digest` is of its news as clients export them, "" where that is not known. The documents
-    of the `provenance` stay on disk.
+    `log_digest` is the digest of its progress log as clients export it, or "" if unknown. The
+    documents that `provenance` describes stay on disk.
     """
 
     ref: str
@@ -52,7 +52,7 @@ class HistoryRecord(msgspec.Struct, frozen=True, kw_only=True):
     response: dict[str, str] = {}
     code: int = 0
     message: str = ""
-    begun_ns: int = 0
+    started_ns: int = msgspec.field(default=0, name="begun_ns")
     ended_ns: int = 0
     is_pinned: bool = False
     steps: int = 0
@@ -64,63 +64,63 @@ class HistoryRecord(msgspec.Struct, frozen=True, kw_only=True):
     provenance: list[HistoryProvenance] = []
 
 
-class _Stored(HistoryRecord, frozen=True, kw_only=True):
-    """The first line of a build's file: the build, with the documents of its provenance."""
+class _StoredRecord(HistoryRecord, frozen=True, kw_only=True):
+    """The first line of a history file: the record, with its provenance documents."""
 
     documents: list[str] = []
 
 
 class BuildHistory:
-    """The last builds. Each has a file: a line of JSON about it, and one for each piece of news."""
+    """The latest builds. Each has a file of JSON lines: its record, then its events."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._builds: dict[str, HistoryRecord] = {}
         self._is_loaded = False
-        self._disk = asyncio.Lock()
+        self._disk_lock = asyncio.Lock()
         self.changed = Notifier()
 
     async def all(self) -> list[HistoryRecord]:
         """Return all builds, the oldest first."""
-        async with self._disk:
+        async with self._disk_lock:
             if not self._is_loaded:
                 self._builds = await asyncio.to_thread(self._load)
                 self._is_loaded = True
-        return sorted(self._builds.values(), key=lambda build: build.begun_ns)
+        return sorted(self._builds.values(), key=lambda build: build.started_ns)
 
     async def add(
         self, build: HistoryRecord, news: Sequence[ProgressEvent], documents: Sequence[str] = ()
     ) -> None:
-        """Keep a build, in place of the oldest; `documents` are those of its provenance."""
+        """Store a record with its provenance documents, and evict the oldest records."""
         await self.all()
-        await self._put(build, documents, [msgspec.json.encode(each) for each in news])
-        for old in [each for each in await self.all() if not each.is_pinned][:-_KEPT]:
+        await self._put(build, documents, [msgspec.json.encode(event) for event in news])
+        for old in [record for record in await self.all() if not record.is_pinned][:-_MAX_RECORDS]:
             await self.remove(old.ref)
 
     async def has(self, ref: str) -> bool:
-        """Tell whether a build is kept."""
+        """Return whether the history has a record for this ref."""
         await self.all()
         return ref in self._builds
 
     async def news(self, ref: str) -> list[ProgressEvent]:
         """Return all news of a build. Errors: NotFound."""
         decoder = msgspec.json.Decoder(ProgressEvent)
-        return [decoder.decode(line) for line in (await self._lines(ref))[1:]]
+        return [decoder.decode(line) for line in (await self._read_lines(ref))[1:]]
 
-    async def documents(self, ref: str) -> list[str]:
-        """Return the documents of a build's provenance. Errors: NotFound."""
-        return msgspec.json.decode((await self._lines(ref))[0], type=_Stored).documents
+    async def read_provenance(self, ref: str) -> list[str]:
+        """Return a build's provenance documents. Errors: NotFound."""
+        return msgspec.json.decode((await self._read_lines(ref))[0], type=_StoredRecord).documents
 
     async def pin(self, ref: str, *, is_pinned: bool) -> None:
-        """Keep a build until a user removes it, or no longer so. Errors: NotFound."""
-        first, *news = await self._lines(ref)
-        documents = msgspec.json.decode(first, type=_Stored).documents
+        """Pin a record, which protects it from eviction, or unpin it. Errors: NotFound."""
+        first, *news = await self._read_lines(ref)
+        documents = msgspec.json.decode(first, type=_StoredRecord).documents
         await self._put(replace(self._builds[ref], is_pinned=is_pinned), documents, news)
 
     async def remove(self, ref: str) -> None:
-        """Forget a build; fine if there is none."""
+        """Delete a record, if it exists."""
         await self.all()
-        async with self._disk:
+        async with self._disk_lock:
             self._builds.pop(ref, None)
             await finish_in_thread(self._path(ref).unlink, missing_ok=True)
         self.changed.notify()
@@ -128,10 +128,10 @@ class BuildHistory:
     def _path(self, ref: str) -> Path:
         return self._directory / f"{hashlib.sha256(ref.encode()).hexdigest()[:32]}.json.gz"
 
-    async def _lines(self, ref: str) -> list[bytes]:
+    async def _read_lines(self, ref: str) -> list[bytes]:
         """Return the lines of a build's file. Errors: NotFound."""
         await self.all()
-        async with self._disk:
+        async with self._disk_lock:
             if ref not in self._builds:
                 raise NotFound(f"no such build: {ref}")
             return await asyncio.to_thread(_read, self._path(ref))
@@ -139,15 +139,15 @@ class BuildHistory:
     async def _put(
         self, build: HistoryRecord, documents: Sequence[str], news: Sequence[bytes]
     ) -> None:
-        stored = _Stored(**msgspec.structs.asdict(build), documents=list(documents))
-        async with self._disk:
+        stored = _StoredRecord(**msgspec.structs.asdict(build), documents=list(documents))
+        async with self._disk_lock:
             lines = [msgspec.json.encode(stored), *news]
             await finish_in_thread(_write, self._path(build.ref), lines)
             self._builds[build.ref] = build
         self.changed.notify()
 
     def _load(self) -> dict[str, HistoryRecord]:
-        found = {}
+        records = {}
         for path in self._directory.glob("*.json.gz"):
             try:
                 with gzip.open(path) as file:
@@ -155,8 +155,8 @@ class BuildHistory:
             except (OSError, EOFError, msgspec.MsgspecError) as error:
                 log.warning("build.history_unreadable", path=str(path), reason=str(error))
                 continue
-            found[build.ref] = build
-        return found
+            records[build.ref] = build
+        return records
 
 
 def _read(path: Path) -> list[bytes]:

@@ -1,4 +1,4 @@
-"""How the images of past builds came to be, as clients find and read it."""
+"""The provenance of history records: generate it, and list it for clients."""
 
 from __future__ import annotations
 
@@ -17,37 +17,39 @@ from engine.core.images.platform import format_platform
 from protos.buildkit.control_pb2 import BuildResultInfo, Descriptor
 
 _FULL = ProvenanceOptions(is_full=True)
-_MOST_BYTES = 8 << 20
+_MAX_DOCUMENT_BYTES = 8 << 20
 
 
-def provenance_of(build: ClientBuild) -> tuple[list[HistoryProvenance], list[str]]:
-    """Return what is kept of each image of a build, and the documents. Takes a while."""
-    found, documents = [], []
-    for image in build.built[-1].images if build.built else ():
+def generate_provenance(build: ClientBuild) -> tuple[list[HistoryProvenance], list[str]]:
+    """Return the descriptors and documents of a build's provenance. This is CPU-heavy."""
+    descriptors, documents = [], []
+    for image in build.build_results[-1].images if build.build_results else ():
         if image.capture is None:
             continue
-        told = build_provenance(image.capture, image.target, _FULL, time.time_ns())
-        content = msgspec.json.encode(told)
-        if len(content) <= _MOST_BYTES:
+        predicate = build_provenance(image.capture, image.target, _FULL, time.time_ns())
+        content = msgspec.json.encode(predicate)
+        if len(content) <= _MAX_DOCUMENT_BYTES:
             platform = format_platform(image.target.platform)
-            found.append(HistoryProvenance(platform, digest_of(content), len(content)))
+            descriptors.append(HistoryProvenance(platform, digest_of(content), len(content)))
             documents.append(content.decode())
-    return found, documents
+    return descriptors, documents
 
 
 def to_results(build: HistoryRecord) -> dict[str, Any]:
-    """Return the fields of a record by which clients find the documents."""
-    found = {
-        each.platform: BuildResultInfo(
+    """Return the fields of a `BuildHistoryRecord` that point to the provenance documents."""
+    results = {
+        provenance.platform: BuildResultInfo(
             Attestations=[
                 Descriptor(
                     media_type=IN_TOTO_MEDIA_TYPE,
-                    digest=each.digest,
-                    size=each.size,
+                    digest=provenance.digest,
+                    size=provenance.size,
                     annotations={PREDICATE_TYPE: predicate_type(_FULL)},
                 )
             ]
         )
-        for each in build.provenance
+        for provenance in build.provenance
     }
-    return {"Results": found} if len(found) > 1 else {"Result": next(iter(found.values()), None)}
+    return (
+        {"Results": results} if len(results) > 1 else {"Result": next(iter(results.values()), None)}
+    )

@@ -1,4 +1,4 @@
-"""Builds that have ended, as BuildKit's clients list them."""
+"""Create history records, and stream them to clients (`ListenBuildHistory`)."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import AsyncGenerator, Mapping
 
 from api.url_credentials import redact_credentials
-from engine.builder.buildkit.builds import Builds, ClientBuild
+from engine.builder.buildkit.builds import BuildRegistry, ClientBuild
 from engine.builder.buildkit.history import BuildHistory, HistoryExport, HistoryRecord
-from engine.builder.buildkit.history_content import LOG_TYPE, describe
-from engine.builder.buildkit.history_provenance import provenance_of, to_results
-from engine.builder.buildkit.progress import moment
+from engine.builder.buildkit.history_content import LOG_TYPE, digest_log
+from engine.builder.buildkit.history_provenance import generate_provenance, to_results
+from engine.builder.buildkit.progress import to_timestamp
 from engine.builder.progress.events import Vertex, VertexWarning
 from process.tasks import cancel
 from protos.buildkit.control_pb2 import (
@@ -26,52 +26,54 @@ from protos.buildkit.control_pb2 import (
 from protos.buildkit.status_pb2 import Status
 
 
-async def to_past(
+async def create_history_record(
     build: ClientBuild, outcome: Mapping[str, str] | Status, ended_ns: int
 ) -> tuple[HistoryRecord, list[str]]:
-    """Return what is kept of a build, and the documents of its provenance.
+    """Return the history record of a finished build, and its provenance documents.
 
-    `outcome` is what its client was told, or its error.
+    `outcome` is the exporter response, or the error.
     """
     request, news = build.request, build.journal.events
     (log_digest, log_size), (provenance, documents) = await asyncio.to_thread(
-        lambda: (describe(news), provenance_of(build))
+        lambda: (digest_log(news), generate_provenance(build))
     )
-    steps = {each.id: each for each in news if isinstance(each, Vertex)}.values()
+    steps = {event.id: event for event in news if isinstance(event, Vertex)}.values()
     error = outcome if isinstance(outcome, Status) else Status()
-    past = HistoryRecord(
+    record = HistoryRecord(
         ref=build.ref,
         frontend=request.Frontend,
         attributes={name: redact_credentials(text) for name, text in request.FrontendAttrs.items()},
-        exports=[HistoryExport(each.Type, dict(each.Attrs)) for each in request.Exporters],
+        exports=[
+            HistoryExport(exporter.Type, dict(exporter.Attrs)) for exporter in request.Exporters
+        ],
         response={} if isinstance(outcome, Status) else dict(outcome),
         code=error.code,
         message=redact_credentials(error.message),
-        begun_ns=build.begun_ns,
+        started_ns=build.started_ns,
         ended_ns=ended_ns,
         steps=len(steps),
-        cached=sum(each.is_cached for each in steps),
-        completed=sum(each.completed_ns > 0 for each in steps),
-        warnings=sum(isinstance(each, VertexWarning) for each in news),
+        cached=sum(step.is_cached for step in steps),
+        completed=sum(step.completed_ns > 0 for step in steps),
+        warnings=sum(isinstance(event, VertexWarning) for event in news),
         log_digest=log_digest,
         log_size=log_size,
         provenance=provenance,
     )
-    return past, documents
+    return record, documents
 
 
-def to_record(build: HistoryRecord) -> BuildHistoryRecord:
-    """Return a build as it is listed."""
+def _to_message(build: HistoryRecord) -> BuildHistoryRecord:
+    """Convert a history record to its protobuf message."""
     log = Descriptor(media_type=LOG_TYPE, digest=build.log_digest, size=build.log_size)
     return BuildHistoryRecord(
         Ref=build.ref,
         Frontend=build.frontend,
         FrontendAttrs=build.attributes,
-        Exporters=[Exporter(Type=each.kind, Attrs=each.attributes) for each in build.exports],
+        Exporters=[Exporter(Type=export.kind, Attrs=export.attributes) for export in build.exports],
         ExporterResponse=build.response,
         error=Status(code=build.code, message=build.message) if build.code else None,
-        CreatedAt=moment(build.begun_ns),
-        CompletedAt=moment(build.ended_ns),
+        CreatedAt=to_timestamp(build.started_ns),
+        CompletedAt=to_timestamp(build.ended_ns),
         logs=log if build.log_digest else None,
         pinned=build.is_pinned,
         numTotalSteps=build.steps,
@@ -82,47 +84,50 @@ def to_record(build: HistoryRecord) -> BuildHistoryRecord:
     )
 
 
-async def listen(
-    history: BuildHistory, builds: Builds, request: BuildHistoryRequest
+async def watch_history(
+    history: BuildHistory, builds: BuildRegistry, request: BuildHistoryRequest
 ) -> AsyncGenerator[BuildHistoryEvent, None]:
-    """Yield an event for each build that there is, and for each change from then on."""
+    """Yield an event for each existing build, and then one for each change."""
     sent: dict[str, BuildHistoryEvent] = {}
     while True:
-        changing = asyncio.create_task(history.changed.wait())
+        change = asyncio.create_task(history.changed.wait())
         try:
-            now = await _events(history, builds, request)
-            for ref, event in now.items():
+            current = await _list_events(history, builds, request)
+            for ref, event in current.items():
                 if sent.get(ref) != event:
                     yield event
-            for ref in sent.keys() - now.keys():
+            for ref in sent.keys() - current.keys():
                 yield BuildHistoryEvent(type=DELETED, record=BuildHistoryRecord(Ref=ref))
             if request.EarlyExit:
                 return
-            sent = now
-            await changing
+            sent = current
+            await change
         finally:
-            await cancel(changing)
+            await cancel(change)
 
 
-async def _events(
-    history: BuildHistory, builds: Builds, request: BuildHistoryRequest
+async def _list_events(
+    history: BuildHistory, builds: BuildRegistry, request: BuildHistoryRequest
 ) -> dict[str, BuildHistoryEvent]:
-    """Return the last event of each build that is asked for."""
-    past = [] if request.ActiveOnly else await history.all()
-    found = [
-        *(BuildHistoryEvent(type=COMPLETE, record=to_record(each)) for each in past),
-        *(BuildHistoryEvent(type=STARTED, record=_begun(each)) for each in builds.running()),
+    """Return the latest event of each build that the request selects."""
+    records = [] if request.ActiveOnly else await history.all()
+    events = [
+        *(BuildHistoryEvent(type=COMPLETE, record=_to_message(record)) for record in records),
+        *(
+            BuildHistoryEvent(type=STARTED, record=_to_started_message(build))
+            for build in builds.list_running()
+        ),
     ]
-    asked = [each for each in found if request.Ref in {"", each.record.Ref}]
-    return {each.record.Ref: each for each in asked[-request.Limit :]}
+    selected = [event for event in events if request.Ref in {"", event.record.Ref}]
+    return {event.record.Ref: event for event in selected[-request.Limit :]}
 
 
-def _begun(build: ClientBuild) -> BuildHistoryRecord:
+def _to_started_message(build: ClientBuild) -> BuildHistoryRecord:
     request = build.request
     return BuildHistoryRecord(
         Ref=build.ref,
         Frontend=request.Frontend,
         FrontendAttrs=request.FrontendAttrs,
         Exporters=request.Exporters,
-        CreatedAt=moment(build.begun_ns),
+        CreatedAt=to_timestamp(build.started_ns),
     )

@@ -1,7 +1,7 @@
-"""Results as clients carry them from one build to the next.
+"""Represent build results as LLB definitions, so that clients can pass them to other builds.
 
-To BuildKit a result is a graph of operations, which clients give back as they got it. Ours has one
-operation, whose source is the result's name here.
+In BuildKit a result is an LLB graph, which clients send back unchanged. Ours has a single source
+operation, whose identifier is the result's ID.
 """
 
 from __future__ import annotations
@@ -18,26 +18,26 @@ _SCHEME = "skep-result://"
 
 
 def to_reference(result_id: str) -> Ref:
-    """Return a result as clients refer to it: its name, and the definition that stands for it."""
+    """Return the `Ref` message for a result: its ID, and a definition that represents it."""
     reference = Ref(id=result_id)
-    getattr(reference, "def").CopyFrom(_definition(result_id))
+    getattr(reference, "def").CopyFrom(_to_definition(result_id))
     return reference
 
 
-def result_of(definition: Definition) -> str:
-    """Return the result that a definition stands for, "" for others. Errors: InvalidArgument."""
+def parse_result_id(definition: Definition) -> str:
+    """Return the ID of the result that a definition represents, or "". Errors: InvalidArgument."""
     for encoded in getattr(definition, "def"):
         try:
             identifier = Op.FromString(encoded).source.identifier
         except DecodeError as error:
-            raise InvalidArgument("a definition that cannot be read") from error
+            raise InvalidArgument("malformed LLB definition") from error
         if identifier.startswith(_SCHEME):
             return identifier.removeprefix(_SCHEME)
     return ""
 
 
-def _definition(result_id: str) -> Definition:
+def _to_definition(result_id: str) -> Definition:
     source = Op(source=SourceOp(identifier=_SCHEME + result_id)).SerializeToString()
     digest = f"sha256:{hashlib.sha256(source).hexdigest()}"
-    last = Op(inputs=[Input(digest=digest)]).SerializeToString()
-    return Definition(**{"def": [source, last]}, metadata={digest: OpMetadata()})
+    terminal = Op(inputs=[Input(digest=digest)]).SerializeToString()
+    return Definition(**{"def": [source, terminal]}, metadata={digest: OpMetadata()})

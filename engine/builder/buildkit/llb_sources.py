@@ -1,7 +1,8 @@
-"""Graphs of operations that mean no more than files behind an address.
+"""LLB definitions that consist of one Git or HTTP source.
 
-Clients send them for build files and contexts that they are given as URLs.
-Source:  the graphs that buildx sends; BuildKit, `solver/pb`, for the names of attributes.
+Clients send them for bake files and contexts that are given as URLs.
+
+Source:  the definitions that buildx sends; BuildKit's `solver/pb` for the attribute names.
 """
 
 from __future__ import annotations
@@ -17,16 +18,16 @@ from api.errors import InvalidArgument, Unsupported
 from engine.builder.plan.git_url import is_http_url
 from protos.buildkit.operations_pb2 import Definition, FileActionCopy, Op, SourceOp
 
-_EMPTY_TREE = -1
-_DEPTH_LIMIT = 4
+_SCRATCH = -1
+_MAX_DEPTH = 4
 _GIT = "git://"
 
 
 @dataclass(frozen=True, slots=True)
-class RemoteFiles:
-    """What is behind an address: a repository's tree, an archive's, or a single file.
+class RemoteSource:
+    """A remote source: a Git tree, an unpacked archive, or a single file.
 
-    The client calls the file `name`, which is "" for trees, and may know its `checksum`.
+    `name` is the client's name for a single file, and "" otherwise. `checksum` is optional.
     """
 
     address: str
@@ -34,79 +35,79 @@ class RemoteFiles:
     checksum: str = ""
 
 
-def read_remote(definition: Definition) -> RemoteFiles:
-    """Return the files that a definition means.
+def parse_remote_source(definition: Definition) -> RemoteSource:
+    """Return the remote source that an LLB definition describes.
 
-    Errors:  InvalidArgument (malformed), Unsupported (a graph that does more).
+    Errors:  InvalidArgument (malformed), Unsupported (any other definition).
     """
     try:
-        found = [(_digest(each), Op.FromString(each)) for each in getattr(definition, "def")]
+        ops = [(_digest(encoded), Op.FromString(encoded)) for encoded in getattr(definition, "def")]
     except DecodeError as error:
-        raise InvalidArgument("a definition that cannot be read") from error
-    if not found or not found[-1][1].inputs:
+        raise InvalidArgument("malformed LLB definition") from error
+    if not ops or not ops[-1][1].inputs:
         raise InvalidArgument("the definition names no result")
-    return _files(dict(found), found[-1][1].inputs[0].digest)
+    return _parse_op(dict(ops), ops[-1][1].inputs[0].digest)
 
 
-def with_remote(
-    attributes: Mapping[str, str], inputs: Mapping[str, RemoteFiles]
+def resolve_remote_inputs(
+    attributes: Mapping[str, str], inputs: Mapping[str, RemoteSource]
 ) -> Mapping[str, str]:
-    """Return a build's attributes with the addresses of those inputs that are files elsewhere."""
+    """Return the frontend attributes, with remote inputs replaced by their URLs."""
     if not inputs:
         return attributes
-    named = {f"input:{key}": files.address for key, files in inputs.items()}
-    found = {name: named.get(value, value) for name, value in attributes.items()}
+    urls = {f"input:{key}": files.address for key, files in inputs.items()}
+    resolved = {name: urls.get(value, value) for name, value in attributes.items()}
     if context := inputs.get("context"):
-        found["context"] = context.address
-    return found
+        resolved["context"] = context.address
+    return resolved
 
 
-def _files(nodes: Mapping[str, Op], digest: str, depth: int = 0) -> RemoteFiles:
-    node = nodes.get(digest, Op())
-    if depth > _DEPTH_LIMIT:
-        raise _refused()
-    if node.HasField("source"):
-        return _source(node.source)
-    if len(node.file.actions) == len(node.inputs) == 1:
-        [action], [source] = node.file.actions, node.inputs
-        if action.input == _EMPTY_TREE and action.HasField("copy"):
-            return _part(_files(nodes, source.digest, depth + 1), action.copy)
-    raise _refused()
+def _parse_op(ops: Mapping[str, Op], digest: str, depth: int = 0) -> RemoteSource:
+    op = ops.get(digest, Op())
+    if depth > _MAX_DEPTH:
+        raise _unsupported_error()
+    if op.HasField("source"):
+        return _parse_source_op(op.source)
+    if len(op.file.actions) == len(op.inputs) == 1:
+        [action], [source] = op.file.actions, op.inputs
+        if action.input == _SCRATCH and action.HasField("copy"):
+            return _apply_copy(_parse_op(ops, source.digest, depth + 1), action.copy)
+    raise _unsupported_error()
 
 
-def _source(source: SourceOp) -> RemoteFiles:
+def _parse_source_op(source: SourceOp) -> RemoteSource:
     if is_http_url(source.identifier):
         name = source.attrs.get("http.filename", "") or posixpath.basename(source.identifier)
-        return RemoteFiles(source.identifier, name, source.attrs.get("http.checksum", ""))
+        return RemoteSource(source.identifier, name, source.attrs.get("http.checksum", ""))
     if source.identifier.startswith(_GIT):
         short, _, fragment = source.identifier.partition("#")
         remote = source.attrs.get("git.fullurl", "") or short
         query = "?keep-git-dir=true" if source.attrs.get("git.keepgitdir") == "true" else ""
-        return RemoteFiles(f"{remote}{query}{f'#{fragment}' if fragment else ''}")
-    raise _refused()
+        return RemoteSource(f"{remote}{query}{f'#{fragment}' if fragment else ''}")
+    raise _unsupported_error()
 
 
-def _part(files: RemoteFiles, copy: FileActionCopy) -> RemoteFiles:
-    """Return what a copy to the root of an empty tree leaves of some files."""
+def _apply_copy(files: RemoteSource, copy: FileActionCopy) -> RemoteSource:
+    """Return the source that results from copying part of `files` to the root of scratch."""
     if copy.dest.strip("/."):
-        raise _refused()
+        raise _unsupported_error()
     if files.name:
         if copy.attemptUnpackDockerCompatibility and copy.src.strip("/") == files.name:
             return replace(files, name="")
-        raise _refused()
+        raise _unsupported_error()
     if is_http_url(files.address):
-        raise _refused()
+        raise _unsupported_error()
     remote, _, fragment = files.address.partition("#")
-    ref, _, folder = fragment.partition(":")
-    return RemoteFiles(f"{remote}#{ref}:{posixpath.join(folder, copy.src.lstrip('/'))}")
+    ref, _, subdirectory = fragment.partition(":")
+    return RemoteSource(f"{remote}#{ref}:{posixpath.join(subdirectory, copy.src.lstrip('/'))}")
 
 
-def _refused() -> Unsupported:
+def _unsupported_error() -> Unsupported:
     return Unsupported(
-        "only Dockerfiles are built here, and files behind http and git addresses are read: "
-        "no other graphs of operations"
+        "unsupported LLB definition: only Dockerfiles, and single Git or HTTP sources, "
+        "can be solved"
     )
 
 
-def _digest(node: bytes) -> str:
-    return f"sha256:{hashlib.sha256(node).hexdigest()}"
+def _digest(op: bytes) -> str:
+    return f"sha256:{hashlib.sha256(op).hexdigest()}"

@@ -1,4 +1,4 @@
-"""Files from elsewhere that a client reads one by one."""
+"""Serve LLBBridge's `ReadFile` and `StatFile` from a fetched remote source."""
 
 from __future__ import annotations
 
@@ -14,60 +14,60 @@ from engine.adapters.openat2 import open_in_root
 from engine.builder.buildkit.file_modes import to_go
 from protos.buildkit.files_pb2 import Stat
 
-_LIMIT_BYTES = 15 << 20  # clients take messages of 16 MiB
+_MAX_READ_BYTES = 15 << 20  # clients accept messages of 16 MiB
 
-Found = TypeVar("Found")
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class LookedInto:
-    """A directory. With a `name` it has one file, which the client calls so."""
+class ReadableRef:
+    """A fetched directory. With a `name`, it holds one file, which the client calls `name`."""
 
     root: Path
     name: str = ""
 
     def stat(self, path: str) -> Stat:
-        """Return what a file is. Errors: NotFound."""
+        """Return a file's metadata. Errors: NotFound."""
 
-        def tell(opened: int) -> Stat:
-            found = os.fstat(opened)
+        def to_stat(fd: int) -> Stat:
+            stats = os.fstat(fd)
             return Stat(
                 path=os.fsencode(os.path.basename(path)),
-                mode=to_go(found.st_mode),
-                size=found.st_size,
-                modTime=found.st_mtime_ns,
+                mode=to_go(stats.st_mode),
+                size=stats.st_size,
+                modTime=stats.st_mtime_ns,
             )
 
-        return self._with(path, os.O_PATH, tell)
+        return self._with_open_file(path, os.O_PATH, to_stat)
 
     def read(self, path: str, offset: int, length: int) -> bytes:
-        """Return a part of a file, with length 0 all from the offset on.
+        """Read part of a file; a length of 0 reads to the end.
 
-        Errors:  NotFound, InvalidArgument (a folder, or too much for a message).
+        Errors:  NotFound, InvalidArgument (not a regular file, or too large for a message).
         """
 
-        def read(opened: int) -> bytes:
-            found = os.fstat(opened)
-            if not stat.S_ISREG(found.st_mode):
-                raise InvalidArgument(f"{path[:200]} is no file")
-            left = max(found.st_size - offset, 0)
-            if (size := min(length or left, left)) > _LIMIT_BYTES:
-                raise InvalidArgument(f"{path[:200]} is larger than {_LIMIT_BYTES} bytes")
-            return os.pread(opened, size, offset)
+        def read(fd: int) -> bytes:
+            stats = os.fstat(fd)
+            if not stat.S_ISREG(stats.st_mode):
+                raise InvalidArgument(f"{path[:200]} is not a regular file")
+            remaining = max(stats.st_size - offset, 0)
+            if (size := min(length or remaining, remaining)) > _MAX_READ_BYTES:
+                raise InvalidArgument(f"{path[:200]} is larger than {_MAX_READ_BYTES} bytes")
+            return os.pread(fd, size, offset)
 
-        return self._with(path, os.O_RDONLY | os.O_NONBLOCK, read)
+        return self._with_open_file(path, os.O_RDONLY | os.O_NONBLOCK, read)
 
-    def _with(self, path: str, flags: int, use: Callable[[int], Found]) -> Found:
+    def _with_open_file(self, path: str, flags: int, use: Callable[[int], T]) -> T:
         if self.name and path.strip("/") == self.name:
             [path] = os.listdir(self.root)
-        top = os.open(self.root, os.O_PATH | os.O_DIRECTORY)
+        root_fd = os.open(self.root, os.O_PATH | os.O_DIRECTORY)
         try:
-            opened = open_in_root(top, path, flags)
+            fd = open_in_root(root_fd, path, flags)
         except (OSError, ValueError) as error:
             raise NotFound(f"open {path[:200]}: no such file or directory") from error
         finally:
-            os.close(top)
+            os.close(root_fd)
         try:
-            return use(opened)
+            return use(fd)
         finally:
-            os.close(opened)
+            os.close(fd)

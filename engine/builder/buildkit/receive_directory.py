@@ -1,4 +1,4 @@
-"""Bring a local copy of a client's folder up to date."""
+"""Receive a client's local directory into a cached copy."""
 
 from __future__ import annotations
 
@@ -10,44 +10,45 @@ from pathlib import Path
 from typing import TypeVar
 
 from api.errors import Internal, Unavailable
-from engine.builder.buildkit.file_sync import FolderSync
+from engine.builder.buildkit.file_sync import DirectorySync
 from engine.builder.buildkit.http2.call import Call
 from engine.core.errors import NoSpaceLeft
 from process.tasks import finish_in_thread
 
 Result = TypeVar("Result")
 
-# In a long transfer, a change of thread for every few packets costs more than their work does.
-_FEW_PACKETS = 500
-_FULL_ROUND_BYTES = 512 << 10
-_GATHER_S = 0.003
+# In a long transfer, a thread switch for every few packets costs more than processing them.
+_BATCH_AFTER_PACKETS = 500
+_FULL_BATCH_BYTES = 512 << 10
+_BATCH_DELAY_S = 0.003
 
 
-async def receive_folder(call: Call, root: Path, progress: Callable[[int], None]) -> None:
-    """Make `root` what the client's folder is; `progress` gets the bytes received so far.
+async def receive_directory(call: Call, root: Path, progress: Callable[[int], None]) -> None:
+    """Sync `root` with the client's directory; `progress` gets the bytes received so far.
 
-    Disk work goes on in a thread while more comes in: each round takes all that came meanwhile,
-    so that many small files cost few changes of thread.
-    Errors:  InvalidArgument (bad paths, the client's own errors), Unavailable, NoSpaceLeft.
+    A thread writes to disk while more packets arrive. Each batch takes all packets that arrived
+    meanwhile, so that many small files need few thread switches.
+
+    Errors:  InvalidArgument (invalid paths, the client's own errors), Unavailable, NoSpaceLeft.
     """
-    sync = await _in_thread(lambda: FolderSync(os.fsencode(root)))
+    sync = await _run_in_thread(lambda: DirectorySync(os.fsencode(root)))
     packets = 0
     try:
         while messages := await call.receive():
-            answers = await _in_thread(lambda: sync.take(messages))
-            call.post(*answers)
+            replies = await _run_in_thread(lambda: sync.process(messages))
+            call.post(*replies)
             progress(sync.received)
             packets += len(messages)
-            if packets > _FEW_PACKETS and sum(map(len, messages)) < _FULL_ROUND_BYTES:
-                await asyncio.sleep(_GATHER_S)
+            if packets > _BATCH_AFTER_PACKETS and sum(map(len, messages)) < _FULL_BATCH_BYTES:
+                await asyncio.sleep(_BATCH_DELAY_S)
     finally:
-        await _in_thread(sync.close)
+        await _run_in_thread(sync.close)
     if not sync.is_complete:
         raise Unavailable("the client ended the transfer of the build context too early")
 
 
-async def _in_thread(work: Callable[[], Result]) -> Result:
-    """Return what blocking work gives; when cancelled, once it has ended: it has the files."""
+async def _run_in_thread(work: Callable[[], Result]) -> Result:
+    """Run blocking work in a thread. Cancellation waits for it, since it has files open."""
     try:
         return await finish_in_thread(work)
     except OSError as error:

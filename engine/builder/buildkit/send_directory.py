@@ -1,4 +1,4 @@
-"""Send a directory's files to a folder of the client."""
+"""Send a directory to the client: the sending side of fsutil's DiffCopy protocol."""
 
 from __future__ import annotations
 
@@ -18,135 +18,136 @@ from process.notifier import Notifier
 from process.tasks import cancel, finish_in_thread
 from protos.buildkit.files_pb2 import Packet, Stat
 
-_PIECE_BYTES = 32 << 10
+_CHUNK_BYTES = 32 << 10
 _BATCH_BYTES = 512 << 10
 
 
-async def send_directory(call: Call, root: Path, folder: str = "") -> None:
-    """Send the list of files, then those that the client asks for; return once it has all.
+async def send_directory(call: Call, root: Path, subdirectory: str = "") -> None:
+    """Send the file list, then the files that the client requests; return when it has all.
 
-    folder: where the client is to put them, if not at the top.
-    Errors:  InvalidArgument with the client's own words, Unavailable.
+    The client puts them into `subdirectory`, if that is given.
+
+    Errors:  InvalidArgument (an error that the client reports), Unavailable.
     """
-    files = DirectorySender(os.fsencode(root), os.fsencode(folder))
-    news = Notifier()
-    sending = asyncio.create_task(_send(call, files, news))
+    sender = DirectorySender(os.fsencode(root), os.fsencode(subdirectory))
+    wakeup = Notifier()
+    send_task = asyncio.create_task(_send(call, sender, wakeup))
     try:
         while messages := await call.receive():
             for message in messages:
-                packet = _decoded(message)
+                packet = _decode(message)
                 if packet.type == Packet.PACKET_REQ:
-                    files.asked.append(packet.ID)
+                    sender.requested.append(packet.ID)
                 elif packet.type == Packet.PACKET_FIN:
-                    files.is_over = True
+                    sender.is_finished = True
                 elif packet.type == Packet.PACKET_ERR:
                     raise InvalidArgument(packet.data.decode(errors="replace"))
-            news.notify()
-            if sending.done():
-                await sending
-        await sending
+            wakeup.notify()
+            if send_task.done():
+                await send_task
+        await send_task
     finally:
-        await cancel(sending)
+        await cancel(send_task)
 
 
-async def _send(call: Call, folder: DirectorySender, news: Notifier) -> None:
-    entries = folder.entries()
-    while batch := await finish_in_thread(_take, entries):
+async def _send(call: Call, sender: DirectorySender, wakeup: Notifier) -> None:
+    entries = sender.entries()
+    while batch := await finish_in_thread(_next_batch, entries):
         await call.send(*batch)
     await call.send(Packet(type=Packet.PACKET_STAT).SerializeToString())
-    contents = folder.contents()
-    while not folder.is_over or folder.asked:
-        if not folder.asked:
-            await news.wait()
-        while batch := await finish_in_thread(_take, contents):
+    contents = sender.contents()
+    while not sender.is_finished or sender.requested:
+        if not sender.requested:
+            await wakeup.wait()
+        while batch := await finish_in_thread(_next_batch, contents):
             await call.send(*batch)
-        contents = folder.contents()
+        contents = sender.contents()
     call.post(Packet(type=Packet.PACKET_FIN).SerializeToString())
     call.finish()
 
 
-def _take(packets: Iterator[bytes]) -> list[bytes]:
-    """Return the next packets, about as many as one change of thread is worth."""
-    found, size = [], 0
+def _next_batch(packets: Iterator[bytes]) -> list[bytes]:
+    """Return the next batch of packets, large enough to be worth a thread switch."""
+    batch, size = [], 0
     for packet in packets:
-        found.append(packet)
+        batch.append(packet)
         size += len(packet)
         if size >= _BATCH_BYTES:
             break
-    return found
+    return batch
 
 
-def _decoded(message: bytes) -> Packet:
+def _decode(message: bytes) -> Packet:
     try:
         return Packet.FromString(message)
     except DecodeError as error:
-        raise InvalidArgument("the client sent a packet that is none") from error
+        raise InvalidArgument("the client sent a malformed packet") from error
 
 
 class DirectorySender:
-    """A directory as packets, with `folder` above it. Its iterators block: they are for threads."""
+    """Encodes a directory as packets, under `subdirectory`. Its iterators block."""
 
-    def __init__(self, top: bytes, folder: bytes = b"") -> None:
-        self._top = top
-        self._folder = folder
-        self._files: list[bytes] = []  # paths by number, b"" for what has no content
+    def __init__(self, root: bytes, subdirectory: bytes = b"") -> None:
+        self._root = root
+        self._subdirectory = subdirectory
+        self._files: list[bytes] = []  # paths by file ID; b"" for entries without content
         self._seen: dict[tuple[int, int], bytes] = {}
-        self.asked: deque[int] = deque()
-        self.is_over = False
+        self.requested: deque[int] = deque()
+        self.is_finished = False
 
     def entries(self) -> Iterator[bytes]:
-        """Yield a packet for each entry: a directory, what is in it, the next."""
-        if self._folder:
-            yield Packet(stat=self._entry(b"")).SerializeToString()
-        within = [(b"", sorted(os.listdir(self._top), reverse=True))]
-        while within:
-            prefix, names = within[-1]
+        """Yield a stat packet for each entry, depth first and in sorted order."""
+        if self._subdirectory:
+            yield Packet(stat=self._stat_entry(b"")).SerializeToString()
+        stack = [(b"", sorted(os.listdir(self._root), reverse=True))]
+        while stack:
+            prefix, names = stack[-1]
             if not names:
-                within.pop()
+                stack.pop()
                 continue
             path = prefix + names.pop()
-            entry = self._entry(path)
+            entry = self._stat_entry(path)
             yield Packet(stat=entry).SerializeToString()
             if entry.mode & to_go(stat.S_IFDIR):
-                full = os.path.join(self._top, path)
-                within.append((path + b"/", sorted(os.listdir(full), reverse=True)))
+                full_path = os.path.join(self._root, path)
+                stack.append((path + b"/", sorted(os.listdir(full_path), reverse=True)))
 
     def contents(self) -> Iterator[bytes]:
-        """Yield the pieces of the files that are asked for, an empty one after each file."""
-        while self.asked:
-            number = self.asked.popleft()
-            if number >= len(self._files) or not self._files[number]:
-                raise InvalidArgument("the client asked for a file that there is not")
-            with open(self._files[number], "rb", buffering=0) as file:
-                while data := file.read(_PIECE_BYTES):
-                    yield _piece(number, data)
-            yield _piece(number, b"")
+        """Yield the chunks of the requested files, with an empty chunk after each file."""
+        while self.requested:
+            file_id = self.requested.popleft()
+            if file_id >= len(self._files) or not self._files[file_id]:
+                raise InvalidArgument("the client requested a file that was not listed")
+            with open(self._files[file_id], "rb", buffering=0) as file:
+                while data := file.read(_CHUNK_BYTES):
+                    yield _encode_chunk(file_id, data)
+            yield _encode_chunk(file_id, b"")
 
-    def _entry(self, path: bytes) -> Stat:
-        full = os.path.join(self._top, path)
-        found = os.lstat(full)
-        name = b"/".join(filter(None, (self._folder, path)))
+    def _stat_entry(self, path: bytes) -> Stat:
+        full_path = os.path.join(self._root, path)
+        stats = os.lstat(full_path)
+        name = b"/".join(filter(None, (self._subdirectory, path)))
         entry = Stat(
             path=name,
-            mode=to_go(found.st_mode),
-            uid=found.st_uid,
-            gid=found.st_gid,
-            modTime=found.st_mtime_ns,
+            mode=to_go(stats.st_mode),
+            uid=stats.st_uid,
+            gid=stats.st_gid,
+            modTime=stats.st_mtime_ns,
         )
         content = b""
-        if stat.S_ISLNK(found.st_mode):
-            entry.linkname = os.readlink(full)
-        elif stat.S_ISREG(found.st_mode):
-            first = self._seen.setdefault((found.st_dev, found.st_ino), name)
+        if stat.S_ISLNK(stats.st_mode):
+            entry.linkname = os.readlink(full_path)
+        elif stat.S_ISREG(stats.st_mode):
+            first = self._seen.setdefault((stats.st_dev, stats.st_ino), name)
             if first == name:
-                entry.size, content = found.st_size, full
+                entry.size, content = stats.st_size, full_path
             else:
                 entry.linkname = first
-        elif not stat.S_ISDIR(found.st_mode):
-            entry.devmajor, entry.devminor = os.major(found.st_rdev), os.minor(found.st_rdev)
+        elif not stat.S_ISDIR(stats.st_mode):
+            entry.devmajor, entry.devminor = os.major(stats.st_rdev), os.minor(stats.st_rdev)
         self._files.append(content)
         return entry
 
 
-def _piece(number: int, data: bytes) -> bytes:
-    return Packet(type=Packet.PACKET_DATA, ID=number, data=data).SerializeToString()
+def _encode_chunk(file_id: int, data: bytes) -> bytes:
+    return Packet(type=Packet.PACKET_DATA, ID=file_id, data=data).SerializeToString()

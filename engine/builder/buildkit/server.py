@@ -1,4 +1,4 @@
-"""BuildKit's services on the connections of clients."""
+"""The BuildKit server: connects the gRPC services to client connections."""
 
 from __future__ import annotations
 
@@ -6,52 +6,52 @@ from functools import partial
 
 from api.http.hijack import Duplex
 from engine.builder.build import release
-from engine.builder.buildkit.bridge_service import Bridge
-from engine.builder.buildkit.builds import Builds
+from engine.builder.buildkit.bridge_service import BridgeService
+from engine.builder.buildkit.builds import BuildRegistry
 from engine.builder.buildkit.client import SessionClient
-from engine.builder.buildkit.control_service import Control
+from engine.builder.buildkit.control_service import ControlService
 from engine.builder.buildkit.deferred import Trace
-from engine.builder.buildkit.errors import describe
+from engine.builder.buildkit.errors import to_trailers
 from engine.builder.buildkit.history import BuildHistory
-from engine.builder.buildkit.history_content import PastContent
+from engine.builder.buildkit.history_content import HistoryContentService
 from engine.builder.buildkit.http2.call import Headers
 from engine.builder.buildkit.http2.server import Server
-from engine.builder.buildkit.progress import trace
-from engine.builder.buildkit.sessions import Sessions
-from engine.builder.buildkit.solver import Solver
+from engine.builder.buildkit.progress import encode_trace
+from engine.builder.buildkit.sessions import SessionManager
+from engine.builder.buildkit.solver import BuildKitSolver
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 
 
 class BuildKitServer:
-    """Fulfils `BuildServer`, and `BuildSessions` for builds that come another way."""
+    """Serves BuildKit's services and sessions, and implements `BuildSessions`."""
 
     def __init__(self, env: BuildEnv) -> None:
         self._cache_dirs = env.cache_dirs
-        self._sessions = Sessions()
-        self._builds = Builds(partial(release, env))
-        solver = Solver(env=env, builds=self._builds, sessions=self._sessions)
+        self._sessions = SessionManager()
+        self._builds = BuildRegistry(partial(release, env))
+        solver = BuildKitSolver(env=env, builds=self._builds, sessions=self._sessions)
         history = BuildHistory(env.history_dir)
         self._handlers = {
-            **Control(env, solver, self._builds, history).handlers(),
-            **PastContent(history).handlers(),
-            **Bridge(env, solver, self._builds).handlers(),
+            **ControlService(env, solver, self._builds, history).handlers(),
+            **HistoryContentService(history).handlers(),
+            **BridgeService(env, solver, self._builds).handlers(),
         }
 
     async def serve(self, client: Duplex) -> None:
-        """Fulfil `BuildServer.serve`."""
-        with self._builds.connection():
-            await Server(client, self._handlers, describe).serve()
+        """Serve gRPC calls on a client's connection, until either side closes it."""
+        with self._builds.track_connection():
+            await Server(client, self._handlers, to_trailers).serve()
 
-    async def client(self, session_id: str) -> BuildClient:
-        """Fulfil `BuildSessions.client`."""
+    async def find_client(self, session_id: str) -> BuildClient:
+        """Implement `BuildSessions.find_client`."""
         session = await self._sessions.find(session_id)
         return SessionClient(session=session, cache_dirs=self._cache_dirs)
 
-    async def tracer(self) -> Trace:
-        """Fulfil `BuildSessions.tracer`."""
-        return trace
+    async def get_trace_encoder(self) -> Trace:
+        """Implement `BuildSessions.get_trace_encoder`."""
+        return encode_trace
 
-    async def attend(self, client: Duplex, headers: Headers) -> None:
-        """Fulfil `BuildServer.attend`."""
+    async def serve_session(self, client: Duplex, headers: Headers) -> None:
+        """Serve a client's session until it closes."""
         await self._sessions.serve(client, headers)

@@ -1,7 +1,8 @@
-"""A client's logins for registries: its passwords stay there, where it offers that.
+"""Get registry credentials from a client's session, leaving passwords there if possible.
 
-Such a client asks token servers itself. A key of its own stands for each login, the same in all of
-its sessions, so that these can share tokens. It has to sign with it: others know its public half.
+A client that supports it fetches tokens from the registry itself. It identifies its credentials by
+a public key, the token authority, which is the same in all its sessions, so that they can share
+tokens. It must prove that it has the private key, because others can learn the public one.
 """
 
 from __future__ import annotations
@@ -22,66 +23,66 @@ from protos.buildkit import session_pb2 as wire
 
 _SERVICE = "/moby.filesync.v1.Auth"
 _CREDENTIALS = f"{_SERVICE}/Credentials"
-_FETCH = f"{_SERVICE}/FetchToken"
+_FETCH_TOKEN = f"{_SERVICE}/FetchToken"
 _AUTHORITY = f"{_SERVICE}/GetTokenAuthority"
 _VERIFY = f"{_SERVICE}/VerifyTokenAuthority"
-_CLIENT = "buildkit-client"  # what token servers know BuildKit by
+_CLIENT_ID = "buildkit-client"  # BuildKit's OAuth client ID
 _SIGNATURE_BYTES = 64
-# Keys differ between daemons, so that none can pass for a client at another one.
+# The salt makes keys differ between daemons, so that one cannot impersonate a client to another.
 _SALT = secrets.token_bytes(32)
 
 
-async def find_login(session: Session, host: str) -> RegistryCredentials | None:
-    """Return the client's login for a registry, None if it has none to give."""
-    if all(map(session.offers, (_FETCH, _AUTHORITY, _VERIFY))):
+async def find_credentials(session: Session, host: str) -> RegistryCredentials | None:
+    """Return the client's credentials for a registry, or None if it has none."""
+    if all(map(session.supports, (_FETCH_TOKEN, _AUTHORITY, _VERIFY))):
         try:
-            authority = await _authority(session, host)
-        except (Unavailable, Unsupported):  # The user has turned it off.
+            authority = await _verify_token_authority(session, host)
+        except (Unavailable, Unsupported):  # the user disabled client-side tokens
             pass
         else:
             return RegistryCredentials("", "", ClientTokens(session, host), authority)
-    return await _credentials(session, host)
+    return await _request_credentials(session, host)
 
 
 @dataclass(frozen=True, slots=True)
 class ClientTokens:
-    """Fulfils `LoginKeeper`."""
+    """Implements `LoginKeeper`."""
 
     session: Session
     host: str
 
     async def token(self, realm: str, service: str, scopes: Sequence[str]) -> BearerToken:
-        """Fulfil `LoginKeeper.token`."""
+        """Implement `LoginKeeper.token`."""
         request = wire.FetchTokenRequest(
-            ClientID=_CLIENT, Host=self.host, Realm=realm, Service=service, Scopes=scopes
+            ClientID=_CLIENT_ID, Host=self.host, Realm=realm, Service=service, Scopes=scopes
         )
-        found = await self.session.ask(_FETCH, request, wire.FetchTokenResponse)
-        return new_token(found.Token, found.ExpiresIn)
+        response = await self.session.call_unary(_FETCH_TOKEN, request, wire.FetchTokenResponse)
+        return new_token(response.Token, response.ExpiresIn)
 
     async def login(self) -> AuthConfig | None:
-        """Fulfil `LoginKeeper.login`."""
-        found = await _credentials(self.session, self.host)
-        return found.auth if found else None
+        """Implement `LoginKeeper.login`."""
+        credentials = await _request_credentials(self.session, self.host)
+        return credentials.auth if credentials else None
 
 
-async def _credentials(session: Session, host: str) -> RegistryCredentials | None:
-    if not session.offers(_CREDENTIALS):
+async def _request_credentials(session: Session, host: str) -> RegistryCredentials | None:
+    if not session.supports(_CREDENTIALS):
         return None
     request = wire.CredentialsRequest(Host=host)
     try:
-        found = await session.ask(_CREDENTIALS, request, wire.CredentialsResponse)
+        response = await session.call_unary(_CREDENTIALS, request, wire.CredentialsResponse)
     except Unsupported:
         return None
-    return RegistryCredentials(found.Username, found.Secret) if found.Secret else None
+    return RegistryCredentials(response.Username, response.Secret) if response.Secret else None
 
 
-async def _authority(session: Session, host: str) -> str:
-    """Return the public key of a login. Errors: Forbidden, when the client does not have it."""
-    asked = wire.GetTokenAuthorityRequest(Host=host, Salt=_SALT)
-    key = (await session.ask(_AUTHORITY, asked, wire.GetTokenAuthorityResponse)).PublicKey
+async def _verify_token_authority(session: Session, host: str) -> str:
+    """Return the verified public key. Errors: Forbidden if the client lacks the private key."""
+    request = wire.GetTokenAuthorityRequest(Host=host, Salt=_SALT)
+    key = (await session.call_unary(_AUTHORITY, request, wire.GetTokenAuthorityResponse)).PublicKey
     payload = secrets.token_bytes(32)
     proof = wire.VerifyTokenAuthorityRequest(Host=host, Payload=payload, Salt=_SALT)
-    signed = (await session.ask(_VERIFY, proof, wire.VerifyTokenAuthorityResponse)).Signed
+    signed = (await session.call_unary(_VERIFY, proof, wire.VerifyTokenAuthorityResponse)).Signed
     try:
         Ed25519PublicKey.from_public_bytes(key).verify(signed[:_SIGNATURE_BYTES], payload)
     except (InvalidSignature, ValueError) as error:

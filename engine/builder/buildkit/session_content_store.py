@@ -1,4 +1,4 @@
-"""A content store of a client: a folder of its own with blobs by digest."""
+"""Access a content store in a client's directory, such as an OCI layout, through its session."""
 
 from __future__ import annotations
 
@@ -24,27 +24,27 @@ from protos.buildkit import content_pb2 as wire
 
 _SERVICE = "/containerd.services.content.v1.Content"
 _INFO, _READ, _WRITE, _ABORT = (f"{_SERVICE}/{name}" for name in ("Info", "Read", "Write", "Abort"))
-_HEADER = "buildkit-attachable-store-id"
-_PIECE_BYTES = 1 << 20
-_ONLY_BLOBS = "a folder of the client has no names of images, only blobs"
+_STORE_HEADER = "buildkit-attachable-store-id"
+_CHUNK_BYTES = 1 << 20
+_ONLY_BLOBS = "the client's content store has only blobs, no image names"
 
 
-class ClientStore:
-    """Fulfils `Registry`: references count by their digests alone.
+class SessionContentStore:
+    """Implements `Registry` on a content store. References are resolved by digest only.
 
-    A blob is there once it is complete, and nothing is deleted or replaced: what the client's index
-    names stays readable, however a transfer ends.
+    A blob appears only when it is complete, and nothing is deleted or replaced. So the content that
+    the client's index refers to stays readable, however a transfer ends.
     """
 
     def __init__(self, session: Session, name: str) -> None:
-        """Begin. name: as the client calls the store, such as `local:DIR`."""
+        """`name` is the client's name for the store, such as `local:DIR`."""
         self._session = session
-        self._headers = [(_HEADER, name)]
+        self._headers = [(_STORE_HEADER, name)]
 
     async def manifest(self, reference: Reference, auth: AuthConfig | None) -> FetchedManifest:
-        """Fulfil `Registry.manifest`."""
+        """Implement `Registry.manifest`."""
         digest = reference.digest
-        document = await self._content(digest, MAX_MANIFEST_BYTES)
+        document = await self._read_all(digest, MAX_MANIFEST_BYTES)
         if digest_of(document, algorithm_of(digest)) != digest:
             raise InvalidArgument(f"manifest verification failed for digest {digest}")
         return FetchedManifest("", digest, document)
@@ -52,8 +52,8 @@ class ClientStore:
     async def read_blob(
         self, reference: Reference, blob: Descriptor, auth: AuthConfig | None
     ) -> bytes:
-        """Fulfil `Registry.read_blob`."""
-        return await self._content(blob.digest, blob.size)
+        """Implement `Registry.read_blob`."""
+        return await self._read_all(blob.digest, blob.size)
 
     async def download(
         self,
@@ -63,7 +63,7 @@ class ClientStore:
         path: Path,
         progress: Callable[[int], None],
     ) -> None:
-        """Fulfil `Registry.download`."""
+        """Implement `Registry.download`."""
         async with BlobFile.open(path, blob.size, progress) as file:
             if not file.is_whole:
                 await file.take(self._read(blob.digest, file.size))
@@ -71,52 +71,52 @@ class ClientStore:
                 raise InvalidArgument(f"{blob.digest} has {file.size} bytes, not {blob.size}")
 
     async def tags(self, reference: Reference, auth: AuthConfig | None) -> list[str]:
-        """Fulfil `Registry.tags`."""
+        """Implement `Registry.tags`."""
         raise Unsupported(_ONLY_BLOBS)
 
     async def blob_size(
         self, reference: Reference, digest: str, auth: AuthConfig | None
     ) -> int | None:
-        """Fulfil `Registry.blob_size`."""
+        """Implement `Registry.blob_size`."""
         try:
-            return await self._size(digest)
+            return await self._get_size(digest)
         except NotFound:
             return None
 
     async def mount(
         self, reference: Reference, digest: str, origins: Sequence[str], auth: AuthConfig | None
     ) -> str:
-        """Fulfil `Registry.mount`: there is but one repository."""
+        """Implement `Registry.mount`. There is only one repository, so nothing is mounted."""
         return ""
 
     async def upload(
         self, reference: Reference, content: BlobSource, auth: AuthConfig | None
     ) -> None:
-        """Fulfil `Registry.upload`."""
+        """Implement `Registry.upload`."""
         await self._put(content.chunks(), content.descriptor)
 
     async def put_manifest(
         self, reference: Reference, media_type: str, document: bytes, auth: AuthConfig | None
     ) -> None:
-        """Fulfil `Registry.put_manifest`; the client itself gives it a name."""
-        await self._put(_once(document), lambda: (digest_of(document), len(document)))
+        """Implement `Registry.put_manifest`; the client tags the manifest itself."""
+        await self._put(_as_chunks(document), lambda: (digest_of(document), len(document)))
 
     async def search(self, domain: str, query: str, auth: AuthConfig | None) -> list[SearchResult]:
-        """Fulfil `Registry.search`."""
+        """Implement `Registry.search`."""
         raise Unsupported(_ONLY_BLOBS)
 
     async def login(self, auth: AuthConfig) -> str:
-        """Fulfil `Registry.login`."""
+        """Implement `Registry.login`."""
         raise Unsupported(_ONLY_BLOBS)
 
     async def close(self) -> None:
-        """Fulfil `Registry.close`: the session is closed by its client."""
+        """Implement `Registry.close`: the session is closed by its client."""
 
-    async def _content(self, digest: str, limit: int) -> bytes:
-        """Return a small blob."""
-        if await self._size(digest) > limit:
+    async def _read_all(self, digest: str, limit: int) -> bytes:
+        """Read a small blob into memory."""
+        if await self._get_size(digest) > limit:
             raise InvalidArgument(f"{digest} is larger than {limit} bytes")
-        return b"".join([piece async for piece in self._read(digest)])
+        return b"".join([chunk async for chunk in self._read(digest)])
 
     async def _read(self, digest: str, offset: int = 0) -> AsyncIterator[bytes]:
         request = wire.ReadContentRequest(digest=digest, offset=offset)
@@ -125,38 +125,38 @@ class ClientStore:
             call.finish()
             while messages := await call.receive():
                 for message in messages:
-                    yield _data(message)
+                    yield _decode_chunk(message)
 
-    async def _size(self, digest: str) -> int:
+    async def _get_size(self, digest: str) -> int:
         request = wire.InfoRequest(digest=digest)
-        found = await self._session.ask(_INFO, request, wire.InfoResponse, self._headers)
-        return found.info.size
+        response = await self._session.call_unary(_INFO, request, wire.InfoResponse, self._headers)
+        return response.info.size
 
     async def _put(
-        self, pieces: AsyncIterator[bytes], descriptor: Callable[[], tuple[str, int]]
+        self, chunks: AsyncIterator[bytes], descriptor: Callable[[], tuple[str, int]]
     ) -> None:
-        """Write a blob, whose digest is known once all pieces came; a failure leaves none."""
+        """Write a blob whose digest is known only after its last chunk. A failure aborts it."""
         ref = f"skep-{new_id()}"
         try:
             async with self._session.call(_WRITE, self._headers) as call:
-                await _send(call, ref, pieces, descriptor)
+                await _send(call, ref, chunks, descriptor)
         except Conflict:
             return  # the blob is there already
         except BaseException:
             with suppress(SkepError):
-                await self._session.ask(
+                await self._session.call_unary(
                     _ABORT, wire.AbortRequest(ref=ref), wire.AbortResponse, self._headers
                 )
             raise
 
 
 async def _send(
-    call: Call, ref: str, pieces: AsyncIterator[bytes], descriptor: Callable[[], tuple[str, int]]
+    call: Call, ref: str, chunks: AsyncIterator[bytes], descriptor: Callable[[], tuple[str, int]]
 ) -> None:
     offset = 0
-    async for piece in pieces:
-        for at in range(0, len(piece), _PIECE_BYTES):
-            data = piece[at : at + _PIECE_BYTES]
+    async for chunk in chunks:
+        for start in range(0, len(chunk), _CHUNK_BYTES):
+            data = chunk[start : start + _CHUNK_BYTES]
             await _exchange(call, action=wire.WRITE, ref=ref, offset=offset, data=data)
             offset += len(data)
     digest, size = descriptor()
@@ -165,18 +165,18 @@ async def _send(
 
 
 async def _exchange(call: Call, **fields: Any) -> None:
-    """Send a message, and wait for its answer: that it was written."""
+    """Send a write request, and wait for its acknowledgement."""
     await call.send(wire.WriteContentRequest(**fields).SerializeToString())
     if not await call.receive():
         raise Unavailable("the client ended the transfer of a blob too early")
 
 
-async def _once(document: bytes) -> AsyncIterator[bytes]:
+async def _as_chunks(document: bytes) -> AsyncIterator[bytes]:
     yield document
 
 
-def _data(message: bytes) -> bytes:
+def _decode_chunk(message: bytes) -> bytes:
     try:
         return wire.ReadContentResponse.FromString(message).data
     except DecodeError as error:
-        raise InvalidArgument("the client sent a piece of a blob that is none") from error
+        raise InvalidArgument("the client sent a malformed chunk of a blob") from error

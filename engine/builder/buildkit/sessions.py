@@ -1,4 +1,4 @@
-"""Sessions of BuildKit's clients: connections over which the daemon asks them for things."""
+"""Client sessions: reverse gRPC connections on which the daemon requests files and secrets."""
 
 from __future__ import annotations
 
@@ -22,80 +22,84 @@ log = structlog.get_logger(__name__)
 _PREFIX = "x-docker-expose-session-"
 _METHOD = f"{_PREFIX}grpc-method"
 _HEALTH = "/grpc.health.v1.Health/Check"
-_HEALTH_EVERY_S = 5.0
-_SILENCE_S = 30.0
+_HEALTH_INTERVAL_S = 5.0
+_HEALTH_TIMEOUT_S = 30.0
 _FIND_TIMEOUT_S = 5.0
-_ANSWER_TIMEOUT_S = 60.0
+_RESPONSE_TIMEOUT_S = 60.0
 
-Answer = TypeVar("Answer", bound=Message)
+ResponseT = TypeVar("ResponseT", bound=Message)
 
 
 class Session:
-    """A client's services. `shared_key` names the folder that it builds and its machine."""
+    """The services of one client. `shared_key` identifies its context directory and its host."""
 
     def __init__(self, connection: Client, headers: Headers) -> None:
-        """Begin. headers: those with which the client opened the session."""
-        told = [(name, value) for name, value in headers if name.startswith(_PREFIX)]
-        texts = {name.removeprefix(_PREFIX): value for name, value in told}
-        self.id = texts.get("uuid", "")
-        self.shared_key = texts.get("sharedkey", "")
-        self._methods = frozenset(value for name, value in told if name == _METHOD)
+        """`headers` are those of the request that opened the session."""
+        session_headers = [(name, value) for name, value in headers if name.startswith(_PREFIX)]
+        values = {name.removeprefix(_PREFIX): value for name, value in session_headers}
+        self.id = values.get("uuid", "")
+        self.shared_key = values.get("sharedkey", "")
+        self._methods = frozenset(value for name, value in session_headers if name == _METHOD)
         self._connection = connection
 
-    def offers(self, method: str) -> bool:
-        """Tell whether the client serves a method (`/package.Service/Method`).
+    def supports(self, method: str) -> bool:
+        """Return whether the client serves a method (`/package.Service/Method`).
 
-        A client that lists none, as dockerode does, may serve any; else its call is Unsupported.
+        A client that lists no methods, such as dockerode, may serve any. If it does not, the call
+        raises Unsupported.
         """
         return method in self._methods or not self._methods
 
     def call(self, method: str, metadata: Headers = ()) -> AbstractAsyncContextManager[Call]:
-        """Lend a call that ends with the block. Errors: Unsupported, Unavailable."""
-        if not self.offers(method):
+        """Open a streaming call for the block. Errors: Unsupported, Unavailable."""
+        if not self.supports(method):
             raise Unsupported(f"the client does not serve {method}")
         return self._connection.call(method, metadata)
 
-    async def ask(
-        self, method: str, request: Message, answer: type[Answer], metadata: Headers = ()
-    ) -> Answer:
-        """Return the answer to one request. Errors: the client's status, Unavailable."""
+    async def call_unary(
+        self, method: str, request: Message, response_type: type[ResponseT], metadata: Headers = ()
+    ) -> ResponseT:
+        """Make a unary call. Errors: the status that the client returns, Unavailable."""
         async with self.call(method, metadata) as call:
             call.post(request.SerializeToString())
             call.finish()
             try:
-                async with asyncio.timeout(_ANSWER_TIMEOUT_S):
-                    return answer.FromString(await call.receive_one())
+                async with asyncio.timeout(_RESPONSE_TIMEOUT_S):
+                    return response_type.FromString(await call.receive_one())
             except (TimeoutError, DecodeError) as error:
-                raise Unavailable(f"the client gave no good answer to {method}") from error
+                raise Unavailable(f"the client sent no valid response to {method}") from error
 
-    async def watch(self) -> None:
-        """Return when the client has been silent for long; its host may be gone."""
-        heard = -1
-        while heard != self._connection.received:
-            heard = self._connection.received
-            with suppress(TimeoutError, SkepError):  # An error is a sign of life, too.
-                async with asyncio.timeout(_SILENCE_S), self._connection.call(_HEALTH) as call:
+    async def wait_until_silent(self) -> None:
+        """Send health checks; return when the client stays silent, as when its host is down."""
+        last_received = -1
+        while last_received != self._connection.received:
+            last_received = self._connection.received
+            with suppress(TimeoutError, SkepError):  # an error also shows that the client is alive
+                async with (
+                    asyncio.timeout(_HEALTH_TIMEOUT_S),
+                    self._connection.call(_HEALTH) as call,
+                ):
                     call.post(HealthCheckRequest().SerializeToString())
                     call.finish()
                     await call.receive_one()
-            await asyncio.sleep(_HEALTH_EVERY_S)
+            await asyncio.sleep(_HEALTH_INTERVAL_S)
 
 
-class Sessions:
-    """The sessions that are open."""
+class SessionManager:
+    """The open sessions, by ID."""
 
     def __init__(self) -> None:
         self._open: dict[str, Session] = {}
         self._changed = Notifier()
 
     async def serve(self, client: Carrier, headers: Headers) -> None:
-        """Keep a client's session open until one side ends it."""
+        """Keep a client's session open until either side closes it."""
         connection = Client(client)
         session = Session(connection, headers)
         self._open[session.id] = session
         self._changed.notify()
         try:
-            async with race(connection.serve(), session.watch()) as (serving, _):
+            async with race(connection.serve(), session.wait_until_silent()) as (serving, _):
                 if not serving.done():
                     log.warning("build.client_silent", session=session.id)
         finally:
@@ -103,7 +107,7 @@ class Sessions:
                 del self._open[session.id]
 
     async def find(self, session_id: str) -> Session:
-        """Return a session; it may come a moment after the request that names it.
+        """Return a session, waiting for one that opens just after the request that names it.
 
         Errors:  NotFound after 5 seconds.
         """

@@ -1,4 +1,4 @@
-"""A few small files of a client's folder, read into memory."""
+"""Read a few small files of a client's directory, such as the Dockerfile, into memory."""
 
 from __future__ import annotations
 
@@ -15,34 +15,35 @@ from engine.builder.buildkit.http2.call import Call
 from engine.builder.client import SMALL_FILE_BYTES
 from protos.buildkit.files_pb2 import Packet, Stat
 
-_LINKS_LIMIT = 40
+_MAX_SYMLINKS = 40
 
 
 async def read_files(call: Call, paths: Sequence[str]) -> dict[str, bytes]:
-    """Return files by path, links followed; those that are missing are left out.
+    """Return file contents by path, following symlinks. Missing files are omitted.
 
-    `call` is a transfer that lists them and what links lead to.
+    `call` is a DiffCopy transfer that lists the files and the targets of their symlinks.
+
     Errors:  InvalidArgument (too large, or the client's own error), Unavailable.
     """
-    async with aclosing(_packets(call)) as packets:
-        listing = Listing()
+    async with aclosing(_read_packets(call)) as packets:
+        listing = _FileList()
         async for packet in packets:
             if not packet.HasField("stat"):
                 break
             listing.add(packet.stat)
-        numbers = {path: number for path in paths if (number := listing.find(path)) is not None}
-        contents: dict[int, list[bytes]] = {number: [] for number in numbers.values()}
-        for number in contents:
-            call.post(Packet(type=Packet.PACKET_REQ, ID=number).SerializeToString())
+        file_ids = {path: file_id for path in paths if (file_id := listing.find(path)) is not None}
+        contents: dict[int, list[bytes]] = {file_id: [] for file_id in file_ids.values()}
+        for file_id in contents:
+            call.post(Packet(type=Packet.PACKET_REQ, ID=file_id).SerializeToString())
         await _receive(packets, contents)
         call.post(Packet(type=Packet.PACKET_FIN).SerializeToString())
         async for _ in packets:
             pass
-    return {path: b"".join(contents[number]) for path, number in numbers.items()}
+    return {path: b"".join(contents[file_id]) for path, file_id in file_ids.items()}
 
 
-class Listing:
-    """Entries of a folder by path, as far as they matter for finding files."""
+class _FileList:
+    """The regular files and symlinks of a transfer's file list."""
 
     def __init__(self) -> None:
         self._count = 0
@@ -50,21 +51,21 @@ class Listing:
         self._links: dict[str, str] = {}
 
     def add(self, entry: Stat) -> None:
-        """Take the next entry."""
-        path, mode = _text(entry.path), from_go(entry.mode)
+        """Add the next entry of the list."""
+        path, mode = _decode(entry.path), from_go(entry.mode)
         if stat.S_ISLNK(mode):
-            self._links[path] = _text(entry.linkname)
+            self._links[path] = _decode(entry.linkname)
         elif stat.S_ISREG(mode):
-            self._files[path] = self._files.get(_text(entry.linkname), self._count)
+            self._files[path] = self._files.get(_decode(entry.linkname), self._count)
         self._count += 1
 
     def find(self, path: str) -> int | None:
-        """Return the number of the file that a path leads to; links stay inside of the folder."""
+        """Return the file ID that a path resolves to. Symlinks cannot leave the directory."""
         path = _clean(path)
-        for _ in range(_LINKS_LIMIT):
+        for _ in range(_MAX_SYMLINKS):
             if path in self._files:
                 return self._files[path]
-            link = next((each for each in _with_parents(path) if each in self._links), None)
+            link = next((prefix for prefix in _list_prefixes(path) if prefix in self._links), None)
             if link is None:
                 return None
             target = posixpath.join("/", posixpath.dirname(link), self._links[link])
@@ -86,19 +87,19 @@ async def _receive(packets: AsyncGenerator[Packet, None], contents: dict[int, li
                 raise InvalidArgument(f"a file of the build has more than {SMALL_FILE_BYTES} bytes")
 
 
-async def _packets(call: Call) -> AsyncGenerator[Packet, None]:
+async def _read_packets(call: Call) -> AsyncGenerator[Packet, None]:
     while messages := await call.receive():
         for message in messages:
             try:
                 packet = Packet.FromString(message)
             except DecodeError as error:
-                raise InvalidArgument("the client sent a packet that is none") from error
+                raise InvalidArgument("the client sent a malformed packet") from error
             if packet.type == Packet.PACKET_ERR:
                 raise InvalidArgument(packet.data.decode(errors="replace"))
             yield packet
 
 
-def _with_parents(path: str) -> list[str]:
+def _list_prefixes(path: str) -> list[str]:
     parts = path.split("/")
     return ["/".join(parts[:end]) for end in range(1, len(parts) + 1)]
 
@@ -107,5 +108,5 @@ def _clean(path: str) -> str:
     return posixpath.normpath(f"/{path}").lstrip("/")
 
 
-def _text(name: bytes) -> str:
+def _decode(name: bytes) -> str:
     return name.decode(errors="surrogateescape")

@@ -1,4 +1,4 @@
-"""What BuildKit's services have in common: from a client's request to a result, and out with it."""
+"""Solve and export builds for the Control and LLBBridge services."""
 
 from __future__ import annotations
 
@@ -10,13 +10,17 @@ import msgspec
 
 from api.errors import InvalidArgument
 from engine.builder.build import build as run_build
-from engine.builder.buildkit.builds import Builds, ClientBuild
+from engine.builder.buildkit.builds import BuildRegistry, ClientBuild
 from engine.builder.buildkit.client import SessionClient
-from engine.builder.buildkit.frontend_attributes import Asked, read_attributes
-from engine.builder.buildkit.llb_results import result_of, to_reference
-from engine.builder.buildkit.llb_sources import RemoteFiles, read_remote, with_remote
-from engine.builder.buildkit.readable_refs import LookedInto
-from engine.builder.buildkit.sessions import Sessions
+from engine.builder.buildkit.frontend_attributes import FrontendRequest, parse_frontend_request
+from engine.builder.buildkit.llb_results import parse_result_id, to_reference
+from engine.builder.buildkit.llb_sources import (
+    RemoteSource,
+    parse_remote_source,
+    resolve_remote_inputs,
+)
+from engine.builder.buildkit.readable_refs import ReadableRef
+from engine.builder.buildkit.sessions import SessionManager
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.export import export
@@ -30,16 +34,16 @@ from protos.buildkit.control_pb2 import CacheOptions, SolveRequest
 from protos.buildkit.gateway_pb2 import RefMap, Result
 from protos.buildkit.operations_pb2 import Definition
 
-_CONFIG = "containerimage.config"
+_CONFIG_KEY = "containerimage.config"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Solver:
-    """Runs the builds of clients."""
+class BuildKitSolver:
+    """Translates BuildKit requests into calls of the builder's operations."""
 
     env: BuildEnv
-    builds: Builds
-    sessions: Sessions
+    builds: BuildRegistry
+    sessions: SessionManager
 
     async def solve(
         self,
@@ -48,138 +52,161 @@ class Solver:
         attributes: Mapping[str, str],
         inputs: Mapping[str, Definition],
     ) -> Result:
-        """Build what a Dockerfile describes, and name the result.
+        """Build a Dockerfile, and return references to the result.
 
-        inputs: results that attributes speak of as `input:KEY`.
-        Errors:  those of `read_attributes` and of `engine.build.build`.
+        `inputs` are the definitions that attributes refer to as `input:KEY`.
+
+        Errors:  those of `parse_frontend_request` and of `build`.
         """
-        results = {key: result_of(each) for key, each in inputs.items()}
-        remote = {key: read_remote(inputs[key]) for key, result in results.items() if not result}
-        asked = read_attributes(
+        result_ids = {key: parse_result_id(definition) for key, definition in inputs.items()}
+        remote = {
+            key: parse_remote_source(inputs[key])
+            for key, result in result_ids.items()
+            if not result
+        }
+        frontend_request = parse_frontend_request(
             build.ref,
             frontend,
-            with_remote(attributes, remote),
+            resolve_remote_inputs(attributes, remote),
             build.request.Entitlements,
             self.env.images.platform,
         )
-        images = {key: self.builds.result(result)[1] for key, result in results.items() if result}
+        images = {
+            key: self.builds.get_result(result)[1] for key, result in result_ids.items() if result
+        }
         request = replace(
-            asked.request,
+            frontend_request.request,
             inputs=images,
-            cache_from=_cache_imports(build.request.Cache, asked.request.cache_from),
-            cache_to=_cache_exports(build.request.Cache),
+            cache_from=_merge_cache_imports(
+                build.request.Cache, frontend_request.request.cache_from
+            ),
+            cache_to=_parse_cache_exports(build.request.Cache),
         )
-        async with self._client(build, asked) as client:
-            if asked.question:
-                pending = run_subrequest(self.env, request, client, build.journal, asked.question)
-                return Result(metadata=await build.work(pending))
-            built = await build.work(run_build(self.env, request, client, build.journal))
-        return _named(
-            build, built, is_multi_platform=asked.is_multi_platform or built.is_multi_platform
+        async with self._open_client(build, frontend_request) as client:
+            if frontend_request.subrequest:
+                coroutine = run_subrequest(
+                    self.env, request, client, build.journal, frontend_request.subrequest
+                )
+                return Result(metadata=await build.run_task(coroutine))
+            build_result = await build.run_task(run_build(self.env, request, client, build.journal))
+        return _to_result(
+            build,
+            build_result,
+            is_multi_platform=frontend_request.is_multi_platform or build_result.is_multi_platform,
         )
 
-    async def fetch(self, build: ClientBuild, wanted: RemoteFiles) -> Result:
-        """Fetch files that the client can read until the build ends. Errors: as `SourceFetcher`."""
-        async with self._client(build) as client:
+    async def fetch(self, build: ClientBuild, source: RemoteSource) -> Result:
+        """Fetch a remote source for the client to read. Errors: those of `SourceFetcher`."""
+        async with self._open_client(build) as client:
             sources = SourceFetcher(self.env, client, build.journal)
-            build.lent.callback(sources.close)
-            fetching = (
-                sources.tree(RemoteFile(wanted.address, wanted.checksum))
-                if wanted.name
-                else sources.context(wanted.address, wanted.name)
+            build.cleanup.callback(sources.close)
+            coroutine = (
+                sources.tree(RemoteFile(source.address, source.checksum))
+                if source.name
+                else sources.context(source.address, source.name)
             )
-            tree = await build.work(fetching)
-        name = f"{build.ref}/files/{len(build.files)}"
-        build.files[name] = LookedInto(tree.root, wanted.name)
+            tree = await build.run_task(coroutine)
+        name = f"{build.ref}/files/{len(build.readable_refs)}"
+        build.readable_refs[name] = ReadableRef(tree.root, source.name)
         return Result(ref=to_reference(name))
 
     async def export(self, build: ClientBuild, result: Result) -> dict[str, str]:
-        """Bring a result to where the client wants it; return what it is told about that.
+        """Run the request's exporters on a result, and return the exporter response.
 
-        Errors:  those of `engine.build.export`.
+        Errors:  those of `export`.
         """
-        chosen = {ref.id for ref in (result.ref, *result.refs.refs.values()) if ref.id}
-        names = [*(each for each in build.results if each in chosen)]
-        names += sorted(chosen.difference(names))
-        exports = read_exports(build.request)
-        found = [self.builds.result(name) for name in names]
-        if not found or not (exports or found[0][0].cache_to):
+        selected = {ref.id for ref in (result.ref, *result.refs.refs.values()) if ref.id}
+        result_ids = [*(result_id for result_id in build.results if result_id in selected)]
+        result_ids += sorted(selected.difference(result_ids))
+        exports = parse_exporters(build.request)
+        results = [self.builds.get_result(result_id) for result_id in result_ids]
+        if not results or not (exports or results[0][0].cache_to):
             return {}
-        built = replace(
-            found[0][0],
-            images=tuple(image for _, image in found),
+        build_result = replace(
+            results[0][0],
+            images=tuple(image for _, image in results),
             is_multi_platform=bool(result.refs.refs),
         )
-        async with self._client(build) as client:
-            return await build.work(export(self.env, built, exports, client, build.journal))
+        async with self._open_client(build) as client:
+            return await build.run_task(
+                export(self.env, build_result, exports, client, build.journal)
+            )
 
     @asynccontextmanager
-    async def _client(
-        self, build: ClientBuild, asked: Asked | None = None
+    async def _open_client(
+        self, build: ClientBuild, frontend_request: FrontendRequest | None = None
     ) -> AsyncIterator[BuildClient]:
-        """Lend the client of a build; a context that it sends as a tar is received first."""
+        """Yield the build's client. A context that it uploads as a tar is received first."""
         if not build.request.Session:
-            if asked and (asked.upload or asked.request.dockerfile_dir != CONTEXT):
+            if frontend_request and (
+                frontend_request.upload or frontend_request.request.dockerfile_dir != CONTEXT
+            ):
                 raise InvalidArgument("could not access local files without session")
             async with self.env.uploads.receive(None, {}) as without_files:
                 yield without_files
             return
-        sessions = asked.sessions if asked else {}
+        sessions = frontend_request.sessions if frontend_request else {}
         client = SessionClient(
             session=await self.sessions.find(build.request.Session),
             cache_dirs=self.env.cache_dirs,
-            others={folder: await self.sessions.find(each) for folder, each in sessions.items()},
-            hints=asked.hints if asked else {},
+            other_sessions={
+                name: await self.sessions.find(session_id) for name, session_id in sessions.items()
+            },
+            shared_key_hints=frontend_request.shared_key_hints if frontend_request else {},
         )
-        if asked is None or not asked.upload:
+        if frontend_request is None or not frontend_request.upload:
             yield client
             return
-        async with self.env.uploads.receive(client.upload(asked.upload), {}) as uploaded:
+        async with self.env.uploads.receive(client.upload(frontend_request.upload), {}) as uploaded:
             yield replace(client, uploaded=uploaded)
 
 
-def _named(build: ClientBuild, built: BuildResult, *, is_multi_platform: bool) -> Result:
-    """Return a result as clients refer to it: one image, or several by platform."""
-    refs = [to_reference(name) for name in build.keep(built)]
-    configs = [msgspec.json.encode(image.target.config) for image in built.images]
+def _to_result(build: ClientBuild, build_result: BuildResult, *, is_multi_platform: bool) -> Result:
+    """Register a result, and return its references: one, or one per platform."""
+    refs = [to_reference(name) for name in build.add_result(build_result)]
+    configs = [msgspec.json.encode(image.target.config) for image in build_result.images]
     if len(refs) == 1 and not is_multi_platform:
-        return Result(ref=refs[0], metadata={_CONFIG: configs[0]})
-    platforms = [image.target.platform for image in built.images]
-    keys = [format_platform(each) for each in platforms]
-    listed = [{"ID": key, "Platform": each} for key, each in zip(keys, platforms, strict=True)]
+        return Result(ref=refs[0], metadata={_CONFIG_KEY: configs[0]})
+    platforms = [image.target.platform for image in build_result.images]
+    keys = [format_platform(platform) for platform in platforms]
+    entries = [
+        {"ID": key, "Platform": platform} for key, platform in zip(keys, platforms, strict=True)
+    ]
     return Result(
         refs=RefMap(refs=dict(zip(keys, refs, strict=True))),
         metadata={
-            "refs.platforms": msgspec.json.encode({"Platforms": listed}),
-            **{f"{_CONFIG}/{key}": config for key, config in zip(keys, configs, strict=True)},
+            "refs.platforms": msgspec.json.encode({"Platforms": entries}),
+            **{f"{_CONFIG_KEY}/{key}": config for key, config in zip(keys, configs, strict=True)},
         },
     )
 
 
-def read_exports(request: SolveRequest) -> list[Export]:
-    """Return a build's exporters, of the current field or else of the deprecated one."""
-    listed = [(each.Type, each.Attrs) for each in request.Exporters]
-    if not listed and request.ExporterDeprecated:
-        listed = [(request.ExporterDeprecated, request.ExporterAttrsDeprecated)]
+def parse_exporters(request: SolveRequest) -> list[Export]:
+    """Return a request's exporters, from the current field or else the deprecated one."""
+    exporters = [(exporter.Type, exporter.Attrs) for exporter in request.Exporters]
+    if not exporters and request.ExporterDeprecated:
+        exporters = [(request.ExporterDeprecated, request.ExporterAttrsDeprecated)]
     return [
         Export(kind=kind, attributes=dict(attributes), index=index)
-        for index, (kind, attributes) in enumerate(listed)
+        for index, (kind, attributes) in enumerate(exporters)
         if kind != "cacheonly"
     ]
 
 
-def _cache_exports(cache: CacheOptions) -> tuple[CacheEntry, ...]:
-    entries = [CacheEntry(kind=each.Type, attributes=dict(each.Attrs)) for each in cache.Exports]
+def _parse_cache_exports(cache: CacheOptions) -> tuple[CacheEntry, ...]:
+    entries = [CacheEntry(kind=entry.Type, attributes=dict(entry.Attrs)) for entry in cache.Exports]
     if cache.ExportRefDeprecated:
         attributes = {**cache.ExportAttrsDeprecated, "ref": cache.ExportRefDeprecated}
         entries.append(CacheEntry(kind="registry", attributes=attributes))
     return tuple(entries)
 
 
-def _cache_imports(cache: CacheOptions, known: Sequence[CacheEntry]) -> tuple[CacheEntry, ...]:
-    """Return the frontend's cache imports, and the request's that do not repeat them."""
-    entries = [CacheEntry(kind=each.Type, attributes=dict(each.Attrs)) for each in cache.Imports]
+def _merge_cache_imports(
+    cache: CacheOptions, frontend_imports: Sequence[CacheEntry]
+) -> tuple[CacheEntry, ...]:
+    """Return the frontend's cache imports, then the request's, without duplicates."""
+    entries = [CacheEntry(kind=entry.Type, attributes=dict(entry.Attrs)) for entry in cache.Imports]
     entries += [
         CacheEntry(kind="registry", attributes={"ref": ref}) for ref in cache.ImportRefsDeprecated
     ]
-    return (*known, *(each for each in entries if each not in known))
+    return (*frontend_imports, *(entry for entry in entries if entry not in frontend_imports))

@@ -1,4 +1,4 @@
-"""The build cache as BuildKit's clients list and prune it."""
+"""Convert the messages of `DiskUsage` and `Prune` to and from the cache's types."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Mapping
 
 from api.errors import InvalidArgument
-from engine.builder.buildkit.progress import moment
+from engine.builder.buildkit.progress import to_timestamp
 from engine.builder.cache.core.usage import CacheUsage, PruneRule
 from protos.buildkit.control_pb2 import PruneRequest, UsageRecord
 
@@ -14,14 +14,14 @@ _FILTER = re.compile(r"([a-z]+)(?:(==|~=)(.*))?")
 
 
 def to_record(entry: CacheUsage) -> UsageRecord:
-    """Return an entry as it is listed."""
+    """Convert a cache entry to its protobuf message."""
     return UsageRecord(
         ID=entry.id,
         Mutable=entry.is_mutable,
         InUse=entry.is_in_use,
         Size=entry.size,
-        CreatedAt=moment(entry.created_ns),
-        LastUsedAt=moment(entry.used_ns),
+        CreatedAt=to_timestamp(entry.created_ns),
+        LastUsedAt=to_timestamp(entry.used_ns),
         UsageCount=entry.uses,
         Description=entry.description,
         RecordType=entry.kind,
@@ -31,7 +31,7 @@ def to_record(entry: CacheUsage) -> UsageRecord:
 
 
 def to_rule(request: PruneRequest) -> PruneRule:
-    """Return what a client wants pruned. Errors: InvalidArgument."""
+    """Convert a prune request to a rule. Errors: InvalidArgument."""
     return PruneRule(
         filters=to_filters(request.filter),
         all=request.all,
@@ -43,11 +43,11 @@ def to_rule(request: PruneRequest) -> PruneRule:
 
 
 def to_filters(texts: Iterable[str]) -> Mapping[str, list[str]]:
-    """Return filters such as `type==regular,inuse` by name. Errors: InvalidArgument."""
-    found: dict[str, list[str]] = {}
+    """Parse filters such as `type==regular,inuse` into values by name. Errors: InvalidArgument."""
+    filters: dict[str, list[str]] = {}
     for text in filter(None, ",".join(texts).split(",")):
         parts = _FILTER.fullmatch(text)
         if parts is None:
             raise InvalidArgument(f"invalid filter '{text}'")
-        found.setdefault(parts[1], []).extend([parts[3]] if parts[2] else [])
-    return found
+        filters.setdefault(parts[1], []).extend([parts[3]] if parts[2] else [])
+    return filters

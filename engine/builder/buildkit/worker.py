@@ -1,4 +1,4 @@
-"""The worker that this daemon is to BuildKit's clients: they decide by it what to ask for."""
+"""Describe this daemon as a BuildKit worker. Clients choose their features by its record."""
 
 from __future__ import annotations
 
@@ -7,23 +7,23 @@ from engine.builder.executor.emulation import list_supported_platforms
 from protos.buildkit.control_pb2 import BuildkitVersion, WorkerRecord
 from protos.buildkit.operations_pb2 import Platform
 
-# The syntax that Dockerfiles may have.
-_DOCKERFILE = "1.26"
-_LABELS = "org.mobyproject.buildkit.worker."
+# The supported version of the Dockerfile syntax.
+_DOCKERFILE_VERSION = "1.26"
+_LABEL_PREFIX = "org.mobyproject.buildkit.worker."
 
 
-async def worker(env: BuildEnv) -> WorkerRecord:
-    """Return the one worker, as clients list it.
+async def describe_worker(env: BuildEnv) -> WorkerRecord:
+    """Return the record of the only worker.
 
-    By the label `snapshotter` clients know that image archives and the cache can be exported, and
-    that this daemon pushes by itself.
+    The `snapshotter` label tells clients that image archives and the cache can be exported, and
+    that this daemon pushes images itself.
     """
-    labels = {f"{_LABELS}executor": "runc", f"{_LABELS}snapshotter": "overlayfs"}
+    labels = {f"{_LABEL_PREFIX}executor": "runc", f"{_LABEL_PREFIX}snapshotter": "overlayfs"}
     if gateway := env.host_gateway:
-        labels[f"{_LABELS}moby.host-gateway-ip"] = gateway
+        labels[f"{_LABEL_PREFIX}moby.host-gateway-ip"] = gateway
     platforms = [
-        Platform(Architecture=each.architecture, OS=each.os, Variant=each.variant)
-        for each in await list_supported_platforms(env)
+        Platform(Architecture=platform.architecture, OS=platform.os, Variant=platform.variant)
+        for platform in await list_supported_platforms(env)
     ]
     return WorkerRecord(
         ID="skep", Labels=labels, platforms=platforms, BuildkitVersion=builder_version(env)
@@ -31,5 +31,7 @@ async def worker(env: BuildEnv) -> WorkerRecord:
 
 
 def builder_version(env: BuildEnv) -> BuildkitVersion:
-    """Return which builder this is."""
-    return BuildkitVersion(package="skep", version=f"v{env.version}", dockerfileVersion=_DOCKERFILE)
+    """Return the builder's name and version."""
+    return BuildkitVersion(
+        package="skep", version=f"v{env.version}", dockerfileVersion=_DOCKERFILE_VERSION
+    )

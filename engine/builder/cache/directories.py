@@ -22,7 +22,7 @@ Fill = Callable[[Path], Awaitable[None]]
 
 
 class CacheDirectories:
-    """The cache directories. Their records are kept in memory and written through to disk."""
+    """The cache directories. Their records are in memory, and written through to disk."""
 
     def __init__(self, records: Records, disk: StepMounts, clock: Clock) -> None:
         self._records = records
@@ -38,7 +38,7 @@ class CacheDirectories:
         self._locks: dict[str, asyncio.Lock] = {}
 
     async def load(self) -> None:
-        """Read the records. Delete directories without a record, and records without a directory."""
+        """Read the records; delete directories without a record, and the other way round."""
         documents = await self._records.load("build folder")
         self._dirs = {
             name: msgspec.json.decode(document, type=CacheDirRecord)

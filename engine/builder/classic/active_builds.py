@@ -1,4 +1,4 @@
-"""Builds on their way, by the names that clients gave them."""
+"""The running classic builds, by the build ID that their clients chose."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from dataclasses import dataclass, field
 from api.errors import Conflict, NotFound, SkepError, Unavailable
 from engine.builder.progress.events import CANCELED
 
-_UPLOAD_S = 60.0
+_UPLOAD_TIMEOUT_S = 60.0
 
 
 class BuildCanceled(SkepError):
-    """A client asked to end this build."""
+    """A client cancelled the build."""
 
     def __init__(self) -> None:
         super().__init__(CANCELED)
@@ -22,7 +22,7 @@ class BuildCanceled(SkepError):
 
 @dataclass(frozen=True, slots=True)
 class _Upload:
-    """A context that one request brings and another one, the build, reads."""
+    """A context that one request uploads and another request, the build, reads."""
 
     content: asyncio.Future[AsyncIterator[bytes]]
     is_taken: asyncio.Event = field(default_factory=asyncio.Event)
@@ -30,7 +30,7 @@ class _Upload:
 
 
 class ActiveBuilds:
-    """Knows the task of each build, so that other requests can cancel it or bring its files."""
+    """Tracks each build's task, so that other requests can cancel it or upload its context."""
 
     def __init__(self) -> None:
         self._tasks: dict[str, asyncio.Task[object]] = {}
@@ -38,15 +38,15 @@ class ActiveBuilds:
         self._uploads: dict[str, _Upload] = {}
 
     @contextmanager
-    def under(self, name: str) -> Iterator[None]:
-        """Make the present task known by a name while the context lasts; "" is none.
+    def register(self, build_id: str) -> Iterator[None]:
+        """Register the current task under a build ID, unless that is empty, during the block.
 
-        Errors:  BuildCanceled, when it was.
+        Errors:  BuildCanceled, after `cancel`.
         """
         task = asyncio.current_task()
         assert task is not None
-        if name:
-            self._tasks[name] = task
+        if build_id:
+            self._tasks[build_id] = task
         try:
             yield
         except asyncio.CancelledError:
@@ -56,53 +56,55 @@ class ActiveBuilds:
             raise BuildCanceled from None
         finally:
             self._canceled.discard(task)
-            if self._tasks.get(name) is task:
-                del self._tasks[name]
+            if self._tasks.get(build_id) is task:
+                del self._tasks[build_id]
 
-    def cancel(self, name: str) -> None:
-        """Cancel a build; fine if there is none, or it has ended."""
-        if (task := self._tasks.get(name)) is not None:
+    def cancel(self, build_id: str) -> None:
+        """Cancel a build. Unknown and finished builds are ignored."""
+        if (task := self._tasks.get(build_id)) is not None:
             self._canceled.add(task)
             task.cancel()
 
-    async def bring(self, name: str, content: AsyncIterator[bytes]) -> None:
-        """Give a build the context that it waits for; return once it needs no more of it.
+    async def put_context(self, build_id: str, content: AsyncIterator[bytes]) -> None:
+        """Hand a context to the build that waits for it; return when the build has read it.
 
-        Errors:  Conflict, when it has one; NotFound, when no such build starts within a minute.
+        Errors:  Conflict if it already has one; NotFound if no such build starts within a minute.
         """
-        upload = self._upload(name)
+        upload = self._ensure_upload(build_id)
         if upload.content.done():
-            raise Conflict(f"the build {name[:64]} has a context already")
+            raise Conflict(f"the build {build_id[:64]} has a context already")
         upload.content.set_result(content)
         try:
-            async with asyncio.timeout(_UPLOAD_S):
+            async with asyncio.timeout(_UPLOAD_TIMEOUT_S):
                 await upload.is_taken.wait()
             await upload.is_read.wait()
         except TimeoutError:
-            raise NotFound(f"no build {name[:64]} asked for this context") from None
+            raise NotFound(f"no build {build_id[:64]} asked for this context") from None
         finally:
-            self._uploads.pop(name, None)
+            self._uploads.pop(build_id, None)
 
     @asynccontextmanager
-    async def brought(self, name: str) -> AsyncIterator[AsyncIterator[bytes]]:
-        """Lend the context that another request brings. Errors: Unavailable after a minute."""
-        upload = self._upload(name)
+    async def take_context(self, build_id: str) -> AsyncIterator[AsyncIterator[bytes]]:
+        """Yield the context that another request uploads. Errors: Unavailable after a minute."""
+        upload = self._ensure_upload(build_id)
         upload.is_taken.set()
         try:
-            yield await _within(upload.content, name)
+            yield await _wait_for_context(upload.content, build_id)
         finally:
             upload.is_read.set()
-            self._uploads.pop(name, None)
+            self._uploads.pop(build_id, None)
 
-    def _upload(self, name: str) -> _Upload:
-        if name not in self._uploads:
-            self._uploads[name] = _Upload(asyncio.get_running_loop().create_future())
-        return self._uploads[name]
+    def _ensure_upload(self, build_id: str) -> _Upload:
+        if build_id not in self._uploads:
+            self._uploads[build_id] = _Upload(asyncio.get_running_loop().create_future())
+        return self._uploads[build_id]
 
 
-async def _within(content: asyncio.Future[AsyncIterator[bytes]], name: str) -> AsyncIterator[bytes]:
+async def _wait_for_context(
+    content: asyncio.Future[AsyncIterator[bytes]], build_id: str
+) -> AsyncIterator[bytes]:
     try:
-        async with asyncio.timeout(_UPLOAD_S):
+        async with asyncio.timeout(_UPLOAD_TIMEOUT_S):
             return await content
     except TimeoutError:
-        raise Unavailable(f"no context came for the build {name[:64]}") from None
+        raise Unavailable(f"no context came for the build {build_id[:64]}") from None

@@ -1,4 +1,4 @@
-"""Build for clients that send their files with the request and read lines: `POST /build`."""
+"""The classic `POST /build`: the context comes in the request, progress goes out as JSON lines."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from enum import Enum
 
 from api.errors import InvalidArgument, SkepError
 from engine.builder.build import build, release
-from engine.builder.classic.clients import BuildSessions, FilesAndSession
+from engine.builder.classic.clients import BuildSessions, UploadWithSession
 from engine.builder.classic.output import ClassicOutput
-from engine.builder.classic.progress import ProgressWriter, Teller, teller_of
+from engine.builder.classic.progress import ProgressEncoder, ProgressWriter, create_encoder
 from engine.builder.client import BuildClient, RegistryCredentials
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.dockerfile.instructions import Dockerfile
@@ -24,11 +24,11 @@ from engine.builder.requests import BuildRequest, Export
 from engine.builder.sources.read_dockerfile import dockerfile_names, parse_in_thread
 
 _COMMAND = re.compile(r'process "(.*)" did not complete successfully', re.DOTALL)
-_NEWS_PER_TURN = 500  # of the event loop
+_EVENTS_PER_BATCH = 500  # then other tasks get a turn
 
 
-class FilesFrom(Enum):
-    """Where a build's files come from: the value is what clients call it as a remote context."""
+class ContextSource(Enum):
+    """The source of a build's context. The values are those of the `remote` parameter."""
 
     BODY = ""
     SESSION = "client-session"
@@ -36,12 +36,11 @@ class FilesFrom(Enum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ClassicOrder:
-    """A build, where its result goes, and how the client wants to hear of it.
+class ClassicBuildSpec:
+    """A build request, its exporters, and the progress format.
 
-    `build_id` is the name by which the client may cancel it. `session` names that of a client of
-    BuildKit, "" for others, and `files` where its files come from. `is_quiet` wants the image's id
-    alone, `wants_trace` news in BuildKit's form.
+    `build_id` lets the client cancel the build. `session` is the ID of a BuildKit session, or "".
+    `is_quiet` requests only the image ID, and `wants_trace` progress in BuildKit's format.
     """
 
     request: BuildRequest
@@ -49,7 +48,7 @@ class ClassicOrder:
     logins: Mapping[str, RegistryCredentials] = field(default_factory=dict)
     build_id: str = ""
     session: str = ""
-    files: FilesFrom = FilesFrom.BODY
+    context_source: ContextSource = ContextSource.BODY
     is_quiet: bool = False
     wants_trace: bool = False
 
@@ -57,100 +56,100 @@ class ClassicOrder:
 async def build_classic(
     env: BuildEnv,
     sessions: BuildSessions,
-    order: ClassicOrder,
+    spec: ClassicBuildSpec,
     chunks: AsyncIterator[bytes],
-    answers: ProgressWriter,
+    writer: ProgressWriter,
 ) -> None:
-    """Build from a context that arrives, and tell the client what happens.
+    """Run a build with the context in `chunks`, and write its progress to the client.
 
-    Errors:  InvalidArgument (no proper tar, no Dockerfile), and all of `build` and `export`.
+    Errors:  InvalidArgument (a malformed tar, no Dockerfile), and those of `build` and `export`.
     """
-    with env.active_builds.under(order.build_id):
-        async with _client(env, sessions, order, chunks) as client:
-            trace = await sessions.tracer() if order.wants_trace else None
-            dockerfile = None if trace else await _dockerfile(client, order.request)
-            order = replace(order, request=replace(order.request, parsed=dockerfile))
-            options = order.request.options
+    with env.active_builds.register(spec.build_id):
+        async with _open_client(env, sessions, spec, chunks) as client:
+            trace = await sessions.get_trace_encoder() if spec.wants_trace else None
+            dockerfile = None if trace else await _read_dockerfile(client, spec.request)
+            spec = replace(spec, request=replace(spec.request, parsed=dockerfile))
+            options = spec.request.options
             output = ClassicOutput(dockerfile, options.target, uses_cache=options.no_cache is None)
-            teller = teller_of(answers, output, trace, is_quiet=order.is_quiet)
+            encoder = create_encoder(writer, output, trace, is_quiet=spec.is_quiet)
             try:
-                async with _followed(teller) as journal:
-                    response = await _make(env, order, client, journal)
+                async with _stream_progress(encoder) as journal:
+                    response = await _build_and_export(env, spec, client, journal)
             except SkepError as error:
-                teller.fail()
-                if isinstance(error, StepFailed) and not order.wants_trace:
-                    raise _in_old_words(error) from error
+                encoder.fail()
+                if isinstance(error, StepFailed) and not spec.wants_trace:
+                    raise _to_classic_error(error) from error
                 raise
-            teller.succeed(response)
+            encoder.succeed(response)
 
 
 @asynccontextmanager
-async def _client(
-    env: BuildEnv, sessions: BuildSessions, order: ClassicOrder, chunks: AsyncIterator[bytes]
+async def _open_client(
+    env: BuildEnv, sessions: BuildSessions, spec: ClassicBuildSpec, chunks: AsyncIterator[bytes]
 ) -> AsyncIterator[BuildClient]:
-    """Lend the client, its files received. Errors: InvalidArgument, NotFound (its session)."""
-    async with AsyncExitStack() as lent:
-        session = await sessions.client(order.session) if order.session else None
-        if session is not None and order.files is FilesFrom.SESSION:
+    """Receive the context and yield the client. Errors: InvalidArgument, NotFound (session)."""
+    async with AsyncExitStack() as stack:
+        session = await sessions.find_client(spec.session) if spec.session else None
+        if session is not None and spec.context_source is ContextSource.SESSION:
             yield session
             return
-        content: AsyncIterator[bytes] | None = None if order.request.context else chunks
-        if order.files is FilesFrom.OTHER_REQUEST:
-            content = await lent.enter_async_context(env.active_builds.brought(order.build_id))
-        files = await lent.enter_async_context(
-            env.uploads.receive(content, order.logins, is_classic=not order.wants_trace)
+        content: AsyncIterator[bytes] | None = None if spec.request.context else chunks
+        if spec.context_source is ContextSource.OTHER_REQUEST:
+            content = await stack.enter_async_context(env.active_builds.take_context(spec.build_id))
+        files = await stack.enter_async_context(
+            env.uploads.receive(content, spec.logins, is_classic=not spec.wants_trace)
         )
-        yield FilesAndSession(files, session) if session else files
+        yield UploadWithSession(files, session) if session else files
 
 
-async def _dockerfile(client: BuildClient, request: BuildRequest) -> Dockerfile | None:
-    """Return the Dockerfile, so that its mistakes are told before anything happens.
+async def _read_dockerfile(client: BuildClient, request: BuildRequest) -> Dockerfile | None:
+    """Parse the Dockerfile, so that its errors are returned before the response starts.
 
-    None for that of a remote context, which the build fetches.
+    Returns None for a remote context, which the build fetches later.
     """
     if request.context:
         return None
     name = request.dockerfile
     names = dockerfile_names(name)
-    found = await client.read(request.dockerfile_dir, names)
-    if not found:
+    files = await client.read(request.dockerfile_dir, names)
+    if not files:
         raise InvalidArgument(f"Cannot locate specified Dockerfile: {name[:200]}")
-    return await parse_in_thread(request, found[name if name in found else names[-1]])
+    return await parse_in_thread(request, files[name if name in files else names[-1]])
 
 
-async def _make(
-    env: BuildEnv, order: ClassicOrder, client: BuildClient, journal: ProgressJournal
+async def _build_and_export(
+    env: BuildEnv, spec: ClassicBuildSpec, client: BuildClient, journal: ProgressJournal
 ) -> dict[str, str]:
-    built = await build(env, order.request, client, journal)
+    result = await build(env, spec.request, client, journal)
     try:
-        return await export(env, built, order.exports, client, journal)
+        return await export(env, result, spec.exports, client, journal)
     finally:
-        release(env, built)
+        release(env, result)
 
 
 @asynccontextmanager
-async def _followed(teller: Teller) -> AsyncIterator[ProgressJournal]:
-    """Yield a journal; in the end the client has been told all of it."""
+async def _stream_progress(encoder: ProgressEncoder) -> AsyncIterator[ProgressJournal]:
+    """Yield a journal whose events go to the encoder. All are written when the block ends."""
     journal = ProgressJournal()
 
     async def follow() -> None:
         async for news in journal.follow():
-            for start in range(0, len(news), _NEWS_PER_TURN):
-                teller.take(news[start : start + _NEWS_PER_TURN])
+            for start in range(0, len(news), _EVENTS_PER_BATCH):
+                encoder.feed(news[start : start + _EVENTS_PER_BATCH])
                 await asyncio.sleep(0)
 
-    following = asyncio.create_task(follow())
+    follower = asyncio.create_task(follow())
     try:
         yield journal
     finally:
         journal.close()
-        await following
+        await follower
 
 
-def _in_old_words(error: StepFailed) -> StepFailed:
-    """Return the error of a command as the first builder words it, which programs look for."""
-    found = _COMMAND.search(error.message)
-    command = found[1] if found else ""
+def _to_classic_error(error: StepFailed) -> StepFailed:
+    """Return a failed command's error in the classic builder's wording, which tools match."""
+    match = _COMMAND.search(error.message)
+    command = match[1] if match else ""
     return StepFailed(
         f"The command '{command}' returned a non-zero code: {error.exit_code}",
         error.exit_code,

@@ -1,4 +1,4 @@
-"""What clients of `POST /build` are told: lines to read, an id alone, or BuildKit's news."""
+"""Encode progress for `POST /build`: as classic output, the image ID only, or BuildKit traces."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _SHORT_ID = slice(len("sha256:"), len("sha256:") + 12)
 
 
 class ProgressWriter(Protocol):
-    """Lines to a client."""
+    """Writes JSON progress messages to the client."""
 
     def report_step(self, status: str, item: str) -> None:
         """Send what step a layer is at."""
@@ -33,110 +33,110 @@ class ProgressWriter(Protocol):
         """Send a value for programs, and what it is of."""
 
 
-class Teller(Protocol):
-    """Turns news into answers."""
+class ProgressEncoder(Protocol):
+    """Encodes progress events in one of the output formats."""
 
-    def take(self, news: Sequence[ProgressEvent]) -> None:
-        """Tell of news."""
+    def feed(self, news: Sequence[ProgressEvent]) -> None:
+        """Encode progress events."""
 
     def fail(self) -> None:
-        """Tell what is left to say before an error."""
+        """Write the remaining output before an error."""
 
     def succeed(self, response: Mapping[str, str]) -> None:
-        """Tell of the result. `response` is the exporter's."""
+        """Write the result, given the exporter response."""
 
 
-def teller_of(
-    answers: ProgressWriter,
+def create_encoder(
+    writer: ProgressWriter,
     output: ClassicOutput,
     trace: Trace | None,
     *,
     is_quiet: bool,
-) -> Teller:
-    """Return what tells a client as it wants to hear."""
+) -> ProgressEncoder:
+    """Return the encoder for the format that the client requested."""
     if is_quiet:
-        return _Quiet(answers, output)
+        return _QuietEncoder(writer, output)
     if trace is not None:
-        return _Tracing(answers, trace)
-    return _Talking(answers, output)
+        return _TraceEncoder(writer, trace)
+    return _ClassicEncoder(writer, output)
 
 
-def _image_id(response: Mapping[str, str]) -> str:
-    """Return the id of the image that was made, "" if none was."""
+def _get_image_id(response: Mapping[str, str]) -> str:
+    """Return the ID of the exported image, or "" if there is none."""
     digest = response.get("containerimage.digest", "")
     return response.get("containerimage.config.digest", digest)
 
 
-class _Talking:
-    """Tells in the words of the first builder."""
+class _ClassicEncoder:
+    """Writes the classic builder's output."""
 
-    def __init__(self, answers: ProgressWriter, output: ClassicOutput) -> None:
-        self._answers = answers
+    def __init__(self, writer: ProgressWriter, output: ClassicOutput) -> None:
+        self._writer = writer
         self._output = output
 
-    def take(self, news: Sequence[ProgressEvent]) -> None:
-        for each in news:
-            if isinstance(each, VertexStatus) and each.name:  # of a pull: its id is a layer's
-                self._move(each)
-        for text in self._output.take(news):
-            self._answers.show(text)
+    def feed(self, news: Sequence[ProgressEvent]) -> None:
+        for event in news:
+            if isinstance(event, VertexStatus) and event.name:  # pull progress, by layer ID
+                self._write_pull_progress(event)
+        for text in self._output.feed(news):
+            self._writer.show(text)
 
-    def _move(self, status: VertexStatus) -> None:
+    def _write_pull_progress(self, status: VertexStatus) -> None:
         if status.total:
-            self._answers.report_bytes(status.name, status.id, status.current, status.total)
+            self._writer.report_bytes(status.name, status.id, status.current, status.total)
         else:
-            self._answers.report_step(status.name, status.id)
+            self._writer.report_step(status.name, status.id)
 
     def fail(self) -> None:
         for text in self._output.fail():
-            self._answers.show(text)
+            self._writer.show(text)
 
     def succeed(self, response: Mapping[str, str]) -> None:
         for text in self._output.finish():
-            self._answers.show(text)
+            self._writer.show(text)
         for stage_id in filter(None, response.get(STAGE_IDS, "").split(",")):
-            self._answers.give({"ID": stage_id})
-        if image_id := _image_id(response):
-            self._answers.give({"ID": image_id})
-            self._answers.show(f"Successfully built {image_id[_SHORT_ID]}\n")
+            self._writer.give({"ID": stage_id})
+        if image_id := _get_image_id(response):
+            self._writer.give({"ID": image_id})
+            self._writer.show(f"Successfully built {image_id[_SHORT_ID]}\n")
         for name in filter(None, response.get("image.name", "").split(",")):
-            self._answers.show(f"Successfully tagged {parse_normalized(name).familiar}\n")
+            self._writer.show(f"Successfully tagged {parse_normalized(name).familiar}\n")
 
 
-class _Quiet:
-    """Tells the id alone, and everything only when the build fails."""
+class _QuietEncoder:
+    """Writes only the image ID, or the whole output if the build fails."""
 
-    def __init__(self, answers: ProgressWriter, output: ClassicOutput) -> None:
-        self._answers = answers
+    def __init__(self, writer: ProgressWriter, output: ClassicOutput) -> None:
+        self._writer = writer
         self._output = output
-        self._kept: list[str] = []
+        self._buffer: list[str] = []
 
-    def take(self, news: Sequence[ProgressEvent]) -> None:
-        self._kept += self._output.take(news)
+    def feed(self, news: Sequence[ProgressEvent]) -> None:
+        self._buffer += self._output.feed(news)
 
     def fail(self) -> None:
-        for text in [*self._kept, *self._output.fail()]:
-            self._answers.show(text)
+        for text in [*self._buffer, *self._output.fail()]:
+            self._writer.show(text)
 
     def succeed(self, response: Mapping[str, str]) -> None:
-        if image_id := _image_id(response):
-            self._answers.show(f"{image_id}\n")
+        if image_id := _get_image_id(response):
+            self._writer.show(f"{image_id}\n")
 
 
-class _Tracing:
-    """Tells in BuildKit's form."""
+class _TraceEncoder:
+    """Writes BuildKit's `StatusResponse` messages."""
 
-    def __init__(self, answers: ProgressWriter, trace: Trace) -> None:
-        self._answers = answers
+    def __init__(self, writer: ProgressWriter, trace: Trace) -> None:
+        self._writer = writer
         self._trace = trace
 
-    def take(self, news: Sequence[ProgressEvent]) -> None:
+    def feed(self, news: Sequence[ProgressEvent]) -> None:
         for message in self._trace(news):
-            self._answers.give(base64.b64encode(message).decode(), _TRACE)
+            self._writer.give(base64.b64encode(message).decode(), _TRACE)
 
     def fail(self) -> None:
-        """Say nothing more."""
+        """Write nothing: the traces already contain the error."""
 
     def succeed(self, response: Mapping[str, str]) -> None:
-        if image_id := _image_id(response):
-            self._answers.give({"ID": image_id}, _IMAGE_ID)
+        if image_id := _get_image_id(response):
+            self._writer.give({"ID": image_id}, _IMAGE_ID)

@@ -29,7 +29,7 @@ class BuildCgroups:
 
     @asynccontextmanager
     async def create(self, path: str, limits: CgroupLimits) -> AsyncIterator[None]:
-        """Create a cgroup for the duration of the block. Errors: Internal; no cgroup is left then."""
+        """Create a cgroup for the duration of the block. Errors: Internal; none is left then."""
         marker = self._marker_dir / Path(path).name
         try:
             await finish_in_thread(_create, marker, Path(path.lstrip("/")), limits)

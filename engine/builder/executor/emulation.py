@@ -74,20 +74,20 @@ async def check_binary_platform(
     platform = platform_of(header)
     if platform is None or matches_platform(platform, env.images.platform):
         return
-    matching_handlers = [
+    matching = [
         handler
         for handler in read_handlers(await env.kernel.binfmt_handlers())
         if handler.matches(header)
     ]
-    if not matching_handlers:
+    if not matching:
         raise UnsupportedBinaryPlatform(
             name, platform, f"which this machine does not run: {_INSTALL_HINT}"
         )
-    if not any(handler.is_fixed for handler in matching_handlers):
+    if not any(handler.is_fixed for handler in matching):
         raise UnsupportedBinaryPlatform(
             name,
             platform,
-            f"whose handler {matching_handlers[0].interpreter} is not found in containers: it must be "
+            f"whose handler {matching[0].interpreter} is not found in containers: it must be "
             f"registered with the flag F; {_INSTALL_HINT}",
         )
 
@@ -95,7 +95,7 @@ async def check_binary_platform(
 async def _find_binary(
     env: ContainersEnv, root: Path, name: str, variables: Sequence[str]
 ) -> tuple[str, bytes]:
-    """Look up a binary in a rootfs; return its path and header, or "" and b"" if not found."""
+    """Look up a binary in a rootfs; return its path and header, or empty values."""
     path = next((variable[5:] for variable in variables if variable.startswith("PATH=")), "")
     directories = [""] if "/" in name else path.split(":")
     for directory in directories:

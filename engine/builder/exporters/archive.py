@@ -15,7 +15,7 @@ from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.compression import GZIP, convert_blob, parse_compression
 from engine.builder.exporters.image import ReportStatus, write_config
-from engine.builder.exporters.index import annotate_image, create_index
+from engine.builder.exporters.index import annotate_image, create_build_index
 from engine.builder.exporters.layers import prepare_image_layers
 from engine.builder.plan.export_options import (
     index_annotations,
@@ -71,7 +71,7 @@ async def export_archive(
             choice = SavedImage(records[0], list(names))
             attested = needs_attestations(result, exporter.attributes, include_default=False)
             if attested or len(records) > 1 or index_annotations(exporter.attributes):
-                index = await create_index(
+                index = await create_build_index(
                     env, result, records, names, leases, exporter.attributes, attested=attested
                 )
                 choice.image = next(record for record in records if record.id == index.image)

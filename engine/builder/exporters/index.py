@@ -51,7 +51,7 @@ async def export_index(
                 image = await _compress_layers(env, image, compressed, leases)
                 annotations = manifest_annotations(attributes, built_image.target.platform)
                 records.append(await annotate_image(images, image, annotations, leases))
-            index = await create_index(
+            index = await create_build_index(
                 env, result, records, names, leases, attributes, attested=attested
             )
             report(f"exporting manifest list {index.descriptor.digest}")
@@ -63,7 +63,7 @@ async def export_index(
     return index
 
 
-async def create_index(
+async def create_build_index(
     env: BuildEnv,
     result: BuildResult,
     records: Sequence[ImageRecord],

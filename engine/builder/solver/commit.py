@@ -20,7 +20,7 @@ async def commit_layer(job: BuildJob, snapshot_id: str, query: CacheQuery) -> St
     """
     layer_id = f"sha256:{secrets.token_hex(32)}"
     await job.env.snapshotter.commit(snapshot_id, layer_id)
-    action, now = query.step.action, job.now_ns()
+    action, now = query.step.action, job.env.clock.now_ns()
     is_linked = isinstance(action, CopyFiles) and action.is_link
     record = StepRecord(
         id=layer_id,

@@ -55,7 +55,7 @@ class ImportedCache:
         self._layers: dict[str, _ImportedLayer] = {}
 
     async def load(self, entries: Sequence[CacheEntry]) -> None:
-        """Read the cache manifests. Failures are reported as progress, and do not fail the build."""
+        """Read the cache manifests. A failure is reported as progress, and is not fatal."""
         await asyncio.gather(*(self._load(entry) for entry in entries))
 
     async def import_layer(self, key: str, name: str, parents: Sequence[str]) -> StepRecord | None:
@@ -157,8 +157,9 @@ class ImportedCache:
             layer = await imported.store.fetch_layer(plan, progress)
             now = images.clock.now_ns()
             record = StepRecord(
-                id=exported.id, name=exported.name, keys=exported.keys, below=list(parents),
-                sources=exported.sources, size=layer.size, created_ns=exported.created_ns, used_ns=now,
+                id=exported.id, name=exported.name, keys=exported.keys,
+                below=list(parents), sources=exported.sources, size=layer.size,
+                created_ns=exported.created_ns, used_ns=now,
                 diff_id=layer.diff_id, chain_id=layer.chain_id,
             )  # fmt: skip
             self._env.cache.add(record)

@@ -18,7 +18,7 @@ from engine.builder.progress.journal import ProgressJournal
 from engine.builder.sources.base_images import BaseImages
 from engine.builder.sources.read_dockerfile import BuildDefinition
 
-T = TypeVar("Outcome")
+T = TypeVar("T")
 
 CHECK_ARG = "BUILDKIT_DOCKERFILE_CHECK"
 """The build arg that configures the build checks; it overrides the `# check=` directive."""

@@ -48,7 +48,7 @@ class RunningSteps:
 
     @contextmanager
     def track_build(self) -> Iterator[None]:
-        """Register the current task as a build, so that `close` cancels it and waits for the block."""
+        """Register the current task as a build: `close` cancels it and waits for the block."""
         task = asyncio.current_task()
         assert task is not None
         finished = asyncio.Event()

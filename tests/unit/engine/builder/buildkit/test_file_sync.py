@@ -1,4 +1,4 @@
-"""A copy becomes what the client lists, asks for what changed alone, and stays inside of itself."""
+"""The sync mirrors the client's list, requests only changed files, and stays inside its root."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from api.errors import InvalidArgument
 from engine.builder.buildkit.file_modes import to_go
-from engine.builder.buildkit.file_sync import BadListing, FolderSync
+from engine.builder.buildkit.file_sync import BadListing, DirectorySync
 from engine.builder.buildkit.send_directory import DirectorySender
 from protos.buildkit.files_pb2 import Packet, Stat
 
@@ -23,7 +23,7 @@ LINK = to_go(stat.S_IFLNK | 0o777)
 
 @pytest.fixture
 def source(tmp_path: Path) -> Path:
-    """Return the client's folder, with a little of everything."""
+    """Return the client's directory, with one file of each type."""
     source = tmp_path / "source"
     (source / "a/b").mkdir(parents=True)
     (source / "a/b/deep").write_text("deep")
@@ -47,70 +47,72 @@ def copy(tmp_path: Path) -> Path:
     return copy
 
 
-def bring(source: Path, copy: Path) -> list[str]:
-    """Transfer a folder; return the names of the files that were asked for."""
-    folder, sync = DirectorySender(os.fsencode(source)), FolderSync(os.fsencode(copy))
-    listed = list(folder.entries())
-    answers = sync.take([*listed, END.SerializeToString()])
-    asked = [Packet.FromString(answer) for answer in answers]
-    folder.asked.extend(packet.ID for packet in asked if packet.type == Packet.PACKET_REQ)
-    names = [os.fsdecode(Packet.FromString(listed[number]).stat.path) for number in folder.asked]
-    sync.take(list(folder.contents()))
+def sync_directory(source: Path, copy: Path) -> list[str]:
+    """Sync a directory; return the names of the files that were requested."""
+    sender, sync = DirectorySender(os.fsencode(source)), DirectorySync(os.fsencode(copy))
+    listing = list(sender.entries())
+    replies = sync.process([*listing, END.SerializeToString()])
+    packets = [Packet.FromString(reply) for reply in replies]
+    sender.requested.extend(packet.ID for packet in packets if packet.type == Packet.PACKET_REQ)
+    names = [
+        os.fsdecode(Packet.FromString(listing[number]).stat.path) for number in sender.requested
+    ]
+    sync.process(list(sender.contents()))
     assert sync.is_complete
     return names
 
 
-def look(root: Path) -> dict[str, tuple[object, ...]]:
-    """Return what matters of each entry."""
-    found: dict[str, tuple[object, ...]] = {}
+def describe_entries(root: Path) -> dict[str, tuple[object, ...]]:
+    """Return the mode, mtime, link count, content and target of each entry."""
+    entries: dict[str, tuple[object, ...]] = {}
     for path in sorted(root.rglob("*")):
         entry = path.lstat()
         content = path.read_bytes() if stat.S_ISREG(entry.st_mode) else b""
         target = os.readlink(path) if path.is_symlink() else ""
         name = str(path.relative_to(root))
-        found[name] = (entry.st_mode, entry.st_mtime_ns, entry.st_nlink, content, target)
-    return found
+        entries[name] = (entry.st_mode, entry.st_mtime_ns, entry.st_nlink, content, target)
+    return entries
 
 
-def take(copy: Path, *entries: Stat) -> None:
-    """List entries as a client would."""
-    sync = FolderSync(os.fsencode(copy))
-    sync.take([Packet(stat=entry).SerializeToString() for entry in entries])
-    sync.take([END.SerializeToString()])
+def send_listing(copy: Path, *entries: Stat) -> None:
+    """Send a file list, as a client would."""
+    sync = DirectorySync(os.fsencode(copy))
+    sync.process([Packet(stat=entry).SerializeToString() for entry in entries])
+    sync.process([END.SerializeToString()])
 
 
-def test_copy_is_what_the_client_has(source: Path, copy: Path) -> None:
-    asked = bring(source, copy)
+def test_copy_equals_the_source_directory(source: Path, copy: Path) -> None:
+    requested = sync_directory(source, copy)
 
-    assert look(source) == look(copy)
-    assert ["a/b/deep", "a-b", os.fsdecode(b"caf\xe9"), "empty", "run"] == asked
+    assert describe_entries(source) == describe_entries(copy)
+    assert ["a/b/deep", "a-b", os.fsdecode(b"caf\xe9"), "empty", "run"] == requested
 
 
-def test_unchanged_folder_is_not_asked_for(source: Path, copy: Path) -> None:
-    bring(source, copy)
+def test_unchanged_files_are_not_requested(source: Path, copy: Path) -> None:
+    sync_directory(source, copy)
     before = {path: path.lstat().st_ino for path in copy.rglob("*")}
 
-    assert [] == bring(source, copy)
+    assert [] == sync_directory(source, copy)
     assert before == {path: path.lstat().st_ino for path in copy.rglob("*")}
 
 
-def test_directory_is_touched_only_when_something_in_it_changed(source: Path, copy: Path) -> None:
-    """The builder keeps digests of directories by their time of change."""
-    bring(source, copy)
+def test_directory_ctime_changes_only_with_its_entries(source: Path, copy: Path) -> None:
+    """The builder caches the hashes of directories by their ctime."""
+    sync_directory(source, copy)
     before = [(copy / name).stat().st_ctime_ns for name in ("a", "a/b")]
-    bring(source, copy)
+    sync_directory(source, copy)
     again = [(copy / name).stat().st_ctime_ns for name in ("a", "a/b")]
     (source / "a/b/deep").chmod(0o600)
     while (copy / "a/b").stat().st_ctime_ns == before[1]:  # the kernel's clock ticks
-        bring(source, copy)
+        sync_directory(source, copy)
         (source / "a/b/deep").chmod(stat.S_IMODE((source / "a/b/deep").stat().st_mode) ^ 0o100)
 
     assert before == again
     assert before[0] == (copy / "a").stat().st_ctime_ns
 
 
-def test_changes_are_brought_and_nothing_else(source: Path, copy: Path) -> None:
-    bring(source, copy)
+def test_only_changed_files_are_transferred(source: Path, copy: Path) -> None:
+    sync_directory(source, copy)
     (source / "a/b/deep").write_text("other")
     (source / "a-b").unlink()
     (source / "a-b").mkdir()
@@ -121,20 +123,20 @@ def test_changes_are_brought_and_nothing_else(source: Path, copy: Path) -> None:
     (source / "empty").chmod(0o644)
     (source / "run").unlink()
 
-    asked = bring(source, copy)
+    requested = sync_directory(source, copy)
 
-    assert look(source) == look(copy)
-    assert ["a/b/deep", "a-b/new", "empty", "link"] == asked
+    assert describe_entries(source) == describe_entries(copy)
+    assert ["a/b/deep", "a-b/new", "empty", "link"] == requested
 
 
-def test_half_received_file_is_asked_for_again(source: Path, copy: Path) -> None:
-    folder, sync = DirectorySender(os.fsencode(source)), FolderSync(os.fsencode(copy))
-    sync.take([*folder.entries(), END.SerializeToString()])
-    sync.take([Packet(type=Packet.PACKET_DATA, ID=2, data=b"deep").SerializeToString()])
+def test_partially_received_file_is_requested_again(source: Path, copy: Path) -> None:
+    sender, sync = DirectorySender(os.fsencode(source)), DirectorySync(os.fsencode(copy))
+    sync.process([*sender.entries(), END.SerializeToString()])
+    sync.process([Packet(type=Packet.PACKET_DATA, ID=2, data=b"deep").SerializeToString()])
     sync.close()
 
-    assert "a/b/deep" in bring(source, copy)
-    assert look(source) == look(copy)
+    assert "a/b/deep" in sync_directory(source, copy)
+    assert describe_entries(source) == describe_entries(copy)
 
 
 @pytest.mark.parametrize(
@@ -151,17 +153,17 @@ def test_half_received_file_is_asked_for_again(source: Path, copy: Path) -> None
         [b"with\0zero"],
     ],
 )
-def test_bad_path_is_refused(copy: Path, paths: Sequence[bytes]) -> None:
+def test_invalid_path_is_rejected(copy: Path, paths: Sequence[bytes]) -> None:
     with pytest.raises(BadListing):
-        take(copy, *(Stat(path=path, mode=FILE) for path in paths))
+        send_listing(copy, *(Stat(path=path, mode=FILE) for path in paths))
 
 
-def test_no_path_leads_through_a_link(copy: Path, tmp_path: Path) -> None:
+def test_path_through_a_symlink_is_rejected(copy: Path, tmp_path: Path) -> None:
     outside = tmp_path / "outside"
     outside.mkdir()
 
     with pytest.raises(BadListing):
-        take(
+        send_listing(
             copy,
             Stat(path=b"a", mode=LINK, linkname=os.fsencode(outside)),
             Stat(path=b"a/file", mode=DIRECTORY),
@@ -172,11 +174,11 @@ def test_no_path_leads_through_a_link(copy: Path, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "target", [b"../secret", b"l/secret", b"d", b"none", b"/", b"d/../../secret"]
 )
-def test_hard_link_leads_to_a_listed_file_alone(copy: Path, tmp_path: Path, target: bytes) -> None:
+def test_hard_link_must_point_to_a_listed_file(copy: Path, tmp_path: Path, target: bytes) -> None:
     (tmp_path / "secret").write_text("of the host")
 
     with pytest.raises((BadListing, InvalidArgument)):
-        take(
+        send_listing(
             copy,
             Stat(path=b"d", mode=DIRECTORY),
             Stat(path=b"l", mode=LINK, linkname=b".."),
@@ -184,38 +186,38 @@ def test_hard_link_leads_to_a_listed_file_alone(copy: Path, tmp_path: Path, targ
         )
 
 
-def test_content_that_was_not_asked_for_is_refused(copy: Path) -> None:
-    sync = FolderSync(os.fsencode(copy))
+def test_unrequested_content_is_rejected(copy: Path) -> None:
+    sync = DirectorySync(os.fsencode(copy))
 
     with pytest.raises(InvalidArgument, match="not asked for"):
-        sync.take([Packet(type=Packet.PACKET_DATA, ID=7, data=b"x").SerializeToString()])
+        sync.process([Packet(type=Packet.PACKET_DATA, ID=7, data=b"x").SerializeToString()])
 
 
-def test_error_of_the_client_is_told_in_its_words(copy: Path) -> None:
-    sync = FolderSync(os.fsencode(copy))
+def test_client_error_keeps_its_message(copy: Path) -> None:
+    sync = DirectorySync(os.fsencode(copy))
     packet = Packet(type=Packet.PACKET_ERR, data=b"permission denied: key").SerializeToString()
 
     with pytest.raises(InvalidArgument, match="permission denied: key"):
-        sync.take([packet])
+        sync.process([packet])
 
 
-def test_attributes_of_overlays_are_not_taken_over(copy: Path) -> None:
-    """A layer's whiteouts are such attributes: a client must not hide files of an image."""
+def test_overlay_xattrs_are_ignored(copy: Path) -> None:
+    """Overlayfs marks whiteouts with xattrs: a client must not hide files of an image."""
     entry = Stat(path=b"d", mode=DIRECTORY)
     entry.xattrs["trusted.overlay.opaque"] = b"y"
 
-    take(copy, entry)
+    send_listing(copy, entry)
 
     assert "trusted.overlay.opaque" not in os.listxattr(copy / "d")
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_copy_belongs_to_the_owner_of_its_root(source: Path, copy: Path) -> None:
-    """With remapped users that is the root user of containers, to whom builds show it."""
+    """With userns-remap, that owner is the root user of containers."""
     os.chown(copy, 100_000, 100_001)
 
-    bring(source, copy)
+    sync_directory(source, copy)
 
     owners = {(path.lstat().st_uid, path.lstat().st_gid) for path in copy.rglob("*")}
     assert {(100_000, 100_001)} == owners
-    assert look(source) == look(copy)
+    assert describe_entries(source) == describe_entries(copy)

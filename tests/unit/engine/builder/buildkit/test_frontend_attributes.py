@@ -1,11 +1,11 @@
-"""What clients send as pairs of text becomes a request, or an error that says which pair is bad."""
+"""Frontend attributes are parsed into a request, or rejected with an error that names them."""
 
 from __future__ import annotations
 
 import pytest
 
 from api.errors import Forbidden, InvalidArgument, SkepError, Unsupported
-from engine.builder.buildkit.frontend_attributes import Asked, read_attributes
+from engine.builder.buildkit.frontend_attributes import FrontendRequest, parse_frontend_request
 from engine.builder.plan.options import BuildOptions, StepLimits
 from engine.builder.requests import BuildRequest, CacheEntry
 from engine.core.images.manifest import Platform
@@ -15,27 +15,29 @@ ARM = Platform(os="linux", architecture="arm", variant="v7")
 HOST = "network.host"
 
 
-def read(attributes: dict[str, str], frontend: str = "dockerfile.v0", granted: str = "") -> Asked:
-    """Read attributes as those of a build named r."""
-    return read_attributes("r", frontend, attributes, granted.split(), MACHINE)
+def parse(
+    attributes: dict[str, str], frontend: str = "dockerfile.v0", entitlements: str = ""
+) -> FrontendRequest:
+    """Parse the attributes of a build with the ref "r"."""
+    return parse_frontend_request("r", frontend, attributes, entitlements.split(), MACHINE)
 
 
 def test_plain_build() -> None:
     attributes = {"filename": "Dockerfile"}
 
     request = BuildRequest(ref="r", frontend="dockerfile.v0", attributes=attributes)
-    assert Asked(request=request) == read(attributes)
+    assert FrontendRequest(request=request) == parse(attributes)
 
 
-def test_attestations_are_for_builds_not_for_questions() -> None:
-    asked = {"attest:sbom": "generator=mine", "attest:provenance": "mode=max"}
+def test_subrequests_ignore_attestations() -> None:
+    attributes = {"attest:sbom": "generator=mine", "attest:provenance": "mode=max"}
 
-    assert "mine" == read(asked).request.options.sbom_generator
-    assert "" == read({**asked, "requestid": "frontend.lint"}).request.options.sbom_generator
+    assert "mine" == parse(attributes).request.options.sbom_generator
+    assert "" == parse({**attributes, "requestid": "frontend.lint"}).request.options.sbom_generator
 
 
-def test_all_options_arrive() -> None:
-    asked = read(
+def test_all_options_are_parsed() -> None:
+    parsed = parse(
         {
             "target": "app",
             "build-arg:V": "a=b",
@@ -53,10 +55,10 @@ def test_all_options_arrive() -> None:
             "cgroup-parent": "/x",
             "vcs:revision": "means nothing here",
         },
-        granted=HOST,
+        entitlements=HOST,
     )
 
-    assert asked.request.options == BuildOptions(
+    assert parsed.request.options == BuildOptions(
         target="app",
         build_args={"V": "a=b", "BUILDKIT_SANDBOX_HOSTNAME": "box"},
         labels={"com.x": "y"},
@@ -77,12 +79,12 @@ def test_all_options_arrive() -> None:
     )
 
 
-def test_stages_built_without_cache_are_named() -> None:
-    assert ("a", "b") == read({"no-cache": "a,b"}).request.options.no_cache
+def test_no_cache_lists_stage_names() -> None:
+    assert ("a", "b") == parse({"no-cache": "a,b"}).request.options.no_cache
 
 
 @pytest.mark.parametrize(
-    ("attributes", "context", "folder", "upload"),
+    ("attributes", "context", "directory", "upload"),
     [
         ({"context": "https://x/y.git"}, "https://x/y.git", "context", ""),
         ({"context": "https://x/y", "dockerfilekey": "d"}, "https://x/y", "d", ""),
@@ -90,20 +92,20 @@ def test_stages_built_without_cache_are_named() -> None:
         ({}, "", "dockerfile", ""),
     ],
 )
-def test_context_and_the_place_of_the_dockerfile(
-    attributes: dict[str, str], context: str, folder: str, upload: str
+def test_context_and_dockerfile_location(
+    attributes: dict[str, str], context: str, directory: str, upload: str
 ) -> None:
-    asked = read(attributes)
+    parsed = parse(attributes)
 
-    found = (asked.request.context, asked.request.dockerfile_dir, asked.upload)
-    assert (context, folder, upload) == found
+    actual = (parsed.request.context, parsed.request.dockerfile_dir, parsed.upload)
+    assert (context, directory, upload) == actual
 
 
-def test_cache_imports_in_both_forms() -> None:
+def test_cache_imports_and_legacy_cache_from_are_equivalent() -> None:
     entry = CacheEntry(kind="registry", attributes={"ref": "a:1"})
 
-    new = read({"cache-imports": '[{"Type":"registry","Attrs":{"ref":"a:1"}}]'})
-    old = read({"cache-from": "a:1"})
+    new = parse({"cache-imports": '[{"Type":"registry","Attrs":{"ref":"a:1"}}]'})
+    old = parse({"cache-from": "a:1"})
 
     assert (entry,) == new.request.cache_from == old.request.cache_from
 
@@ -112,8 +114,8 @@ def test_cache_imports_in_both_forms() -> None:
     "source",
     ["docker/dockerfile:1", "docker.io/docker/dockerfile:1.7-labs", "docker/dockerfile-upstream"],
 )
-def test_images_of_the_dockerfile_frontend_are_built_in(source: str) -> None:
-    assert read({"source": source}, "gateway.v0")
+def test_dockerfile_frontend_images_use_the_builtin_frontend(source: str) -> None:
+    assert parse({"source": source}, "gateway.v0")
 
 
 @pytest.mark.parametrize(
@@ -131,10 +133,12 @@ def test_images_of_the_dockerfile_frontend_are_built_in(source: str) -> None:
         ({"cache-imports": "{"}, "dockerfile.v0", InvalidArgument),
     ],
 )
-def test_refused(attributes: dict[str, str], frontend: str, error: type[SkepError]) -> None:
+def test_invalid_or_unsupported_attributes_are_rejected(
+    attributes: dict[str, str], frontend: str, error: type[SkepError]
+) -> None:
     with pytest.raises(error):
-        read(attributes, frontend)
+        parse(attributes, frontend)
 
 
-def test_feature_that_clients_can_do_without_is_no_error() -> None:
-    assert read({"frontend.caps": "moby.buildkit.frontend.new+forward"})
+def test_optional_frontend_capability_is_ignored() -> None:
+    assert parse({"frontend.caps": "moby.buildkit.frontend.new+forward"})

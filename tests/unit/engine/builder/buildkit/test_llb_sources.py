@@ -1,4 +1,4 @@
-"""Graphs of operations that clients send for files behind addresses, and those that do more."""
+"""LLB definitions of Git and HTTP sources are parsed, and all others are rejected."""
 
 from __future__ import annotations
 
@@ -8,7 +8,11 @@ from typing import Any
 import pytest
 
 from api.errors import InvalidArgument, Unsupported
-from engine.builder.buildkit.llb_sources import RemoteFiles, read_remote, with_remote
+from engine.builder.buildkit.llb_sources import (
+    RemoteSource,
+    parse_remote_source,
+    resolve_remote_inputs,
+)
 from protos.buildkit.operations_pb2 import Definition, Input, Op
 
 HTTP = {"identifier": "https://host/a.tar", "attrs": {"http.filename": "context"}}
@@ -16,17 +20,17 @@ GIT = {"identifier": "git://host/r#main", "attrs": {"git.fullurl": "https://host
 
 
 def graph(*nodes: dict[str, Any]) -> Definition:
-    """Return a graph in which each node reads the one before, and the last is the result."""
+    """Return a definition in which each op reads the previous one, and the last is the result."""
     encoded: list[bytes] = []
     for node in (*nodes, {}):
-        digests = [f"sha256:{hashlib.sha256(each).hexdigest()}" for each in encoded[-1:]]
-        inputs = [Input(digest=each) for each in digests]
+        digests = [f"sha256:{hashlib.sha256(op).hexdigest()}" for op in encoded[-1:]]
+        inputs = [Input(digest=digest) for digest in digests]
         encoded.append(Op(inputs=inputs, **node).SerializeToString())
     return Definition(**{"def": encoded})
 
 
 def copy(source: str, **fields: Any) -> dict[str, Any]:
-    """Return a node that copies to the root of an empty tree."""
+    """Return a file op that copies to the root of scratch."""
     action = {"input": -1, "copy": {"src": source, "dest": "/", **fields}}
     return {"file": {"actions": [action]}}
 
@@ -34,18 +38,18 @@ def copy(source: str, **fields: Any) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("nodes", "files"),
     [
-        ([{"source": HTTP}], RemoteFiles("https://host/a.tar", "context")),
+        ([{"source": HTTP}], RemoteSource("https://host/a.tar", "context")),
         (
             [{"source": HTTP}, copy("/context", attemptUnpackDockerCompatibility=True)],
-            RemoteFiles("https://host/a.tar"),
+            RemoteSource("https://host/a.tar"),
         ),
-        ([{"source": GIT}], RemoteFiles("https://host/r.git#main")),
-        ([{"source": GIT}, copy("/sub")], RemoteFiles("https://host/r.git#main:sub")),
-        ([{"source": GIT}, copy("a"), copy("/b")], RemoteFiles("https://host/r.git#main:a/b")),
+        ([{"source": GIT}], RemoteSource("https://host/r.git#main")),
+        ([{"source": GIT}, copy("/sub")], RemoteSource("https://host/r.git#main:sub")),
+        ([{"source": GIT}, copy("a"), copy("/b")], RemoteSource("https://host/r.git#main:a/b")),
     ],
 )
-def test_addresses_are_read_from_graphs(nodes: list[dict[str, Any]], files: RemoteFiles) -> None:
-    assert files == read_remote(graph(*nodes))
+def test_remote_source_is_parsed_from_llb(nodes: list[dict[str, Any]], files: RemoteSource) -> None:
+    assert files == parse_remote_source(graph(*nodes))
 
 
 @pytest.mark.parametrize(
@@ -59,21 +63,23 @@ def test_addresses_are_read_from_graphs(nodes: list[dict[str, Any]], files: Remo
         [{"source": GIT}, {}],
     ],
 )
-def test_graphs_that_do_more_are_refused(nodes: list[dict[str, Any]]) -> None:
-    with pytest.raises(Unsupported, match="no other graphs"):
-        read_remote(graph(*nodes))
+def test_other_llb_definitions_are_unsupported(nodes: list[dict[str, Any]]) -> None:
+    with pytest.raises(Unsupported, match="unsupported LLB definition"):
+        parse_remote_source(graph(*nodes))
 
 
 @pytest.mark.parametrize("encoded", [[], [b"\xff"], [b""]])
-def test_malformed_graphs_are_refused(encoded: list[bytes]) -> None:
+def test_malformed_llb_is_rejected(encoded: list[bytes]) -> None:
     with pytest.raises(InvalidArgument):
-        read_remote(Definition(**{"def": encoded}))
+        parse_remote_source(Definition(**{"def": encoded}))
 
 
-def test_build_reads_its_contexts_where_the_inputs_are() -> None:
-    files = RemoteFiles("https://host/r.git#main:sub")
-    asked = {"filename": "Dockerfile", "context:other": "input:other"}
+def test_remote_inputs_become_context_urls() -> None:
+    files = RemoteSource("https://host/r.git#main:sub")
+    attributes = {"filename": "Dockerfile", "context:other": "input:other"}
 
-    found = with_remote(asked, {"context": files, "dockerfile": files, "other": files})
+    resolved = resolve_remote_inputs(
+        attributes, {"context": files, "dockerfile": files, "other": files}
+    )
 
-    assert {**asked, "context": files.address, "context:other": files.address} == found
+    assert {**attributes, "context": files.address, "context:other": files.address} == resolved

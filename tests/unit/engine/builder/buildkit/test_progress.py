@@ -1,4 +1,4 @@
-"""News of a build as clients get them, and errors with their lines."""
+"""Progress events and errors are converted to BuildKit's messages."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from engine.builder.progress.events import Vertex, VertexLog, VertexStatus, Vert
 from protos.buildkit.errors_pb2 import Source
 
 
-def test_each_kind_of_news_has_its_place() -> None:
+def test_each_event_type_maps_to_its_status_response_field() -> None:
     second = 10**9
     (response,) = to_responses(
         [
@@ -34,26 +34,26 @@ def test_each_kind_of_news_has_its_place() -> None:
     assert (b"Rule", b"FROM x", 2) == (warning.short, warning.info.data, warning.ranges[0].end.line)
 
 
-def test_long_logs_are_spread_over_messages() -> None:
+def test_long_logs_are_split_across_messages() -> None:
     """Old clients refuse messages above 4 MB."""
-    piece = VertexLog(step="s", stream=1, data=bytes(600 << 10), at_ns=1)
+    log_event = VertexLog(step="s", stream=1, data=bytes(600 << 10), at_ns=1)
 
-    sizes = [response.ByteSize() for response in to_responses([piece] * 5)]
+    sizes = [response.ByteSize() for response in to_responses([log_event] * 5)]
 
     assert max(sizes) < 2 << 20
     assert sum(sizes) > 5 * (600 << 10)
 
 
-def test_error_of_a_step_brings_its_lines() -> None:
+def test_step_error_includes_source_lines() -> None:
     status = to_status(
         StepFailed("exit code: 1", 1, "Dockerfile", b"FROM x\nRUN y", [LineRange(2, 2)])
     )
 
     (detail,) = status.details
-    found = Source.FromString(detail.value)
+    source = Source.FromString(detail.value)
     assert (2, "exit code: 1", "errdefs.Source") == (status.code, status.message, detail.type_url)
-    assert ("Dockerfile", 2) == (found.info.filename, found.ranges[0].start.line)
+    assert ("Dockerfile", 2) == (source.info.filename, source.ranges[0].start.line)
 
 
-def test_other_errors_have_their_code() -> None:
+def test_other_errors_keep_their_grpc_code() -> None:
     assert 5 == to_status(NotFound("no such thing")).code

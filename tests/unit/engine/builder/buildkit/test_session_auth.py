@@ -1,4 +1,4 @@
-"""Logins of a client that asks token servers itself."""
+"""Registry credentials of a client that fetches tokens itself."""
 
 from __future__ import annotations
 
@@ -9,31 +9,31 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from api.errors import Forbidden, Unavailable
-from engine.builder.buildkit.session_auth import find_login
+from engine.builder.buildkit.session_auth import find_credentials
 from engine.ports.registry import DelegatedAuth
 from protos.buildkit import session_pb2 as wire
 
 
 @dataclass
 class FakeSession:
-    """A client with ann's login; what it shows as its key may be another's."""
+    """A client with ann's credentials. It may present `claimed_key` instead of its own key."""
 
     key: Ed25519PrivateKey = field(default_factory=Ed25519PrivateKey.generate)
-    shown: Ed25519PrivateKey | None = None
+    claimed_key: Ed25519PrivateKey | None = None
     gives_tokens: bool = True
-    asked: list[str] = field(default_factory=list)
+    calls: list[str] = field(default_factory=list)
 
-    def offers(self, method: str) -> bool:
+    def supports(self, method: str) -> bool:
         return True
 
-    async def ask(self, method: str, request: Any, answer: Any) -> Any:
+    async def call_unary(self, method: str, request: Any, response_type: Any) -> Any:
         name = method.rpartition("/")[2]
-        self.asked.append(name)
+        self.calls.append(name)
         match name:
             case "GetTokenAuthority":
                 if not self.gives_tokens:
                     raise Unavailable("client side tokens disabled")
-                public = (self.shown or self.key).public_key().public_bytes_raw()
+                public = (self.claimed_key or self.key).public_key().public_bytes_raw()
                 return wire.GetTokenAuthorityResponse(PublicKey=public)
             case "VerifyTokenAuthority":
                 signed = self.key.sign(request.Payload) + request.Payload
@@ -43,28 +43,31 @@ class FakeSession:
         return wire.CredentialsResponse(Username="ann", Secret="secret")
 
 
-async def test_sessions_with_one_login_share_their_tokens() -> None:
+async def test_sessions_with_the_same_credentials_share_tokens() -> None:
     key = Ed25519PrivateKey.generate()
     session = FakeSession(key)
 
-    logins = [await find_login(each, "host") for each in (session, FakeSession(key), FakeSession())]
+    logins = [
+        await find_credentials(client, "host")
+        for client in (session, FakeSession(key), FakeSession())
+    ]
 
     auths = [login.auth for login in logins if login]
-    assert [True, True, True] == [isinstance(each, DelegatedAuth) for each in auths]
-    first, second, other = (each.identity for each in auths if isinstance(each, DelegatedAuth))
+    assert [True, True, True] == [isinstance(auth, DelegatedAuth) for auth in auths]
+    first, second, other = (auth.identity for auth in auths if isinstance(auth, DelegatedAuth))
     assert first == second != other
-    assert "Credentials" not in session.asked
+    assert "Credentials" not in session.calls
 
 
 async def test_client_cannot_use_the_tokens_of_another() -> None:
-    session = FakeSession(shown=Ed25519PrivateKey.generate())
+    session = FakeSession(claimed_key=Ed25519PrivateKey.generate())
 
     with pytest.raises(Forbidden, match="cannot prove its login for host"):
-        await find_login(session, "host")
+        await find_credentials(session, "host")
 
 
-async def test_password_is_asked_for_where_the_client_gives_no_tokens() -> None:
-    login = await find_login(FakeSession(gives_tokens=False), "host")
+async def test_password_is_requested_if_client_tokens_are_disabled() -> None:
+    login = await find_credentials(FakeSession(gives_tokens=False), "host")
 
     assert login is not None
     assert ("ann", "secret") == (login.auth.username, login.auth.password)

@@ -1,4 +1,4 @@
-"""Directories of `--mount=type=cache`: whose they are, and when they go."""
+"""Cache mounts (`--mount=type=cache`): sharing modes, retirement and pruning."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from tests.fakes.clock import FakeClock
 from tests.fakes.records import FakeRecords
 
 
-class Disk:
-    """Names of directories, as the port for mounts has them."""
+class FakeDisk:
+    """An in-memory fake of the cache directory methods of `StepMounts`."""
 
     def __init__(self) -> None:
         self.names: set[str] = set()
@@ -37,120 +37,120 @@ class Disk:
         return set(self.names)
 
 
-class Bed:
-    """Cache directories on a disk that outlives them."""
+class DirectoriesHarness:
+    """Cache directories on a fake disk and fake records."""
 
     def __init__(self) -> None:
-        self.disk, self.records = Disk(), FakeRecords()
-        self.folders = CacheDirectories(self.records, self.disk, FakeClock())
+        self.disk, self.records = FakeDisk(), FakeRecords()
+        self.directories = CacheDirectories(self.records, self.disk, FakeClock())
 
-    async def lend(self, stack: AsyncExitStack, sharing: str = "shared") -> Path:
-        """Lend the directory "c" until the stack is left."""
-        return await stack.enter_async_context(self.folders.lend("c", sharing, FileAccess()))
+    async def lease(self, stack: AsyncExitStack, sharing: str = "shared") -> Path:
+        """Lease the directory of the cache ID "c" until the stack closes."""
+        return await stack.enter_async_context(self.directories.lease("c", sharing, FileAccess()))
 
 
-async def test_shared_ones_have_many_users_and_stay() -> None:
-    bed = Bed()
+async def test_shared_directory_has_concurrent_users_and_persists() -> None:
+    harness = DirectoriesHarness()
     async with AsyncExitStack() as stack:
-        one, other = await bed.lend(stack), await bed.lend(stack)
+        first, second = await harness.lease(stack), await harness.lease(stack)
     async with AsyncExitStack() as stack:
-        later = await bed.lend(stack)
+        later = await harness.lease(stack)
 
-    assert one == other == later
-    assert [3] == [each.uses for each in bed.folders.all()]
+    assert first == second == later
+    assert [3] == [record.uses for record in harness.directories.all()]
 
 
-async def test_a_private_one_is_made_for_each_user_at_a_time() -> None:
-    bed = Bed()
+async def test_private_directory_is_created_per_concurrent_user() -> None:
+    harness = DirectoriesHarness()
     async with AsyncExitStack() as stack:
-        one, other = await bed.lend(stack, "private"), await bed.lend(stack, "private")
+        first, second = await harness.lease(stack, "private"), await harness.lease(stack, "private")
     async with AsyncExitStack() as stack:
-        later = await bed.lend(stack, "private")
+        later = await harness.lease(stack, "private")
 
-    assert one != other
-    assert later in {one, other}
+    assert first != second
+    assert later in {first, second}
 
 
-async def test_a_locked_one_is_waited_for() -> None:
-    bed = Bed()
+async def test_locked_directory_blocks_until_released() -> None:
+    harness = DirectoriesHarness()
     async with AsyncExitStack() as stack, AsyncExitStack() as late:
-        one = await bed.lend(stack, "locked")
-        waiting = asyncio.create_task(bed.lend(late, "locked"))
+        first = await harness.lease(stack, "locked")
+        waiting = asyncio.create_task(harness.lease(late, "locked"))
         for _ in range(20):
             await asyncio.sleep(0)
         assert not waiting.done()
 
         await stack.aclose()
 
-        assert one == await waiting
+        assert first == await waiting
 
 
-async def test_a_retired_one_goes_with_its_last_user() -> None:
-    bed = Bed()
+async def test_retired_directory_is_deleted_after_its_last_use() -> None:
+    harness = DirectoriesHarness()
     async with AsyncExitStack() as stack:
-        old = await bed.lend(stack)
-        await bed.folders.retire("c")
+        old = await harness.lease(stack)
+        await harness.directories.retire("c")
         async with AsyncExitStack() as later:
-            assert old != await bed.lend(later)
-        assert 2 == len(bed.disk.names)
+            assert old != await harness.lease(later)
+        assert 2 == len(harness.disk.names)
 
-    assert str(old) not in bed.disk.names
+    assert str(old) not in harness.disk.names
 
 
-async def test_one_that_could_not_be_filled_is_not_kept() -> None:
-    bed = Bed()
+async def test_directory_is_deleted_if_filling_fails() -> None:
+    harness = DirectoriesHarness()
 
-    async def fill(_folder: Path) -> None:
+    async def fill(_directory: Path) -> None:
         raise OSError("disk full")
 
     with pytest.raises(OSError, match="disk full"):
-        async with bed.folders.lend("c", "shared", FileAccess(), fill):
+        async with harness.directories.lease("c", "shared", FileAccess(), fill):
             pass
 
-    assert (set(), []) == (bed.disk.names, bed.folders.all())
+    assert (set(), []) == (harness.disk.names, harness.directories.all())
 
 
-async def test_records_and_disk_are_brought_together_at_the_start() -> None:
-    bed = Bed()
+async def test_load_reconciles_records_with_the_disk() -> None:
+    harness = DirectoriesHarness()
     async with AsyncExitStack() as stack:
-        kept = await bed.lend(stack)
-        lost = await bed.lend(stack, "private")
-    bed.disk.names.remove(str(lost))
-    bed.disk.names.add("stray")
+        intact = await harness.lease(stack)
+        missing = await harness.lease(stack, "private")
+    harness.disk.names.remove(str(missing))
+    harness.disk.names.add("stray")
 
-    again = CacheDirectories(bed.records, bed.disk, FakeClock())
-    await again.load()
+    restarted = CacheDirectories(harness.records, harness.disk, FakeClock())
+    await restarted.load()
 
-    assert [str(kept)] == [each.name for each in again.all()]
-    assert {str(kept)} == bed.disk.names
+    assert [str(intact)] == [record.name for record in restarted.all()]
+    assert {str(intact)} == harness.disk.names
 
 
-async def test_sizes_are_taken_when_asked_for() -> None:
-    bed = Bed()
+async def test_sizes_are_measured_on_demand() -> None:
+    harness = DirectoriesHarness()
     async with AsyncExitStack() as stack:
-        await bed.lend(stack)
+        await harness.lease(stack)
 
-    assert [0] == [each.size for each in bed.folders.all()]
-    assert [7] == [each.size for each in await bed.folders.measured()]
+    assert [0] == [record.size for record in harness.directories.all()]
+    assert [7] == [record.size for record in await harness.directories.measure()]
 
 
 @pytest.mark.parametrize("exists", [True, False])
-async def test_prune_never_deletes_a_directory_that_is_being_lent(exists: bool) -> None:
-    bed = Bed()
-    apply = bed.records.apply
+async def test_prune_never_deletes_a_directory_that_is_being_leased(exists: bool) -> None:
+    harness = DirectoriesHarness()
+    apply = harness.records.apply
 
     async def slow_apply(changes) -> None:
         await asyncio.sleep(0)
         await apply(changes)
 
     async def prune() -> None:
-        await bed.folders.drop([each.name for each in bed.folders.all()])
+        await harness.directories.drop([record.name for record in harness.directories.all()])
 
-    bed.records.apply = slow_apply
+    harness.records.apply = slow_apply
     async with AsyncExitStack() as stack:
         if exists:
-            await bed.lend(stack)
+            await harness.lease(stack)
     async with AsyncExitStack() as stack:
-        _, lent, _ = await asyncio.gather(prune(), bed.lend(stack), prune())
+        _, leased, _ = await asyncio.gather(prune(), harness.lease(stack), prune())
 
-        assert lent.name in bed.disk.names
+        assert leased.name in harness.disk.names

@@ -1,4 +1,4 @@
-"""The build cache's records: found by key, durable, and never taken from under others."""
+"""The layer cache: lookup by key, persistence, and protection of layers in use."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from tests.fakes.records import FakeRecords
 MINUTE_NS = 60 * 10**9
 
 
-class Beds:
-    """A cache on records that outlive it."""
+class CacheHarness:
+    """A cache whose records survive a restart."""
 
     def __init__(self) -> None:
         self.records = FakeRecords()
         self.images = ImageStore(self.records)
         self.cache = LayerCache(self.records, self.images)
 
-    async def restarted(self) -> LayerCache:
-        """Return the cache of the next daemon."""
+    async def restart(self) -> LayerCache:
+        """Return a new cache, loaded from the same records."""
         self.images = ImageStore(self.records)
         self.cache = LayerCache(self.records, self.images)
         await self.cache.load()
@@ -33,69 +33,69 @@ def step(name: str, *below: str, keys: tuple[str, ...] = ()) -> StepRecord:
     return StepRecord(id=name, below=list(below), keys=list(keys or [f"key {name}"]))
 
 
-async def test_what_was_written_is_found_after_a_restart() -> None:
-    bed = Beds()
-    bed.cache.add(step("one", "base"))
-    await bed.cache.write()
+async def test_written_record_is_found_after_a_restart() -> None:
+    harness = CacheHarness()
+    harness.cache.add(step("one", "base"))
+    await harness.cache.write()
 
-    cache = await bed.restarted()
+    cache = await harness.restart()
 
     assert step("one", "base") == cache.find("key one")
-    assert {"one", "base"} == bed.images.held()
+    assert {"one", "base"} == harness.images.held()
 
 
-async def test_a_new_layer_takes_the_keys_of_the_one_before() -> None:
-    bed = Beds()
-    bed.cache.add(step("old", keys=("a", "b")))
-    bed.cache.add(step("new", keys=("a",)))
-    await bed.cache.write()
+async def test_new_record_takes_over_keys_of_an_older_one() -> None:
+    harness = CacheHarness()
+    harness.cache.add(step("old", keys=("a", "b")))
+    harness.cache.add(step("new", keys=("a",)))
+    await harness.cache.write()
 
-    cache = await bed.restarted()
+    cache = await harness.restart()
 
-    assert ["new", "old"] == [found.id for key in "ab" if (found := cache.find(key))]
+    assert ["new", "old"] == [record.id for key in "ab" if (record := cache.find(key))]
 
 
-async def test_a_failed_write_is_tried_again() -> None:
-    bed = Beds()
-    bed.cache.add(step("one"))
-    bed.records.is_failing = True
+async def test_failed_write_is_retried() -> None:
+    harness = CacheHarness()
+    harness.cache.add(step("one"))
+    harness.records.is_failing = True
     with pytest.raises(Internal):
-        await bed.cache.write()
+        await harness.cache.write()
 
-    bed.records.is_failing = False
-    await bed.cache.write()
+    harness.records.is_failing = False
+    await harness.cache.write()
 
-    assert [("build step", "one")] == list(bed.records.documents)
+    assert [("build step", "one")] == list(harness.records.documents)
 
 
-async def test_a_layer_in_use_is_not_dropped() -> None:
-    bed = Beds()
+async def test_layer_in_use_is_not_dropped() -> None:
+    harness = CacheHarness()
     for name in ("used", "free"):
-        bed.cache.add(step(name, "base"))
+        harness.cache.add(step(name, "base"))
 
-    with bed.cache.hold(["used"]):
-        freed = await bed.cache.drop(["used", "free"])
+    with harness.cache.hold(["used"]):
+        freed = await harness.cache.drop(["used", "free"])
 
     assert ["free", "base"] == freed
-    assert ["used"] == [each.id for each in bed.cache.all()]
-    assert {"used", "base"} == bed.images.held()
+    assert ["used"] == [record.id for record in harness.cache.all()]
+    assert {"used", "base"} == harness.images.held()
 
 
-async def test_a_layer_that_an_image_needed_is_where_images_have_it() -> None:
-    bed = Beds()
-    bed.cache.add(StepRecord(id="one", chain_id="chain", diff_id="diff"))
+async def test_exported_layer_is_stored_under_its_chain_id() -> None:
+    harness = CacheHarness()
+    harness.cache.add(StepRecord(id="one", chain_id="chain", diff_id="diff"))
 
-    assert ["base", "chain"] == bed.cache.disk_names(["base", "one"])
+    assert ["base", "chain"] == harness.cache.disk_names(["base", "one"])
 
 
-async def test_uses_are_written_once_a_minute() -> None:
-    bed = Beds()
-    bed.cache.add(step("one"))
-    await bed.cache.write()
+async def test_last_use_is_written_at_most_once_a_minute() -> None:
+    harness = CacheHarness()
+    harness.cache.add(step("one"))
+    await harness.cache.write()
     writes: list[None] = []
-    bed.records.on_apply = lambda: writes.append(None)
+    harness.records.on_apply = lambda: writes.append(None)
 
-    for moment in (MINUTE_NS, MINUTE_NS + 1, 2 * MINUTE_NS):
-        await bed.cache.record_use(["one", "unknown"], moment)
+    for now_ns in (MINUTE_NS, MINUTE_NS + 1, 2 * MINUTE_NS):
+        await harness.cache.record_use(["one", "unknown"], now_ns)
 
-    assert (2, 3) == (len(writes), bed.cache.all()[0].uses)
+    assert (2, 3) == (len(writes), harness.cache.all()[0].uses)

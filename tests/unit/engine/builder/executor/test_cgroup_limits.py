@@ -1,4 +1,4 @@
-"""Limits of a build as files, for both versions of control groups."""
+"""A build's limits as cgroup files, for cgroup v1 and v2."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from engine.builder.executor.cgroup_limits import CgroupLimits, limit_files
 ALL = CgroupLimits(memory_bytes=1 << 30, cpus=1.5, pids=99)
 
 
-def test_version_2_counts_swap_apart() -> None:
+def test_cgroup_v2_limits_swap_separately() -> None:
     assert {
         "memory.max": "1073741824",
         "memory.swap.max": "0",
@@ -16,8 +16,8 @@ def test_version_2_counts_swap_apart() -> None:
     } == limit_files(ALL, is_unified=True)
 
 
-def test_version_1_gets_memory_before_its_sum_with_swap() -> None:
-    """The kernel refuses a sum below the limit of memory."""
+def test_cgroup_v1_sets_memory_before_memsw() -> None:
+    """The kernel rejects a memsw limit below the memory limit."""
     assert [
         ("memory.limit_in_bytes", "1073741824"),
         ("memory.memsw.limit_in_bytes", "1073741824"),

@@ -1,4 +1,4 @@
-"""Equal steps run once, however many builds want them."""
+"""Identical steps run once, however many builds need them."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from engine.builder.executor.runc import Output
 from engine.builder.solver.running_steps import RunningSteps
 
 
-class Work:
-    """Work that prints, and ends when it is let go."""
+class FakeStep:
+    """A fake step that writes output, and finishes when `may_end` is set."""
 
     def __init__(self, error: Exception | None = None) -> None:
         self.count = 0
@@ -31,12 +31,12 @@ class Work:
         return StepRecord(id=str(self.count))
 
 
-async def both(work: Work) -> tuple[list[object], list[bytes]]:
-    """Have two builds want the work, the second once it has begun; return results and outputs."""
-    steps, printed = RunningSteps(1), [bytearray(), bytearray()]
+async def run_in_two_builds(work: FakeStep) -> tuple[list[object], list[bytes]]:
+    """Run the step from two builds, the second joining late; return results and outputs."""
+    steps, outputs = RunningSteps(1), [bytearray(), bytearray()]
     tasks = []
     for number in range(2):
-        output = printed[number]
+        output = outputs[number]
         tasks.append(
             asyncio.create_task(
                 steps.run_once("k", work, lambda _, text, to=output: to.extend(text))
@@ -45,35 +45,37 @@ async def both(work: Work) -> tuple[list[object], list[bytes]]:
         await asyncio.sleep(0)
     work.may_end.set()
     results = await asyncio.gather(*tasks, return_exceptions=True)
-    return [getattr(each, "id", each) for each in results], [bytes(each) for each in printed]
+    return [getattr(result, "id", result) for result in results], [
+        bytes(buffer) for buffer in outputs
+    ]
 
 
 async def test_two_builds_get_one_result_and_all_output() -> None:
-    results, printed = await both(Work())
+    results, outputs = await run_in_two_builds(FakeStep())
 
-    assert (["1", "1"], [b"begun done"] * 2) == (results, printed)
+    assert (["1", "1"], [b"begun done"] * 2) == (results, outputs)
 
 
-async def test_a_failing_command_fails_for_all() -> None:
+async def test_failing_command_fails_all_waiting_builds() -> None:
     failure = StepFailed("exit code: 1", 1)
 
-    results, _ = await both(Work(failure))
+    results, _ = await run_in_two_builds(FakeStep(failure))
 
     assert [failure, failure] == results
 
 
-async def test_other_errors_are_the_workers_alone() -> None:
-    """A secret that one client lacks, another may have."""
+async def test_other_errors_fail_only_the_running_build() -> None:
+    """A secret that one client lacks may be available from another."""
     failure = InvalidArgument("secret s: not found")
-    work = Work(failure)
+    work = FakeStep(failure)
 
-    results, _ = await both(work)
+    results, _ = await run_in_two_builds(work)
 
     assert ([failure, failure], 2) == (results, work.count)
 
 
-async def test_who_waits_takes_over_when_the_worker_is_cancelled() -> None:
-    steps, work = RunningSteps(1), Work()
+async def test_waiting_build_takes_over_when_the_running_one_is_cancelled() -> None:
+    steps, work = RunningSteps(1), FakeStep()
     first, second = (
         asyncio.create_task(steps.run_once("k", work, lambda _, __: None)) for _ in range(2)
     )

@@ -1,4 +1,4 @@
-"""What makes a step run again, and what does not. Source: what dockerd was seen to do."""
+"""The changes that invalidate a step's cache key. Source: the observed behavior of dockerd."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from engine.builder.plan.steps import (
     UseImage,
 )
 
-TREE = ("sha256:a", "sha256:b")
-AROUND = RunEnvironment()
+PARENTS = ("sha256:a", "sha256:b")
+ENVIRONMENT = RunEnvironment()
 BIND = Mount(kind="bind", target="/src", source=StepFiles("s"), source_path="/out")
 RUN = RunCommand(arguments=("make",), environment=("A=b",), mounts=(BIND,))
 COPY = CopyFiles(parts=(CopyPart(source=LocalFiles("context"), paths=("f",)),), destination="/f")
@@ -38,49 +38,59 @@ COPY = CopyFiles(parts=(CopyPart(source=LocalFiles("context"), paths=("f",)),), 
         {"mounts": (Mount(kind="secret", target="/run/secrets/a", id="a"),)},
     ],
 )
-def test_a_command_runs_again_when_something_of_it_changes(changed: dict[str, Any]) -> None:
-    before = cache_key(TREE, RUN, ["word"], AROUND)
+def test_run_key_changes_with_the_command(changed: dict[str, Any]) -> None:
+    before = cache_key(PARENTS, RUN, ["word"], ENVIRONMENT)
 
-    assert before != cache_key(TREE, replace(RUN, **changed), ["word"], AROUND)
+    assert before != cache_key(PARENTS, replace(RUN, **changed), ["word"], ENVIRONMENT)
 
 
 @pytest.mark.parametrize(
-    "around", [RunEnvironment(add_hosts=(("h", "10.0.0.1"),)), RunEnvironment(network="none")]
+    "environment", [RunEnvironment(add_hosts=(("h", "10.0.0.1"),)), RunEnvironment(network="none")]
 )
-def test_hosts_and_networks_run_commands_again_and_no_copies(around: RunEnvironment) -> None:
-    assert cache_key(TREE, RUN, ["w"], AROUND) != cache_key(TREE, RUN, ["w"], around)
-    assert cache_key(TREE, COPY, ["w"], AROUND) == cache_key(TREE, COPY, ["w"], around)
+def test_extra_hosts_and_network_affect_run_but_not_copy(environment: RunEnvironment) -> None:
+    assert cache_key(PARENTS, RUN, ["w"], ENVIRONMENT) != cache_key(
+        PARENTS, RUN, ["w"], environment
+    )
+    assert cache_key(PARENTS, COPY, ["w"], ENVIRONMENT) == cache_key(
+        PARENTS, COPY, ["w"], environment
+    )
 
 
-def test_the_clients_proxies_run_nothing_again() -> None:
+def test_proxy_variables_do_not_affect_the_key() -> None:
     behind_proxy = replace(RUN, proxies=("http_proxy=http://proxy",))
 
-    assert cache_key(TREE, RUN, ["w"], AROUND) == cache_key(TREE, behind_proxy, ["w"], AROUND)
+    assert cache_key(PARENTS, RUN, ["w"], ENVIRONMENT) == cache_key(
+        PARENTS, behind_proxy, ["w"], ENVIRONMENT
+    )
 
 
-def test_a_step_depends_on_the_tree_below_and_on_what_it_reads() -> None:
+def test_key_depends_on_parent_layers_and_inputs() -> None:
     keys = {
-        cache_key(TREE, COPY, ["w"], AROUND),
-        cache_key(TREE[:1], COPY, ["w"], AROUND),
-        cache_key(TREE, COPY, ["v"], AROUND),
+        cache_key(PARENTS, COPY, ["w"], ENVIRONMENT),
+        cache_key(PARENTS[:1], COPY, ["w"], ENVIRONMENT),
+        cache_key(PARENTS, COPY, ["v"], ENVIRONMENT),
     }
 
     assert 3 == len(keys)
 
 
-def test_a_linked_copy_does_not_depend_on_the_tree_below() -> None:
+def test_copy_link_key_ignores_parent_layers() -> None:
     linked = replace(COPY, is_link=True)
 
-    assert cache_key(TREE, linked, ["w"], AROUND) == cache_key((), linked, ["w"], AROUND)
+    assert cache_key(PARENTS, linked, ["w"], ENVIRONMENT) == cache_key(
+        (), linked, ["w"], ENVIRONMENT
+    )
 
 
-def test_where_another_steps_files_come_from_does_not_count_but_by_their_word() -> None:
+def test_source_step_affects_the_key_only_through_its_digest() -> None:
     other = replace(RUN, mounts=(replace(BIND, source=StepFiles("t")),))
 
-    assert cache_key(TREE, RUN, ["w"], AROUND) == cache_key(TREE, other, ["w"], AROUND)
+    assert cache_key(PARENTS, RUN, ["w"], ENVIRONMENT) == cache_key(
+        PARENTS, other, ["w"], ENVIRONMENT
+    )
 
 
-def test_reads_are_told_in_order() -> None:
+def test_inputs_are_listed_in_order() -> None:
     assert (CopyPart(source=StepFiles("s"), paths=("/out",)),) == inputs_of(RUN)
     assert COPY.parts == inputs_of(COPY)
     assert () == inputs_of(MakeDirectory(path="/x")) + inputs_of(
@@ -88,5 +98,5 @@ def test_reads_are_told_in_order() -> None:
     )
 
 
-def test_trees_with_other_layers_have_other_words() -> None:
-    assert 3 == len({layers_digest(TREE), layers_digest(TREE[::-1]), layers_digest(())})
+def test_layers_digest_depends_on_layers_and_their_order() -> None:
+    assert 3 == len({layers_digest(PARENTS), layers_digest(PARENTS[::-1]), layers_digest(())})

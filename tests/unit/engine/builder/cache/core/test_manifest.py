@@ -1,4 +1,4 @@
-"""Build caches in registries: BuildKit's envelope, Skep's own keys."""
+"""Exported caches: BuildKit's cache config with Skep's own keys."""
 
 from __future__ import annotations
 
@@ -18,23 +18,23 @@ from engine.builder.cache.core.manifest import (
 STEP = ExportedStep(id="sha256:a", name="[2/2] RUN x", keys=["sha256:k", "sha256:l"], below=["b"])
 
 
-def test_cache_in_an_image_is_read_as_it_was_written() -> None:
+def test_inline_cache_round_trips() -> None:
     cache = create_cache_config([(STEP, 1)], ["sha256:0", "sha256:1"])
 
     config = add_inline_cache(b'{"os":"linux","config":{"Env":null}}', cache)
 
     assert {"os", "config", "moby.buildkit.cache.v0"} == json.loads(config).keys()
-    found = get_inline_cache(config)
-    assert found is not None
-    assert {"sha256:k": (STEP, 1)} == parse_cache_config(found)
+    inline_cache = get_inline_cache(config)
+    assert inline_cache is not None
+    assert {"sha256:k": (STEP, 1)} == parse_cache_config(inline_cache)
 
 
-def test_image_without_a_cache_has_none() -> None:
+def test_image_without_inline_cache_returns_none() -> None:
     assert get_inline_cache(b'{"os":"linux"}') is None
 
 
-def test_records_of_buildkit_are_passed_over() -> None:
-    """The example of its documentation."""
+def test_buildkit_records_are_ignored() -> None:
+    """The document is the example from BuildKit's documentation."""
     document = {
         "layers": [{"blob": "sha256:deadbeef", "parent": -1}],
         "records": [
@@ -51,6 +51,6 @@ def test_records_of_buildkit_are_passed_over() -> None:
 
 
 @pytest.mark.parametrize("document", [b"", b"[]", b'{"records":[{"skep":1}]}'])
-def test_malformed_cache_is_refused(document: bytes) -> None:
+def test_malformed_cache_is_rejected(document: bytes) -> None:
     with pytest.raises(InvalidArgument, match="malformed build cache"):
         parse_cache_config(document)

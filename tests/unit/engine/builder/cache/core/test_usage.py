@@ -1,4 +1,4 @@
-"""What of the build cache goes when space is wanted."""
+"""Prune rules select the cache entries to delete."""
 
 from __future__ import annotations
 
@@ -25,45 +25,45 @@ MOUNT = CacheUsage(id="mount", kind=CACHE_MOUNT, size=80, used_ns=9, description
 ALL = (BASE, TOP, OTHER, MOUNT)
 
 
-def gone(*entries: CacheUsage, free: int = 0, **rule: Any) -> list[str]:
-    """Return the ids of what a rule takes at the time 10."""
-    return [each.id for each in plan_prune(entries or ALL, PruneRule(**rule), 10, free)]
+def pruned_ids(*entries: CacheUsage, free: int = 0, **rule: Any) -> list[str]:
+    """Return the IDs of the entries that a rule prunes at time 10."""
+    return [entry.id for entry in plan_prune(entries or ALL, PruneRule(**rule), 10, free)]
 
 
-def test_without_limits_everything_goes_what_stands_on_others_first() -> None:
-    assert ["other", "top", "base", "mount"] == gone()
+def test_prune_without_limits_removes_all_children_first() -> None:
+    assert ["other", "top", "base", "mount"] == pruned_ids()
 
 
-def test_the_longest_unused_goes_until_the_limit_is_kept() -> None:
-    assert ["other"] == gone(max_used_bytes=110)
-    assert ["other", "top"] == gone(max_used_bytes=109)
+def test_least_recently_used_is_pruned_until_max_used_space() -> None:
+    assert ["other"] == pruned_ids(max_used_bytes=110)
+    assert ["other", "top"] == pruned_ids(max_used_bytes=109)
 
 
-def test_entries_go_until_enough_of_the_disk_is_free_but_for_the_reserve() -> None:
-    assert [] == gone(min_free_bytes=100, free=100)
-    assert ["other"] == gone(min_free_bytes=100, free=60)
-    assert ["other"] == gone(min_free_bytes=1000, reserved_bytes=110)
+def test_min_free_space_prunes_down_to_reserved_space() -> None:
+    assert [] == pruned_ids(min_free_bytes=100, free=100)
+    assert ["other"] == pruned_ids(min_free_bytes=100, free=60)
+    assert ["other"] == pruned_ids(min_free_bytes=1000, reserved_bytes=110)
 
 
-def test_a_reserve_alone_is_what_stays() -> None:
-    assert ["other", "top", "base"] == gone(reserved_bytes=80)
+def test_reserved_space_alone_is_the_target_size() -> None:
+    assert ["other", "top", "base"] == pruned_ids(reserved_bytes=80)
 
 
-def test_what_was_used_lately_stays() -> None:
-    assert ["other", "top", "base"] == gone(keep_ns=5)
+def test_recently_used_entries_are_kept() -> None:
+    assert ["other", "top", "base"] == pruned_ids(keep_ns=5)
 
 
-def test_what_is_in_use_stays_and_what_it_stands_on() -> None:
+def test_entry_in_use_and_its_parents_are_kept() -> None:
     used = CacheUsage(id="used", parents=("base",), is_in_use=True)
 
-    assert [] == gone(BASE, used)
+    assert [] == pruned_ids(BASE, used)
 
 
-def test_what_images_share_goes_only_if_asked_for_and_wins_no_space() -> None:
+def test_shared_entries_are_pruned_only_with_all_and_free_no_space() -> None:
     shared = CacheUsage(id="shared", size=5, is_shared=True)
 
-    assert [] == gone(shared)
-    assert ["shared"] == gone(shared, all=True)
+    assert [] == pruned_ids(shared)
+    assert ["shared"] == pruned_ids(shared, all=True)
     assert 10 == reclaimed_bytes([shared, BASE])
 
 
@@ -82,18 +82,18 @@ def test_what_images_share_goes_only_if_asked_for_and_wins_no_space() -> None:
     ],
 )
 def test_filters(name: str, value: str, expected: list[CacheUsage]) -> None:
-    assert expected == [each for each in ALL if matches_filters(each, {name: [value]})]
+    assert expected == [entry for entry in ALL if matches_filters(entry, {name: [value]})]
 
 
-def test_an_unknown_filter_is_refused() -> None:
+def test_unknown_filter_is_rejected() -> None:
     with pytest.raises(InvalidArgument, match="invalid filter 'label'"):
         check_filters({"label": ["a"]})
 
 
-def test_the_default_leaves_a_part_of_the_disk_free() -> None:
-    assert ["other"] == gone(**_rule(default_rule(200)), free=20)
+def test_default_rule_keeps_part_of_the_disk_free() -> None:
+    assert ["other"] == pruned_ids(**_limits_of(default_rule(200)), free=20)
 
 
-def _rule(rule: PruneRule) -> dict[str, int]:
+def _limits_of(rule: PruneRule) -> dict[str, int]:
     names = ("reserved_bytes", "max_used_bytes", "min_free_bytes")
     return {name: getattr(rule, name) for name in names}
