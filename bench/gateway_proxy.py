@@ -28,7 +28,7 @@ from api.types.gateway import LATENCY_BOUNDS_MS, HostRule, HttpRoute, Split
 from bench.store import Report
 from engine.adapters.runtime import pidfd
 from engine.gateway.core.route import ProxyRoute
-from engine.gateway.haproxy.process import find_program, inspect_machine
+from engine.gateway.haproxy.process import find_binary, inspect_host
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
 from process.clock import SystemClock
@@ -93,7 +93,7 @@ def _plain_config(directory: Path) -> str:
     old, new = (f"server {name} {address}:{_TASK_PORT}" for name, address in _TASKS.items())
     return f"""
 global
-nbthread {inspect_machine().threads}
+nbthread {inspect_host().threads}
 maxconn 1000
 {_DEFAULTS}
 frontend steady
@@ -154,7 +154,7 @@ def _running(port: int, *command: str | Path) -> Iterator[int]:
 
 def _haproxy(stack: ExitStack, path: Path, config: str, port: int) -> int:
     path.write_text(config)
-    return stack.enter_context(_running(port, find_program(), "-db", "-f", path))
+    return stack.enter_context(_running(port, find_binary(), "-db", "-f", path))
 
 
 def _traefik(stack: ExitStack, directory: Path) -> int:

@@ -28,7 +28,7 @@ from engine.adapters.overlay.overlays import KernelOverlayNamespaces
 from engine.adapters.overlay.sandbox_nft import SandboxNft
 from engine.adapters.overlay.tracked_flows import KernelFlows
 from engine.adapters.pinned_paths import BoundPaths
-from engine.adapters.registry.registry import DeferredRegistry
+from engine.adapters.registry.registry import LazyRegistry
 from engine.adapters.runtime.bundles import BundleDirectories
 from engine.adapters.runtime.chroot_archiver import ChrootArchiver
 from engine.adapters.runtime.conmon import Conmon
@@ -217,7 +217,7 @@ def _create_images_env(
     current = settings.current
     snapshotter = StepSnapshotter(current.data_root, current.id_maps)
     resources.callback(snapshotter.close)
-    registry = DeferredRegistry(settings)
+    registry = LazyRegistry(settings)
     resources.push_async_callback(registry.close)
     transfers = Transfers(settings)
     resources.push_async_callback(transfers.close)

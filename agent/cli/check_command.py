@@ -20,7 +20,7 @@ from agent.core.requirements import (
     install_command,
 )
 from api.errors import Unsupported
-from engine.gateway.haproxy.process import find_program
+from engine.gateway.haproxy.process import find_binary
 from process.version import DISTRIBUTION
 
 _PACKAGE_MANAGERS = ("apt-get", "dnf", "zypper", "apk", "pacman")
@@ -84,7 +84,7 @@ def find_former_distribution() -> list[str]:
 
 def _proxy_problem() -> str:
     try:
-        find_program()
+        find_binary()
     except Unsupported as error:
         return error.message
     return ""

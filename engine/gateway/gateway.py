@@ -23,7 +23,7 @@ from engine.gateway.core.plan import (
     addresses_after,
     plans_of,
 )
-from engine.gateway.holds import Holds
+from engine.gateway.holds import ConnectionHolds
 from engine.gateway.proxy import Proxy
 from engine.gateway.routes import ServedRoutes
 from engine.gateway.steering import Steering
@@ -47,13 +47,13 @@ class Gateway:
         self._clock = clock
         self._steering = Steering(env)
         self._routes = ServedRoutes(env, proxy, self._steering)
-        self._holds = Holds(env, clock)
+        self._holds = ConnectionHolds(env, clock)
         self._lock = asyncio.Lock()
-        # None until the first update: an adopted gateway serves on as it is.
+        # None until the first update: an adopted gateway keeps serving unchanged.
         self._addresses: Addresses | None = None
         self._attachments: Mapping[str, GatewayEndpoint] = {}
         self._is_running = False
-        # Proxy and tables have all routes, so that differences are enough.
+        # Proxy and tables have all routes, so incremental changes are enough.
         self._is_synced = False
         self._failure = ""
         self._network_problems: list[str] = []
@@ -63,7 +63,7 @@ class Gateway:
         self._retry_at_s = 0.0
 
     async def adopt(self) -> None:
-        """Supervise the proxy that an earlier daemon left, with its routes as they are."""
+        """Supervise the proxy that an earlier daemon left, and keep its routes."""
         async with self._lock:
             try:
                 await self._start()
@@ -84,11 +84,16 @@ class Gateway:
         async with self._lock:
             before = self._addresses
             self._addresses = after = addresses_after(before or {}, update, self._env.state.node_id)
-            has_new_state = any(n.network and n.network_id in after for n in update.networks)
+            has_new_state = any(
+                network.network and network.network_id in after for network in update.networks
+            )
             if after != before or has_new_state:
                 self._is_synced = False
             if self._is_synced:
-                parts = (self._plans(n.network_id, _service_ids(n)) for n in update.networks)
+                parts = (
+                    self._plans(network.network_id, _service_ids(network))
+                    for network in update.networks
+                )
                 await self._change({key: plan for part in parts for key, plan in part.items()})
             # After a failure only `repair` tries again, since each attempt delays the updates.
             if not self._is_synced and (not self._failure or after != before):
@@ -96,7 +101,7 @@ class Gateway:
             await self._holds.release(lambda id_: id_ in after or bool(self._failure))
 
     async def repair(self) -> None:
-        """Repeat failed steps that are due."""
+        """Retry failed steps that are due."""
         async with self._lock:
             if self._addresses is None:
                 return
@@ -114,7 +119,7 @@ class Gateway:
                 self._retries += 1
 
     async def steer(self, container_id: str) -> None:
-        """Steer a sandbox's HTTP connections on its present networks. Errors: Internal."""
+        """Redirect a sandbox's HTTP connections to the gateway. Errors: Internal."""
         record = self._env.store.sandbox(container_id)
         if record is not None and container_id not in OWN_SANDBOXES:
             await self._holds.hold(record)
@@ -169,7 +174,7 @@ class Gateway:
             await self._remove()
 
     async def _change(self, plans: Mapping[str, RoutePlan | None]) -> None:
-        """Apply a difference. After a failure, the gateway is no longer in sync."""
+        """Apply an incremental change. After a failure, the gateway is no longer in sync."""
         try:
             await self._routes.change(plans)
         except SkepError as error:
@@ -180,7 +185,7 @@ class Gateway:
             raise
 
     async def _sync(self) -> None:
-        """Bring sandbox, proxy and tables in line with everything that the node knows."""
+        """Reconcile sandbox, proxy and tables with everything that the node knows."""
         self._is_synced = False
         try:
             if self._addresses:
@@ -241,8 +246,8 @@ class Gateway:
         self._failure = failure
         try:
             await self._stop()
-        except SkepError as second:
-            log.warning("gateway.not_stopped", error=second.message)
+        except SkepError as stop_error:
+            log.warning("gateway.not_stopped", error=stop_error.message)
 
     def _plans(self, network_id: str, service_ids: Iterable[str]) -> dict[str, RoutePlan | None]:
         attachment, net_state = self._attachments.get(network_id), self._env.state.find(network_id)

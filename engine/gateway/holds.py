@@ -23,13 +23,13 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 
-class Holds:
+class ConnectionHolds:
     """The virtual addresses that wait for the gateway, for a limited time."""
 
     def __init__(self, env: OverlayEnv, clock: Clock) -> None:
         self._env = env
         self._clock = clock
-        # The end of the wait and the held addresses, by network.
+        # The deadline and the held addresses, by network.
         self._waiting: dict[str, tuple[float, Elements]] = {}
         self._containers: set[str] = set()
         self._lock = asyncio.Lock()
@@ -51,41 +51,45 @@ class Holds:
         async with self._lock:
             self._waiting[network_id] = (
                 self._clock.now_s() + HOLD_S,
-                self._of(network_id) | elements,
+                self._held_on(network_id) | elements,
             )
             restored = self._env.state.restored
             records = clients(self._env, {network_id})
-            await self._write(r for r in records if r.container_id not in restored)
+            await self._write_tables(
+                record for record in records if record.container_id not in restored
+            )
 
     async def hold(self, record: SandboxRecord) -> None:
         """Hold the connections of a container that has just joined its networks."""
         if self._waiting:
             async with self._lock:
-                await self._write([record])
+                await self._write_tables([record])
 
     async def release(self, is_decided: Callable[[str], bool]) -> None:
         """End the wait on the networks, by id, where the gateway serves or has failed."""
         async with self._lock:
-            over = [id_ for id_ in self._waiting if is_decided(id_) or not self._of(id_)]
-            for network_id in over:
+            finished = [id_ for id_ in self._waiting if is_decided(id_) or not self._held_on(id_)]
+            for network_id in finished:
                 del self._waiting[network_id]
-            if over:
-                await self._write(filter(None, map(self._env.store.sandbox, self._containers)))
+            if finished:
+                await self._write_tables(
+                    filter(None, map(self._env.store.sandbox, self._containers))
+                )
 
     def forget(self, container_id: str) -> None:
         """Drop the state of a container's sandbox."""
         self._containers.discard(container_id)
 
-    def _of(self, network_id: str) -> dict[tuple[str, str], str]:
-        end_s, elements = self._waiting.get(network_id, (0.0, {}))
-        return dict(elements) if self._clock.now_s() < end_s else {}
+    def _held_on(self, network_id: str) -> dict[tuple[str, str], str]:
+        deadline_s, elements = self._waiting.get(network_id, (0.0, {}))
+        return dict(elements) if self._clock.now_s() < deadline_s else {}
 
-    async def _write(self, records: Iterable[SandboxRecord]) -> None:
+    async def _write_tables(self, records: Iterable[SandboxRecord]) -> None:
         transactions = []
         for record in list(records):
             container_id = record.container_id
             networks = (endpoint.network_id for endpoint in record.endpoints)
-            if elements := {element: "" for id_ in networks for element in self._of(id_)}:
+            if elements := {element: "" for id_ in networks for element in self._held_on(id_)}:
                 self._containers.add(container_id)
                 text = HOLD.rebuild(elements)
             elif container_id in self._containers:

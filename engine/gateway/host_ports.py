@@ -9,7 +9,7 @@ from engine.overlay.ingress import release_port, reserve_port
 
 
 class HostNamePorts:
-    """The ports that the gateway has `reserved`, and `problems` for those that others have."""
+    """The ports that the gateway has `reserved`, and `problems` for ports that are taken."""
 
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
@@ -42,6 +42,9 @@ class HostNamePorts:
 
     def _owner(self, port: int) -> str:
         for record in self._env.store.all_sandboxes():
-            if any((p.protocol, p.host_port) == ("tcp", port) for p in record.publications):
+            if any(
+                (publication.protocol, publication.host_port) == ("tcp", port)
+                for publication in record.publications
+            ):
                 return f"the container {record.container_name}"
         return f"another program (see `ss -ltnp sport = :{port}`)"

@@ -19,13 +19,13 @@ class Proxy(Protocol):
     async def start(self, namespace_path: str) -> None:
         """Adopt the running proxy with its routes, or start one; restart it whenever it dies.
 
-        Errors:  Unsupported if the program is missing or too old; Internal.
+        Errors:  Unsupported if the binary is missing or too old; Internal.
         """
 
     async def apply(
         self, changes: Mapping[str, ProxyRoute | None], *, is_complete: bool = False
     ) -> None:
-        """Set routes by key, and remove those given as None; a complete change replaces all.
+        """Set routes by key, and remove the keys that map to None; a complete change replaces all.
 
         On return, new requests follow the change. A route that cannot be served is named in the
         report's problem, and does not affect the others. Errors: Internal.
@@ -47,4 +47,4 @@ class Proxy(Protocol):
         """Stop watching the proxy, and leave it running."""
 
     async def stop(self) -> None:
-        """End the proxy and remove its files, also those that an earlier daemon left."""
+        """Stop the proxy and remove its files, including files that an earlier daemon left."""

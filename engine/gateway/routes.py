@@ -1,4 +1,4 @@
-"""Give routes to the proxy, and lead connections to those that it serves."""
+"""Send routes to the proxy, and redirect connections to the routes that it serves."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class ServedRoutes:
         return [key for key, plan in self._plans.items() if plan.network_id == network_id]
 
     async def change(self, changes: Mapping[str, RoutePlan | None]) -> None:
-        """Set plans by key, and remove those given as None. Errors: Internal."""
+        """Set plans by key, and remove the keys that map to None. Errors: Internal."""
         changed = {key: plan for key, plan in changes.items() if self._plans.get(key) != plan}
         if not changed:
             return
@@ -66,14 +66,14 @@ class ServedRoutes:
         await self._proxy.apply({**gone, **routes}, is_complete=is_complete)
         rules = {key: self._rules(key) for key in plans}
         rules[_HOST_NAMES_KEY] = self._host_name_rules()
-        await self._steering.rebuild({key: found for key, found in rules.items() if found})
+        await self._steering.rebuild({key: value for key, value in rules.items() if value})
 
     async def retry_ports(self) -> None:
         """Serve host names on the ports that have become free. Errors: Internal."""
         await self._steering.change({_HOST_NAMES_KEY: self._host_name_rules()})
 
     async def clear(self) -> None:
-        """Lead no more connections to the proxy. Errors: Internal."""
+        """Stop redirecting connections to the proxy. Errors: Internal."""
         self._record(dict.fromkeys(self._plans))
         self._ports.release()
         await self._steering.rebuild({})
@@ -93,7 +93,7 @@ class ServedRoutes:
         return rules_of(self._plans[key], port) if port else None
 
     def _host_name_rules(self) -> RouteRules | None:
-        """Reserve or release ports 80 and 443, and return the rules for the reserved ones."""
+        """Reserve or release ports 80 and 443, and return the rules for the reserved ports."""
         if not self._with_hosts:
             self._ports.release()
             return None

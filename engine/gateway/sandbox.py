@@ -1,4 +1,4 @@
-"""The gateway's sandbox: on the bridge to the outside, and on the networks of its routes."""
+"""The gateway's sandbox: on `docker_gwbridge`, and on the overlay networks of its routes."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ async def ensure_sandbox(env: OverlayEnv) -> None:
         assert record is not None
         tables.append(PORTS.rebuild({}))
     await env.nft.run(GATEWAY_SANDBOX, sandbox_path(env), "\n".join(tables))
-    # An outside client may have an address in the subnet of an overlay network.
+    # An external client may have an address in the subnet of an overlay network.
     routes = {version_of(route.gateway): route for route in default_routes(env.networks, record)}
     by_source = {address: routes[version_of(address)] for address in gwbridge_addresses(env)}
     await env.links.route_by_source(GATEWAY_SANDBOX, by_source)
@@ -72,27 +72,27 @@ def gwbridge_addresses(env: OverlayEnv) -> tuple[str, ...]:
 
 def attachments(env: OverlayEnv) -> dict[str, GatewayEndpoint]:
     """Return the overlay networks that the sandbox is on, by id."""
-    outside = gwbridge_addresses(env)
+    gwbridge_ips = gwbridge_addresses(env)
     return {
         endpoint.network_id: GatewayEndpoint(
             network_id=endpoint.network_id,
             node_id=env.state.node_id,
             is_ingress=env.store.get(endpoint.network_id).is_ingress,
             addresses=tuple(endpoint.addresses),
-            outside=outside,
+            gwbridge_ips=gwbridge_ips,
         )
         for endpoint in _endpoints(env)
         if not endpoint.is_hidden
     }
 
 
-def outdated_networks(env: OverlayEnv, wanted: Addresses) -> list[str]:
+def outdated_networks(env: OverlayEnv, desired: Addresses) -> list[str]:
     """Return the networks on which the sandbox has addresses that are no longer its own."""
     return [
         endpoint.network_id
         for endpoint in _endpoints(env)
         if not endpoint.is_hidden
-        and not set(endpoint.addresses) <= set(wanted.get(endpoint.network_id, ()))
+        and not set(endpoint.addresses) <= set(desired.get(endpoint.network_id, ()))
     ]
 
 
@@ -101,11 +101,11 @@ async def leave_network(env: OverlayEnv, network_id: str) -> None:
     await disconnect(env.networks, GATEWAY_SANDBOX, network_id)
 
 
-async def join_networks(env: OverlayEnv, wanted: Addresses) -> list[str]:
+async def join_networks(env: OverlayEnv, desired: Addresses) -> list[str]:
     """Connect the sandbox to the networks that it lacks; return a problem for each failure."""
     problems = []
-    for network_id in sorted(wanted.keys() - attachments(env).keys()):
-        by_family = {version_of(address): address for address in wanted[network_id]}
+    for network_id in sorted(desired.keys() - attachments(env).keys()):
+        by_family = {version_of(address): address for address in desired[network_id]}
         addresses = EndpointIPAMConfig(
             IPv4Address=by_family.get(4, UNSET), IPv6Address=by_family.get(6, UNSET)
         )

@@ -1,4 +1,7 @@
-"""Keep the tables that lead connections to the gateway: in clients, on the host, in its sandbox."""
+"""Maintain the nftables tables that redirect connections to the gateway.
+
+They are in the clients' sandboxes, on the host, and in the gateway's own sandbox.
+"""
 
 from __future__ import annotations
 
@@ -44,23 +47,25 @@ class Steering:
                 await self._rebuild_clients(clients(self._env))
 
     async def change(self, changes: Mapping[str, RouteRules | None]) -> None:
-        """Set rules by key, and remove those given as None. Errors: Internal."""
+        """Set rules by key, and remove the keys that map to None. Errors: Internal."""
         async with self._lock:
             keys = [key for key, rules in changes.items() if self._rules.get(key) != rules]
             before = [self._rules.pop(key) for key in keys if key in self._rules]
             after = {key: rules for key in keys if (rules := changes[key]) is not None}
             self._rules |= after
-            # A port opens before connections are led to it, and closes afterwards.
+            # A port opens before connections are redirected to it, and closes afterwards.
             steps = [self._change_gateway, self._change_host, self._change_clients]
             for step in steps if after else reversed(steps):
                 await step(before, after.values())
 
     async def steer(self, record: SandboxRecord) -> None:
-        """Give a container the table for its present networks. Errors: Internal."""
+        """Give a container the table for its current networks. Errors: Internal."""
         async with self._lock:
             if record.container_id in self._clients or self._client_elements(record):
-                order = self._client_rebuild(record)
-                await self._env.nft.run(order.key, order.namespace_path, order.text)
+                transaction = self._client_rebuild(record)
+                await self._env.nft.run(
+                    transaction.key, transaction.namespace_path, transaction.text
+                )
 
     def forget(self, container_id: str) -> None:
         """Drop the state of a container's sandbox."""
@@ -71,40 +76,51 @@ class Steering:
         env = self._env
         async with self._lock:
             rules = self._rules.values()
-            places = [
+            tables = [
                 ("on the host", HOST, self._host, self._host_elements()),
-                ("in its sandbox", sandbox_path(env), PORTS, _merged(r.gateway for r in rules)),
+                (
+                    "in its sandbox",
+                    sandbox_path(env),
+                    PORTS,
+                    _merge(route_rules.gateway for route_rules in rules),
+                ),
             ]
             for record in clients(env):
                 path = env.links.namespace_path(record.container_id)
-                place = f"in container {record.container_name}"
-                places.append((place, path, CLIENT, self._client_elements(record)))
+                location = f"in container {record.container_name}"
+                tables.append((location, path, CLIENT, self._client_elements(record)))
             return [
-                f"{place}: {line}"
-                for place, path, table, elements in places
+                f"{location}: {line}"
+                for location, path, table, elements in tables
                 for line in await self._differences(path, table, elements)
             ]
 
     async def _differences(self, path: str, table: GatewayTable, elements: Elements) -> list[str]:
-        wanted = {
-            f"{place} {key} : {value}" if value else f"{place} {key}"
-            for (place, key), value in elements.items()
+        desired = {
+            f"{set_name} {key} : {value}" if value else f"{set_name} {key}"
+            for (set_name, key), value in elements.items()
         }
         present = await self._env.nft.elements(path, table.name, with_maps=True)
-        return difference_lines(wanted, present)
+        return difference_lines(desired, present)
 
     async def _change_gateway(
         self, before: Iterable[RouteRules], after: Iterable[RouteRules]
     ) -> None:
-        text = PORTS.change(_merged(r.gateway for r in before), _merged(r.gateway for r in after))
-        if not await self._try(GATEWAY_SANDBOX, sandbox_path(self._env), text):
+        text = PORTS.change(
+            _merge(route_rules.gateway for route_rules in before),
+            _merge(route_rules.gateway for route_rules in after),
+        )
+        if not await self._try_change(GATEWAY_SANDBOX, sandbox_path(self._env), text):
             await self._rebuild_gateway()
 
     async def _change_host(self, before: Iterable[RouteRules], after: Iterable[RouteRules]) -> None:
         if not self._env.settings.current.iptables:
             return
-        text = self._host.change(_merged(r.host for r in before), _merged(r.host for r in after))
-        if not await self._try(_HOST_KEY, HOST, text):
+        text = self._host.change(
+            _merge(route_rules.host for route_rules in before),
+            _merge(route_rules.host for route_rules in after),
+        )
+        if not await self._try_change(_HOST_KEY, HOST, text):
             await self._rebuild_host()
 
     async def _change_clients(
@@ -114,17 +130,23 @@ class Steering:
         if not networks:
             return
         transactions = [
-            self._order(record, text)
+            self._transaction(record, text)
             for record in clients(self._env, networks)
             if record.container_id in self._clients
-            and (text := CLIENT.change(_of_client(record, before), _of_client(record, after)))
+            and (
+                text := CLIENT.change(
+                    _elements_for_client(record, before), _elements_for_client(record, after)
+                )
+            )
         ]
         failed = await self._env.nft.run_all(transactions)
         self._clients -= failed.keys()
         records = clients(self._env, networks)
-        await self._rebuild_clients(r for r in records if r.container_id not in self._clients)
+        await self._rebuild_clients(
+            record for record in records if record.container_id not in self._clients
+        )
 
-    async def _try(self, key: str, path: str, text: str) -> bool:
+    async def _try_change(self, key: str, path: str, text: str) -> bool:
         """Run a change of a table; return False if the table must be rebuilt."""
         try:
             if text:
@@ -136,7 +158,7 @@ class Steering:
 
     async def _rebuild_gateway(self) -> None:
         if has_sandbox(self._env):
-            text = PORTS.rebuild(_merged(rules.gateway for rules in self._rules.values()))
+            text = PORTS.rebuild(_merge(rules.gateway for rules in self._rules.values()))
             await self._env.nft.run(GATEWAY_SANDBOX, sandbox_path(self._env), text)
 
     async def _rebuild_host(self) -> None:
@@ -158,21 +180,21 @@ class Steering:
     def _client_rebuild(self, record: SandboxRecord) -> NftTransaction:
         if elements := self._client_elements(record):
             self._clients.add(record.container_id)
-            return self._order(record, CLIENT.rebuild(elements))
+            return self._transaction(record, CLIENT.rebuild(elements))
         self._clients.discard(record.container_id)
-        return self._order(record, delete_table_text(CLIENT.name))
+        return self._transaction(record, delete_table_text(CLIENT.name))
 
-    def _order(self, record: SandboxRecord, text: str) -> NftTransaction:
+    def _transaction(self, record: SandboxRecord, text: str) -> NftTransaction:
         path = self._env.links.namespace_path(record.container_id)
         return NftTransaction(record.container_id, path, text)
 
     def _client_elements(self, record: SandboxRecord) -> Elements:
-        return _of_client(record, self._rules.values())
+        return _elements_for_client(record, self._rules.values())
 
     def _host_elements(self) -> Elements:
         if not self._env.settings.current.iptables:
             return {}
-        return _merged(rules.host for rules in self._rules.values())
+        return _merge(rules.host for rules in self._rules.values())
 
 
 def clients(env: OverlayEnv, networks: Collection[str] | None = None) -> list[SandboxRecord]:
@@ -190,10 +212,10 @@ def clients(env: OverlayEnv, networks: Collection[str] | None = None) -> list[Sa
     ]
 
 
-def _of_client(record: SandboxRecord, all_rules: Iterable[RouteRules]) -> Elements:
+def _elements_for_client(record: SandboxRecord, all_rules: Iterable[RouteRules]) -> Elements:
     networks = {endpoint.network_id for endpoint in record.endpoints}
-    return _merged(rules.client for rules in all_rules if rules.network_id in networks)
+    return _merge(rules.client for rules in all_rules if rules.network_id in networks)
 
 
-def _merged(parts: Iterable[Elements]) -> Elements:
+def _merge(parts: Iterable[Elements]) -> Elements:
     return {element: value for part in parts for element, value in part.items()}

@@ -1,1 +1,1 @@
-"""Verbs on images, one per file."""
+"""Operations on images, one per file."""

@@ -1,4 +1,4 @@
-"""Let a name mean an image for one more platform."""
+"""Tag an image for one platform, and keep the tag's images for other platforms."""
 
 from __future__ import annotations
 
@@ -18,41 +18,44 @@ from engine.images.tag_index import tag_index
 
 
 async def add_platform(env: ImagesEnv, image: ImageRecord, names: Sequence[str]) -> ImageRecord:
-    """Give an image its names; one for another platform that the last name has stays beside it.
+    """Tag an image. If the last name has images for other platforms, tag an index of all of them.
 
-    Digests of the repository then mean the index as well, and go with its last tag.
+    The repository's digest references then point to the index too, and are removed with its last
+    tag.
     Errors:  NoSpaceLeft, Internal.
     """
     name = names[-1]
-    with env.store.chain_lock(f"name {name}") as lock, ExitStack() as held:
+    with env.store.chain_lock(f"name {name}") as lock, ExitStack() as holds:
         async with lock:
-            others = await _others(env, image.platform, name, held)
+            others = await _other_platform_entries(env, image.platform, name, holds)
             if not others:
                 image = replace(image, tagged_ns=env.clock.now_ns())
                 await env.store.put(image, [], names)
                 return image
-            own = await store_image_entry(env, image, image.platform, held)
-            entries = sorted([*others, own], key=lambda entry: not entry.image)
-            index = await store_index(env, _own(env, entries), entries, held)
+            new_entry = await store_image_entry(env, image, image.platform, holds)
+            entries = sorted([*others, new_entry], key=lambda entry: not entry.image)
+            index = await store_index(env, _native_image(env, entries), entries, holds)
             digests = {
-                reference for listed in index.images for reference in env.store.references(listed)
+                reference
+                for image_id in index.images
+                for reference in env.store.references(image_id)
             }
             repository = f"{parse_normalized(name).name}@"
-            same = [digest for digest in digests if digest.startswith(repository)]
-            await tag_index(env, index, sorted({*names, *same}))
+            repo_digests = [digest for digest in digests if digest.startswith(repository)]
+            await tag_index(env, index, sorted({*names, *repo_digests}))
             return image
 
 
-async def _others(
-    env: ImagesEnv, platform: Platform, name: str, held: ExitStack
+async def _other_platform_entries(
+    env: ImagesEnv, platform: Platform, name: str, holds: ExitStack
 ) -> list[IndexEntry]:
-    """Return what a name has for other platforms, attestations included."""
+    """Return a name's index entries for other platforms, including attestations."""
     index, image = env.store.indexes.of(name), env.store.find(env.store.target(name) or "")
     if index is not None:
-        held.enter_context(env.store.holding(index.blobs))
+        holds.enter_context(env.store.holding(index.blobs))
         entries = index.entries
     else:
-        entries = [await store_image_entry(env, image, image.platform, held)] if image else []
+        entries = [await store_image_entry(env, image, image.platform, holds)] if image else []
     replaced = {
         entry.descriptor.digest
         for entry in entries
@@ -66,12 +69,12 @@ async def _others(
     ]
 
 
-def _own(env: ImagesEnv, entries: Sequence[IndexEntry]) -> str:
-    """Return the image that this machine runs; the first if it runs none."""
+def _native_image(env: ImagesEnv, entries: Sequence[IndexEntry]) -> str:
+    """Return the id of the image for this host's platform, or else of the first image."""
     images = [entry for entry in entries if entry.image]
-    own = (
-        image
-        for image in images
-        if matches_platform(image.descriptor.platform or Platform(), env.platform)
+    native = (
+        entry
+        for entry in images
+        if matches_platform(entry.descriptor.platform or Platform(), env.platform)
     )
-    return next(own, images[0]).image
+    return next(native, images[0]).image

@@ -1,4 +1,4 @@
-"""Plan what to load of an image archive: Docker's manifest.json, or an OCI layout's index.json."""
+"""Plan the load of an image archive, from Docker's manifest.json or an OCI index.json."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ from engine.ports.storage import StagedArchive
 
 @dataclass(frozen=True, slots=True)
 class PlannedEntry:
-    """A manifest that an index in the archive lists; all that it needs is there."""
+    """A manifest that an index in the archive lists, and whose blobs are all in the archive."""
 
     descriptor: Descriptor
     manifest: Manifest
 
     @property
     def is_image(self) -> bool:
-        """Return whether it is an image that can run here, maybe for another processor."""
+        """Whether the entry is a Linux container image, of any architecture."""
         platform = self.descriptor.platform
         return (
             REFERENCE_TYPE not in self.descriptor.annotations
@@ -48,7 +48,7 @@ class PlannedEntry:
 
     @property
     def members(self) -> list[str]:
-        """The names of its members: its document, its configuration, its layers."""
+        """The archive members of the manifest, its configuration and its layers."""
         return [
             blob_member(blob.digest)
             for blob in (self.descriptor, self.manifest.config, *self.manifest.layers)
@@ -57,17 +57,17 @@ class PlannedEntry:
 
 @dataclass(frozen=True, slots=True)
 class PlannedIndex:
-    """An index in the archive, with all that it lists."""
+    """An index in the archive, with all its entries."""
 
     descriptor: Descriptor
     entries: Sequence[PlannedEntry]
 
 
 @dataclass(frozen=True, slots=True)
-class Planned:
+class PlannedImage:
     """An image in the archive: names of its members, and its full references.
 
-    `index` lists it with others, and has the same references.
+    `index` is the multi-platform index that lists the image; the references apply to both.
     """
 
     config: str
@@ -77,27 +77,27 @@ class Planned:
     index: PlannedIndex | None = None
 
 
-class _ForeignManifest(InvalidArgument):
+class _InvalidDockerManifest(InvalidArgument):
     """The manifest.json does not have Docker's format."""
 
 
 def plan_archive(
-    staging: StagedArchive, machine: Platform, asked: Platform | None = None
-) -> list[Planned]:
-    """Return the images to load, of an index the one for a platform.
+    staging: StagedArchive, host_platform: Platform, requested: Platform | None = None
+) -> list[PlannedImage]:
+    """Return the images to load; from an index, select the image for one platform.
 
-    Unless a platform is asked for, all others of an index come with it, if they are there.
+    Unless a platform is requested, a complete index is loaded with all its images.
     Errors:  InvalidArgument.
     """
     names = staging.names()
     if "manifest.json" in names and not _has_index(staging):
         try:
             return _plan_docker(staging)
-        except _ForeignManifest:
+        except _InvalidDockerManifest:
             if "index.json" not in names:
                 raise
     if "index.json" in names:
-        return _plan_oci(staging, machine, asked)
+        return _plan_oci(staging, host_platform, requested)
     if "repositories" in names:
         raise InvalidArgument(
             "this archive has no manifest.json: the format of Docker before 1.10 is not supported"
@@ -110,12 +110,12 @@ def _cleaner() -> Clean:
     return go_cleaner(list[LoadManifestItem])
 
 
-def _plan_docker(staging: StagedArchive) -> list[Planned]:
+def _plan_docker(staging: StagedArchive) -> list[PlannedImage]:
     document = staging.read("manifest.json", MAX_MANIFEST_BYTES)
     try:
         items = msgspec.convert(_cleaner()(msgspec.json.decode(document)), list[LoadManifestItem])
     except (msgspec.MsgspecError, RecursionError) as error:
-        raise _ForeignManifest(f"invalid manifest.json: {error}") from error
+        raise _InvalidDockerManifest(f"invalid manifest.json: {error}") from error
     planned = []
     for item in items:
         references = []
@@ -124,12 +124,12 @@ def _plan_docker(staging: StagedArchive) -> list[Planned]:
             if not reference.tag or reference.digest:
                 raise InvalidReference(f'invalid tag "{text}"')
             references.append(str(check_new(reference)))
-        planned.append(Planned(item.Config, item.Layers, references))
+        planned.append(PlannedImage(item.Config, item.Layers, references))
     return planned
 
 
 def _has_index(staging: StagedArchive) -> bool:
-    """Return whether an OCI layout names an index, which a manifest.json cannot tell of.
+    """Return whether an OCI layout lists an index, which manifest.json cannot represent.
 
     Errors:  InvalidArgument when the index or a part of it is damaged.
     """
@@ -138,90 +138,106 @@ def _has_index(staging: StagedArchive) -> bool:
     try:
         layout = read_manifest(staging.read("index.json", MAX_MANIFEST_BYTES))
     except InvalidArgument:
-        return False  # what matters is in the manifest.json
-    listed = layout.manifests if isinstance(layout, ImageIndex) else []
+        return False  # manifest.json is enough
+    descriptors = layout.manifests if isinstance(layout, ImageIndex) else []
     return any(
-        _index(staging, descriptor) for descriptor in listed if descriptor.mediaType in INDEXES
+        _plan_index(staging, descriptor)
+        for descriptor in descriptors
+        if descriptor.mediaType in INDEXES
     )
 
 
-def _plan_oci(staging: StagedArchive, machine: Platform, asked: Platform | None) -> list[Planned]:
+def _plan_oci(
+    staging: StagedArchive, host_platform: Platform, requested: Platform | None
+) -> list[PlannedImage]:
     index = read_manifest(staging.read("index.json", MAX_MANIFEST_BYTES))
     if not isinstance(index, ImageIndex):
         raise InvalidArgument("invalid archive: index.json is not an image index")
-    planned: list[Planned] = []
+    planned: list[PlannedImage] = []
     for descriptor in index.manifests:
-        references = _annotated(descriptor)
-        listed = None if asked or not references else _index(staging, descriptor)
-        found = _choose(staging, descriptor, asked or machine) or _first(listed)
-        if found is None:
+        references = _annotated_references(descriptor)
+        planned_index = None if requested or not references else _plan_index(staging, descriptor)
+        selected = _select_manifest(
+            staging, descriptor, requested or host_platform
+        ) or _first_image(planned_index)
+        if selected is None:
             continue
-        at, manifest = found
-        same = next(
-            (p for p in planned if (p.manifest, p.index) == (blob_member(at.digest), listed)), None
+        manifest_descriptor, manifest = selected
+        duplicate = next(
+            (
+                other
+                for other in planned
+                if (other.manifest, other.index)
+                == (blob_member(manifest_descriptor.digest), planned_index)
+            ),
+            None,
         )
-        if same is not None:
-            planned.remove(same)
-            references = [*same.references, *references]
-        layers = [_checked(staging, layer) for layer in manifest.layers]
-        config = _checked(staging, manifest.config)
-        planned.append(Planned(config, layers, references, blob_member(at.digest), listed))
+        if duplicate is not None:
+            planned.remove(duplicate)
+            references = [*duplicate.references, *references]
+        layers = [_verify_member(staging, layer) for layer in manifest.layers]
+        config = _verify_member(staging, manifest.config)
+        planned.append(
+            PlannedImage(
+                config, layers, references, blob_member(manifest_descriptor.digest), planned_index
+            )
+        )
     if not planned:
         raise InvalidArgument("invalid archive: it holds no image for this platform")
     return planned
 
 
-def _choose(
+def _select_manifest(
     staging: StagedArchive, descriptor: Descriptor, platform: Platform
 ) -> tuple[Descriptor, Manifest] | None:
-    """Return the image manifest behind a descriptor; of an index, the one for the platform."""
+    """Return a descriptor's image manifest; for an index, the best match for the platform."""
     if REFERENCE_TYPE in descriptor.annotations:
         return None
-    found = read_manifest(staging.read(_checked(staging, descriptor), MAX_MANIFEST_BYTES))
-    if isinstance(found, Manifest):
-        return descriptor, found
-    chosen = best_match(found.manifests, platform)
-    if chosen is None or blob_member(chosen.digest) not in staging.names():
+    document = read_manifest(staging.read(_verify_member(staging, descriptor), MAX_MANIFEST_BYTES))
+    if isinstance(document, Manifest):
+        return descriptor, document
+    best = best_match(document.manifests, platform)
+    if best is None or blob_member(best.digest) not in staging.names():
         return None
-    inner = read_manifest(staging.read(_checked(staging, chosen), MAX_MANIFEST_BYTES))
+    inner = read_manifest(staging.read(_verify_member(staging, best), MAX_MANIFEST_BYTES))
     if not isinstance(inner, Manifest):
         raise InvalidArgument("an image index inside of an image index is not supported")
-    return chosen, inner
+    return best, inner
 
 
-def _index(staging: StagedArchive, descriptor: Descriptor) -> PlannedIndex | None:
-    """Return an index of which all is there; None for another manifest, or if a part is missing.
+def _plan_index(staging: StagedArchive, descriptor: Descriptor) -> PlannedIndex | None:
+    """Plan a complete index; return None for another manifest, or if a blob is missing.
 
     Errors:  InvalidArgument: malformed, or wrong digests.
     """
     names = staging.names()
     if blob_member(descriptor.digest) not in names:
         return None
-    index = read_manifest(staging.read(_checked(staging, descriptor), MAX_MANIFEST_BYTES))
+    index = read_manifest(staging.read(_verify_member(staging, descriptor), MAX_MANIFEST_BYTES))
     if not isinstance(index, ImageIndex):
         return None
     entries = []
     for child in index.manifests:
         if blob_member(child.digest) not in names:
             return None
-        manifest = read_manifest(staging.read(_checked(staging, child), MAX_MANIFEST_BYTES))
+        manifest = read_manifest(staging.read(_verify_member(staging, child), MAX_MANIFEST_BYTES))
         if not isinstance(manifest, Manifest):
             return None
         entries.append(PlannedEntry(child, manifest))
         if not names.issuperset(entries[-1].members):
             return None
         for blob in (manifest.config, *manifest.layers):
-            _checked(staging, blob)
+            _verify_member(staging, blob)
     return PlannedIndex(replace(descriptor, annotations={}), entries)
 
 
-def _first(index: PlannedIndex | None) -> tuple[Descriptor, Manifest] | None:
-    """Return the first image of an index that has none for this machine."""
+def _first_image(index: PlannedIndex | None) -> tuple[Descriptor, Manifest] | None:
+    """Return an index's first image: the fallback if none matches this host."""
     entries = index.entries if index else ()
     return next(((entry.descriptor, entry.manifest) for entry in entries if entry.is_image), None)
 
 
-def _annotated(descriptor: Descriptor) -> list[str]:
+def _annotated_references(descriptor: Descriptor) -> list[str]:
     name = descriptor.annotations.get("io.containerd.image.name", "")
     if not name:
         name = descriptor.annotations.get("org.opencontainers.image.ref.name", "")
@@ -230,7 +246,7 @@ def _annotated(descriptor: Descriptor) -> list[str]:
     return [str(check_new(parse_normalized(name)).with_default_tag())]
 
 
-def _checked(staging: StagedArchive, descriptor: Descriptor) -> str:
+def _verify_member(staging: StagedArchive, descriptor: Descriptor) -> str:
     """Verify the digest and the size of a member, and return its name."""
     name = blob_member(descriptor.digest)
     if staging.digest(name) != descriptor.digest or staging.size(name) != descriptor.size:

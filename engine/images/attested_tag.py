@@ -1,4 +1,4 @@
-"""Find the attestations that an image was pushed with."""
+"""Detect that a tag already points to an index of an image and its attestations."""
 
 from __future__ import annotations
 
@@ -10,25 +10,25 @@ from engine.images.record import ImageRecord
 from engine.images.upload import PushTarget
 
 
-async def attested_tag(
+async def fetch_attested_index(
     env: ImagesEnv, target: PushTarget, image: ImageRecord
 ) -> tuple[bytes, str] | None:
-    """Return the index by which a tag names this very image there, and its attestations.
+    """Return the tag's index and its media type, if it holds just this image and attestations.
 
-    None for any other tag. Pushed again, the image would lose them: older versions of buildx have
-    the result of a build pushed a second time.
+    Returns None for any other tag. A plain push would drop the attestations, and older versions of
+    buildx push the result of a build a second time.
     """
     prefix = f"{target.reference.bare()}@"
-    known = [name for name in env.store.references(image.id) if name.startswith(prefix)]
-    if not known:
+    repo_digests = [name for name in env.store.references(image.id) if name.startswith(prefix)]
+    if not repo_digests:
         return None
     try:
-        found = await env.registry.manifest(target.reference, target.auth)
-        index = read_manifest(found.document)
+        fetched = await env.registry.manifest(target.reference, target.auth)
+        index = read_manifest(fetched.document)
     except SkepError:
         return None
-    if prefix + found.digest not in known or not isinstance(index, ImageIndex):
+    if prefix + fetched.digest not in repo_digests or not isinstance(index, ImageIndex):
         return None
-    others = [manifest for manifest in index.manifests if not attested_digest(manifest)]
-    is_one = len(others) == 1 and len(index.manifests) > 1
-    return (found.document, found.media_type) if is_one else None
+    images = [manifest for manifest in index.manifests if not attested_digest(manifest)]
+    is_attested_image = len(images) == 1 and len(index.manifests) > 1
+    return (fetched.document, fetched.media_type) if is_attested_image else None

@@ -50,14 +50,14 @@ def commit_reference(repository: str, tag: str) -> str:
 
 
 async def commit_image(
-    env: ImagesEnv, order: CommitSpec, write: Callable[[int], Awaitable[None]]
+    env: ImagesEnv, spec: CommitSpec, write: Callable[[int], Awaitable[None]]
 ) -> ImageRecord:
     """Store the layer's tar, register the image, and publish events.
 
     write: writes the tar into an open file.
     Errors:  NoSuchImage (the parent), InvalidArgument (too many layers), Internal (disk).
     """
-    parent = env.store.resolve(order.parent_id)
+    parent = env.store.resolve(spec.parent_id)
     top = parent.chain_ids[-1] if parent.chain_ids else None
     digest, _ = await env.blobs.ingest_written(write)
     chain = chain_id(top, digest)
@@ -65,15 +65,15 @@ async def commit_image(
     try:
         with env.store.holding([digest, chain, parent.id, *parent.chain_ids]):
             added = [] if digest == _EMPTY_TAR else [await _unpack(env, parent, top, digest)]
-            document = _document(env, order, parent, added)
+            document = _build_config(env, spec, parent, added)
             config_digest, _ = await env.blobs.ingest(single_chunk(document))
             image = await register_image(
                 env,
                 config_digest,
                 "",
-                [*_layers(env, parent), *added],
+                [*_layers_of(env, parent), *added],
                 [*parent.layer_digests, *(layer.diff_id for layer in added)],
-                [order.reference] if order.reference else [],
+                [spec.reference] if spec.reference else [],
                 parent.id,
             )
     except BaseException:
@@ -82,8 +82,8 @@ async def commit_image(
     if not added:
         await release(env, [digest], [])
     publish_event(env, "create", image)
-    if order.reference:
-        publish_event(env, "tag", image, parse_normalized(order.reference).familiar)
+    if spec.reference:
+        publish_event(env, "tag", image, parse_normalized(spec.reference).familiar)
     return image
 
 
@@ -93,42 +93,44 @@ async def _unpack(env: ImagesEnv, parent: ImageRecord, top: str | None, digest: 
     return await unpack_layer(env, top, LayerBlob(digest, digest))
 
 
-def _layers(env: ImagesEnv, image: ImageRecord) -> list[Layer]:
-    found = []
+def _layers_of(env: ImagesEnv, image: ImageRecord) -> list[Layer]:
+    layers = []
     for diff_id, chain in zip(image.diff_ids, image.chain_ids, strict=True):
-        known = env.store.layer(chain)
-        found.append(Layer(diff_id, chain, known.size if known else 0))
-    return found
+        record = env.store.layer(chain)
+        layers.append(Layer(diff_id, chain, record.size if record else 0))
+    return layers
 
 
-def _document(env: ImagesEnv, order: CommitSpec, parent: ImageRecord, added: list[Layer]) -> bytes:
+def _build_config(
+    env: ImagesEnv, spec: CommitSpec, parent: ImageRecord, added: list[Layer]
+) -> bytes:
     created = to_api_time(env.clock.now_ns())
     step = History(
         created=created,
-        created_by=order.command,
-        author=order.author,
-        comment=order.comment,
+        created_by=spec.command,
+        author=spec.author,
+        comment=spec.comment,
         empty_layer=not added,
     )
-    before = read_config(env.blobs.read(parent.id))
+    parent_config = read_config(env.blobs.read(parent.id))
     return encode_config(
         ImageConfigFile(
             created=created,
-            author=order.author,
-            comment=order.comment,
-            architecture=before.architecture,
-            variant=before.variant,
-            os=before.os,
-            os_version=before.os_version,
-            config=_portable(order.config),
+            author=spec.author,
+            comment=spec.comment,
+            architecture=parent_config.architecture,
+            variant=parent_config.variant,
+            os=parent_config.os,
+            os_version=parent_config.os_version,
+            config=_without_container_fields(spec.config),
             rootfs=ConfigRootFS([*parent.diff_ids, *(layer.diff_id for layer in added)]),
-            history=[*before.history, step],
+            history=[*parent_config.history, step],
         )
     )
 
 
-def _portable(config: ContainerConfig) -> ContainerConfig:
-    """Remove settings that belong to the container alone."""
+def _without_container_fields(config: ContainerConfig) -> ContainerConfig:
+    """Remove settings that apply only to the container."""
     return replace(
         config,
         Hostname="", Domainname="", Image="", AttachStdin=False, AttachStdout=False,

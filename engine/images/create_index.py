@@ -1,4 +1,4 @@
-"""Make an index of images, as registries and clients get it."""
+"""Create a multi-platform OCI image index."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from engine.images.register import single_chunk
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PlatformImage:
-    """An image for a platform, and the manifests that accompany it: see `store_attestation`.
+    """An image for one platform, and its attestation manifests: see `store_attestation`.
 
     The index lists the image's layers as they are stored.
     """
@@ -32,71 +32,73 @@ class PlatformImage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class IndexSpec:
-    """The images of an index; `image` is the id of the one that this machine runs."""
+    """The images of an index; `image` is the id of the image for this host's platform."""
 
     image: str
     parts: Sequence[PlatformImage]
     annotations: Mapping[str, str] = field(default_factory=dict)
 
 
-async def create_index(env: ImagesEnv, order: IndexSpec, held: ExitStack) -> IndexRecord:
-    """Store the documents of an index; `held` keeps all its blobs from being removed.
+async def create_index(env: ImagesEnv, spec: IndexSpec, holds: ExitStack) -> IndexRecord:
+    """Store the documents of an index; `holds` keeps all its blobs from being removed.
 
     Errors:  NoSpaceLeft, Internal.
     """
     entries = [
-        await store_image_entry(env, part.image, part.platform, held) for part in order.parts
+        await store_image_entry(env, part.image, part.platform, holds) for part in spec.parts
     ]
-    entries += [attestation for part in order.parts for attestation in part.attestations]
-    return await store_index(env, order.image, entries, held, order.annotations)
+    entries += [attestation for part in spec.parts for attestation in part.attestations]
+    return await store_index(env, spec.image, entries, holds, spec.annotations)
 
 
 async def store_index(
     env: ImagesEnv,
     image: str,
     entries: Sequence[IndexEntry],
-    held: ExitStack,
+    holds: ExitStack,
     annotations: Mapping[str, str] | None = None,
 ) -> IndexRecord:
-    """Store an index of manifests that are here. Errors: NoSpaceLeft, Internal."""
+    """Store an index of stored manifests. Errors: NoSpaceLeft, Internal."""
     document = encode_index([entry.descriptor for entry in entries], annotations or {})
-    await store_document(env, document, held)
+    await store_document(env, document, holds)
     descriptor = describe(document, OCI_INDEX)
     return IndexRecord(image=image, descriptor=descriptor, entries=list(entries))
 
 
 async def store_image_entry(
-    env: ImagesEnv, image: ImageRecord, platform: Platform, held: ExitStack
+    env: ImagesEnv, image: ImageRecord, platform: Platform, holds: ExitStack
 ) -> IndexEntry:
-    """Store an image's manifest, as an index lists it. Errors: NoSpaceLeft, Internal."""
-    found, document = manifest_of(env, image)
-    await store_document(env, document, held)
-    blobs = [found.digest, image.config_digest or image.id, *image.layer_digests]
-    held.enter_context(env.store.holding(blobs))
-    described = replace(found, platform=platform)
-    return IndexEntry(descriptor=described, blobs=blobs, image=image.id)
+    """Store an image's manifest; return its index entry. Errors: NoSpaceLeft, Internal."""
+    descriptor, document = manifest_of(env, image)
+    await store_document(env, document, holds)
+    blobs = [descriptor.digest, image.config_digest or image.id, *image.layer_digests]
+    holds.enter_context(env.store.holding(blobs))
+    with_platform = replace(descriptor, platform=platform)
+    return IndexEntry(descriptor=with_platform, blobs=blobs, image=image.id)
 
 
 async def store_attestation(
-    env: ImagesEnv, image: Descriptor, manifest: Manifest, held: ExitStack
+    env: ImagesEnv, image: Descriptor, manifest: Manifest, holds: ExitStack
 ) -> IndexEntry:
-    """Store a manifest of attestations, as an index lists it beside the image that they speak of.
+    """Store an attestation manifest; return its index entry, which refers to the attested image.
 
-    `image` describes the image's manifest: `manifest_of(env, record)` has it. What the manifest
-    lists is in the store, and held by the caller.
+    `image` describes the image's manifest: see `manifest_of`. The blobs that `manifest` lists must
+    be in the store, and held by the caller.
     Errors:  NoSpaceLeft, Internal.
     """
     document = encode_manifest(manifest)
-    await store_document(env, document, held)
-    found = describe(document, manifest.mediaType or OCI_MANIFEST)
-    listed = [manifest.config.digest, *(layer.digest for layer in manifest.layers)]
-    return IndexEntry(descriptor=as_attestation(found, image), blobs=[found.digest, *listed])
+    await store_document(env, document, holds)
+    descriptor = describe(document, manifest.mediaType or OCI_MANIFEST)
+    referenced = [manifest.config.digest, *(layer.digest for layer in manifest.layers)]
+    return IndexEntry(
+        descriptor=as_attestation(descriptor, image), blobs=[descriptor.digest, *referenced]
+    )
 
 
-async def store_document(env: ImagesEnv, document: bytes, held: ExitStack) -> str:
-    """Store a small blob, kept from being removed by `held`; return its digest."""
+async def store_document(env: ImagesEnv, document: bytes, holds: ExitStack) -> str:
+    """Store a small blob, kept from being removed by `holds`; return its digest."""
     digest = digest_of(document)
-    held.enter_context(env.store.holding([digest]))
-    env.store.indexes.loose.add(digest)
+    holds.enter_context(env.store.holding([digest]))
+    env.store.indexes.gc_candidates.add(digest)
     await env.blobs.ingest(single_chunk(document), digest)
     return digest

@@ -1,4 +1,4 @@
-"""Credentials that come with a request."""
+"""Parse the registry credentials of a request."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ log = structlog.get_logger(__name__)
 def parse_credentials(header: str) -> AuthConfig | None:
     """Parse an X-Registry-Auth header; return None if it is empty or malformed.
 
-    Docker ignores malformed headers too, and programs rely on it; public images need none.
+    Docker ignores malformed headers too, and clients rely on it; public images need none.
     """
     try:
         return auth_from_header(header)

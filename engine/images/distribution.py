@@ -16,9 +16,9 @@ from engine.core.images.registry_errors import RegistryUnreachable
 from engine.images.env import ImagesEnv
 
 TIMEOUT_S = 20.0
-"""Time limit for all answers of the registry: `docker service create` waits for them first.
+"""Timeout for all responses of the registry: `docker service create` waits for them first.
 
-Docker gives the first answer 15 seconds.
+Docker gives the first response 15 seconds.
 """
 
 
@@ -48,11 +48,11 @@ async def inspect_distribution(
 async def _inspect(
     env: ImagesEnv, reference: Reference, auth: AuthConfig | None
 ) -> DistributionInspect:
-    found = await env.registry.manifest(reference, auth)
-    manifest = read_manifest(found.document)
-    check_type(reference.familiar, found.media_type, manifest)
-    media_type = found.media_type or manifest.mediaType
-    descriptor = Descriptor(mediaType=media_type, digest=found.digest, size=len(found.document))
+    fetched = await env.registry.manifest(reference, auth)
+    manifest = read_manifest(fetched.document)
+    check_type(reference.familiar, fetched.media_type, manifest)
+    media_type = fetched.media_type or manifest.mediaType
+    descriptor = Descriptor(mediaType=media_type, digest=fetched.digest, size=len(fetched.document))
     if isinstance(manifest, ImageIndex):
         platforms = [entry.platform for entry in manifest.manifests if entry.platform is not None]
     elif is_config(manifest.config.mediaType) and manifest.config.size <= MAX_CONFIG_BYTES:

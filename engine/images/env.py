@@ -1,4 +1,4 @@
-"""The environment of the verbs on images."""
+"""The environment of operations on images."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ class ImageUse:
 
 @dataclass(frozen=True, slots=True)
 class ImagesEnv:
-    """The ports of the image verbs; `uses` returns the containers' uses of images.
+    """The dependencies of image operations.
 
-    It returns the same object while nothing has changed.
-    `platform` is the machine's own, in the names of image platforms (amd64).
+    `uses` returns the containers' uses of images, as the same object while nothing has changed.
+    `platform` is the host's, in OCI spelling (amd64).
     """
 
     settings: LiveSettings

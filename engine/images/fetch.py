@@ -26,7 +26,7 @@ async def fetch_layer(
 ) -> Layer:
     """Return the layer, unpacked; its blob is in the store.
 
-    Errors:  InvalidArgument (wrong digest), and what the registry and the unpacking raise.
+    Errors:  InvalidArgument (wrong digest), and errors of the registry and the snapshotter.
     """
     item = short_id(plan.blob.digest)
     if not env.blobs.has(plan.blob.digest) or env.blobs.size(plan.blob.digest) < plan.blob.size:
@@ -34,11 +34,11 @@ async def fetch_layer(
         await env.transfers.share(plan.blob.digest, _download(env, reference, plan.blob, auth), bar)
     progress.report_step("Download complete", item)
 
-    def extracting(count: int) -> None:
+    def report_extracting(count: int) -> None:
         progress.report_bytes("Extracting", item, count, plan.blob.size)
 
     blob = LayerBlob(plan.blob.digest, plan.diff_id)
-    layer = await unpack_layer(env, plan.parent, blob, extracting)
+    layer = await unpack_layer(env, plan.parent, blob, report_extracting)
     progress.report_step("Pull complete", item)
     return layer
 
@@ -48,8 +48,8 @@ def _download(
 ) -> Callable[[ReportBytes], Awaitable[None]]:
     """Return the work of one transfer.
 
-    A resumed download with a wrong digest is repeated once from its beginning: the part from an
-    earlier one may have been damaged.
+    A resumed download with a wrong digest is retried once from the start: the earlier partial
+    download may have been damaged.
     """
 
     async def work(report: ReportBytes) -> None:

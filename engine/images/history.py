@@ -16,20 +16,20 @@ _SECOND_NS = 1_000_000_000
 
 
 def history(env: ImagesEnv, ref: str, platform: Platform | None = None) -> list[ImageHistoryItem]:
-    """Return the steps, the last first; only the last has an id.
+    """Return the history entries, newest first; only the newest has an id.
 
-    Errors:  NoSuchImage; NotFound when it is for another platform than asked for.
+    Errors:  NoSuchImage; NotFound when it is for another platform than requested.
     """
     image = choose_image(env, ref, *filter(None, [platform]))
     config = read_config(env.blobs.read(image.id))
-    sizes = iter([_size(env, chain) for chain in image.chain_ids])
+    sizes = iter([_layer_size(env, chain) for chain in image.chain_ids])
     rows = [_row(step, next(sizes, 0)) if not step.empty_layer else _row(step, 0)
             for step in config.history]  # fmt: skip
     rows += [_row(History(created=config.created), size) for size in sizes]
     rows.reverse()
     if not rows:
         rows = [_row(History(created=config.created), 0)]
-    return [_head(env, image, rows[0]), *rows[1:]]
+    return [_with_id_and_tags(env, image, rows[0]), *rows[1:]]
 
 
 def _row(step: History, size: int) -> ImageHistoryItem:
@@ -43,7 +43,9 @@ def _row(step: History, size: int) -> ImageHistoryItem:
     )
 
 
-def _head(env: ImagesEnv, image: ImageRecord, row: ImageHistoryItem) -> ImageHistoryItem:
+def _with_id_and_tags(
+    env: ImagesEnv, image: ImageRecord, row: ImageHistoryItem
+) -> ImageHistoryItem:
     names = [parse_normalized(reference) for reference in env.store.references(image.id)]
     tags = [name.familiar for name in names if name.tag]
     return ImageHistoryItem(
@@ -52,6 +54,6 @@ def _head(env: ImagesEnv, image: ImageRecord, row: ImageHistoryItem) -> ImageHis
     )  # fmt: skip
 
 
-def _size(env: ImagesEnv, chain: str) -> int:
+def _layer_size(env: ImagesEnv, chain: str) -> int:
     layer = env.store.layer(chain)
     return layer.size if layer else 0

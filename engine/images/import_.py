@@ -1,4 +1,4 @@
-"""Create an image from a root file system's tar."""
+"""Import an image from a rootfs tar."""
 
 from __future__ import annotations
 
@@ -34,34 +34,34 @@ class ImportSpec:
 
 
 def check_source(text: str) -> None:
-    """Refuse all sources but `-`, the request's own content.
+    """Reject every source except `-`, the request body.
 
-    Errors:  Unsupported for the address of a tar, InvalidArgument for other words.
+    Errors:  Unsupported for a URL, InvalidArgument for anything else.
     """
     if text == "-":
         return
     try:
         parts = urlsplit(text if "://" in text else f"http://{text}")
-        is_address = parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0
+        is_url = parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0
     except ValueError:
-        is_address = False
-    if not is_address or not text.isprintable() or " " in text or _BAD_ESCAPE.search(text):
+        is_url = False
+    if not is_url or not text.isprintable() or " " in text or _BAD_ESCAPE.search(text):
         raise InvalidArgument(f"invalid source {text[:200]!r}: it is neither - nor an http address")
     raise Unsupported("importing from a URL is not supported: fetch the tar and send it as -")
 
 
 async def import_image(
-    env: ImagesEnv, chunks: AsyncIterator[bytes], order: ImportSpec
+    env: ImagesEnv, chunks: AsyncIterator[bytes], spec: ImportSpec
 ) -> ImageRecord:
     """Import a tar (plain, gzip, bzip2, xz or zstd) as a one-layer image.
 
     Errors:  InvalidArgument (tar, name, changes), Internal (disk).
     """
-    reference = _reference(order)
-    config = order.apply_changes(ContainerConfig())
+    reference = _reference(spec)
+    config = spec.apply_changes(ContainerConfig())
 
     digest, _ = await env.blobs.ingest_plain(chunks)
-    document = _document(env, order, config, digest)
+    document = _build_config(env, spec, config, digest)
     config_digest = ""
     try:
         with env.store.holding([digest]):
@@ -75,14 +75,14 @@ async def import_image(
     return image
 
 
-def _reference(order: ImportSpec) -> list[str]:
-    return [str(new_name(order.repository, order.tag))] if order.repository else []
+def _reference(spec: ImportSpec) -> list[str]:
+    return [str(new_name(spec.repository, spec.tag))] if spec.repository else []
 
 
-def _document(env: ImagesEnv, order: ImportSpec, config: ContainerConfig, diff_id: str) -> bytes:
+def _build_config(env: ImagesEnv, spec: ImportSpec, config: ContainerConfig, diff_id: str) -> bytes:
     created = to_api_time(env.clock.now_ns())
-    comment = order.message or "Imported from -"
-    platform = order.platform or env.platform
+    comment = spec.message or "Imported from -"
+    platform = spec.platform or env.platform
     return encode_config(
         ImageConfigFile(
             created=created,

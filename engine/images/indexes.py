@@ -1,4 +1,4 @@
-"""Indexes in memory, by the references that name them."""
+"""Image indexes in memory, keyed by reference."""
 
 from __future__ import annotations
 
@@ -8,27 +8,27 @@ from engine.images.record import IndexRecord
 
 
 class Indexes:
-    """Each reference names at most one index, besides its image.
+    """Maps references to indexes. A reference points to an image, and optionally to an index.
 
-    An image that an index lists needs no name of its own: it is kept while the index has one.
-    `loose` are blobs that indexes are to need, or needed once: `release` deletes the unused.
+    An image that an index lists needs no reference of its own: it is kept while the index has one.
+    `gc_candidates` are blobs of new or former indexes, which `release` deletes if they are unused.
     """
 
     def __init__(self) -> None:
         self._by_name: dict[str, IndexRecord] = {}
         self._names_of: dict[str, set[str]] = {}
-        self.loose: set[str] = set()
+        self.gc_candidates: set[str] = set()
 
     def of(self, name: str) -> IndexRecord | None:
         """Return the index that a full reference names."""
         return self._by_name.get(name)
 
     def all(self) -> Mapping[str, IndexRecord]:
-        """Return every index by full reference; not to be changed."""
+        """Return every index by full reference. Callers must not modify the mapping."""
         return self._by_name
 
-    def listing(self, image_id: str) -> Collection[str]:
-        """Return the references whose indexes list an image, but not those that name it itself."""
+    def references_listing(self, image_id: str) -> Collection[str]:
+        """Return the references whose index lists an image, except direct references to it."""
         return [
             name
             for name in self._names_of.get(image_id, ())
@@ -37,12 +37,14 @@ class Indexes:
 
     def listed_only_by(self, names: Iterable[str]) -> list[str]:
         """Return the images that are listed by indexes of these references and by no others."""
-        gone = set(names)
-        images = (image for name in gone if name in self._by_name for image in self._images(name))
+        removed = set(names)
+        images = (
+            image for name in removed if name in self._by_name for image in self._images(name)
+        )
         return [
             image_id
             for image_id in dict.fromkeys(images)
-            if gone.issuperset(self.listing(image_id))
+            if removed.issuperset(self.references_listing(image_id))
         ]
 
     def digests(self) -> set[str]:
@@ -50,14 +52,14 @@ class Indexes:
         return {digest for index in self._by_name.values() for digest in index.blobs}
 
     def put(self, name: str, index: IndexRecord | None) -> None:
-        """Let a reference name an index, or none."""
+        """Point a reference to an index, or to none."""
         before = self._by_name.pop(name, None)
         for image_id in before.images if before else ():
             names = self._names_of[image_id]
             names.discard(name)
             if not names:
                 del self._names_of[image_id]
-        self.loose.update(before.blobs if before else ())
+        self.gc_candidates.update(before.blobs if before else ())
         if index is not None:
             self._by_name[name] = index
             for image_id in index.images:

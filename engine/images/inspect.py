@@ -1,4 +1,4 @@
-"""Show everything about one image."""
+"""Inspect an image."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from api.types.containers import ContainerConfig, DriverData
 from api.types.images import FullImageConfig, ImageConfig, ImageInspect, ImageMetadata, RootFS
 from engine.core.images.manifest import Platform
 from engine.images.env import ImagesEnv
-from engine.images.manifests import summaries
+from engine.images.manifests import manifest_summaries
 from engine.images.record import ImageRecord
 from engine.images.select_platform import choose_image
 from process.times import to_api_time
@@ -33,11 +33,11 @@ def inspect(
 
     With `manifests`, its manifests are included, with the parts that exist here.
 
-    Errors:  NoSuchImage; NotFound when it is for another platform than asked for.
+    Errors:  NoSuchImage; NotFound when it is for another platform than requested.
     """
     image = choose_image(env, ref, *filter(None, [platform]))
     names = [parse_normalized(reference) for reference in env.store.references(image.id)]
-    old = version < _CONTAINER_BEFORE
+    is_old = version < _CONTAINER_BEFORE
     return ImageInspect(
         Id=image.id,
         RepoTags=[name.familiar for name in names if name.tag and not name.digest],
@@ -57,9 +57,9 @@ def inspect(
         Parent=parent_of(env, image) or ("" if version < _BUILDER_BEFORE else UNSET),
         DockerVersion="" if version < _BUILDER_BEFORE else UNSET,
         VirtualSize=image.size if version < _VIRTUAL_BEFORE else UNSET,
-        Container="" if old else UNSET,
-        ContainerConfig=ContainerConfig() if old else UNSET,
-        Manifests=summaries(env, image, env.store.index_of(ref)) if manifests else UNSET,
+        Container="" if is_old else UNSET,
+        ContainerConfig=ContainerConfig() if is_old else UNSET,
+        Manifests=manifest_summaries(env, image, env.store.index_of(ref)) if manifests else UNSET,
     )
 
 
@@ -73,23 +73,23 @@ def _config(
 ) -> ContainerConfig | ImageConfig | FullImageConfig:
     """Return the configuration with the fields of the OCI image spec and Docker's extension.
 
-    Clients before API 1.50 get the fields of containers too, those before 1.52 unset fields.
+    Clients before API 1.50 also get container fields; before 1.52 they also get unset fields.
     """
     if version < _SPEC_CONFIG_SINCE:
         return replace(config, OnBuild=config.OnBuild or None)
-    kept = {
+    fields = {
         name: value
         for name in ImageConfig.__struct_fields__
         if (value := getattr(config, name)) is not UNSET and value is not None
     }
-    return FullImageConfig(**kept) if version < _BUILDER_BEFORE else ImageConfig(**kept)
+    return FullImageConfig(**fields) if version < _BUILDER_BEFORE else ImageConfig(**fields)
 
 
 def _driver(env: ImagesEnv, image: ImageRecord) -> DriverData:
     """Return the paths of the layers: the top one as UpperDir, the others as LowerDir."""
     data = env.snapshotter.driver_data("", image.chain_ids)
     lower = data["LowerDir"].split(":") if image.chain_ids else []
-    shown = {"UpperDir": lower[0]} if lower else {}
+    paths = {"UpperDir": lower[0]} if lower else {}
     if lower[1:]:
-        shown["LowerDir"] = ":".join(lower[1:])
-    return DriverData("overlay2", shown)
+        paths["LowerDir"] = ":".join(lower[1:])
+    return DriverData("overlay2", paths)

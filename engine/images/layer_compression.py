@@ -1,7 +1,7 @@
-"""Choose one form for all layers of an image in an archive.
+"""Choose one compression for all layers of an image in an archive.
 
-Readers of manifest.json such as crane and syft look at the first layer, and take all layers for
-plain tar or all for gzip. The store keeps each layer as it arrived, so an image may have both, or
+Readers of manifest.json such as crane and syft inspect the first layer, and assume that all layers
+are plain tar, or all gzip. The store keeps each layer as it arrived, so an image may have both, or
 zstd.
 """
 
@@ -23,11 +23,11 @@ def layers_to_decompress(env: ImagesEnv, layers: Iterable[LayerBlob]) -> dict[st
     return {
         layer.digest: layer.diff_id
         for layer, kind in kinds.items()
-        if kind or has_foreign_compression(env, layer)
+        if kind or has_legacy_compression(env, layer)
     }
 
 
-def has_foreign_compression(env: ImagesEnv, layer: LayerBlob) -> bool:
-    """Return whether a layer is bzip2 or xz: `docker load` takes these, but no manifest does."""
+def has_legacy_compression(env: ImagesEnv, layer: LayerBlob) -> bool:
+    """Return whether a layer is bzip2 or xz: `docker load` accepts these, but OCI does not."""
     is_compressed = is_canonical(layer.digest) and layer.digest != layer.diff_id
     return is_compressed and not layer_compression(env, layer.digest)

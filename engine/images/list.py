@@ -21,7 +21,7 @@ from engine.core.images.image_filters import (
 )
 from engine.images.env import ImagesEnv
 from engine.images.inspect import parent_of
-from engine.images.manifests import summaries
+from engine.images.manifests import manifest_summaries
 from engine.images.record import ImageRecord
 
 COUNTS_CONTAINERS_SINCE = (1, 51)
@@ -29,12 +29,12 @@ _NONE_BEFORE = (1, 43)
 _VIRTUAL_BEFORE = (1, 44)
 _SECOND_NS = 1_000_000_000
 
-Wanted = Mapping[str, Collection[str]]
+FilterValues = Mapping[str, Collection[str]]
 
 
 def list_images(
     env: ImagesEnv,
-    wanted: Wanted,
+    filters: FilterValues,
     *,
     shared_size: bool = False,
     manifests: bool = False,
@@ -43,32 +43,34 @@ def list_images(
 ) -> list[ImageSummary]:
     """Return the images that the filters select, the newest first; read from memory.
 
-    Images that only indexes name are not among them: an index is shown as the image that this
-    machine runs of it.
+    Images that only an index refers to are omitted: an index is shown as its image for this host's
+    platform.
 
     Errors:  InvalidArgument (filter), NoSuchImage (before, since).
     """
-    check_keys(wanted)
-    dangling = wants_dangling(wanted)
-    before = min(_moments(env, wanted, "before"), default=None)
-    since = max(_moments(env, wanted, "since"), default=None)
-    until_ns = read_until(wanted, env.clock.now_ns())
+    check_keys(filters)
+    dangling = wants_dangling(filters)
+    before = min(_creation_times(env, filters, "before"), default=None)
+    since = max(_creation_times(env, filters, "since"), default=None)
+    until_ns = read_until(filters, env.clock.now_ns())
     counts = Counter(use.image_id for use in env.uses())
-    shared = _shared(env) if shared_size else None
+    shared = _shared_layer_sizes(env) if shared_size else None
     rows: list[tuple[int, ImageSummary]] = []
     for image in env.store.all():
         facts = ImageFacts(image.created, image.config.Labels or {})
         created = facts.created_ns
         if any(limit is not None and created >= limit for limit in (before, until_ns)):
             continue
-        if (since is not None and created <= since) or not matches_labels(facts, wanted):
+        if (since is not None and created <= since) or not matches_labels(facts, filters):
             continue
         references = env.store.references(image.id)
-        if not references and env.store.indexes.listing(image.id):
+        if not references and env.store.indexes.references_listing(image.id):
             continue
         names = [parse_normalized(reference) for reference in references]
-        kept = [name for name in names if matches_reference(name, wanted.get("reference", ()))]
-        if wanted.get("reference") and not kept:
+        matching_names = [
+            name for name in names if matches_reference(name, filters.get("reference", ()))
+        ]
+        if filters.get("reference") and not matching_names:
             continue
         if (dangling and any(name.tag for name in names)) or (dangling is False and not names):
             continue
@@ -77,11 +79,13 @@ def list_images(
         containers = sum(
             counts[image_id] for image_id in {image.id, *(index.images if index else ())}
         )
-        row = _row(image, kept, created, containers if counts_containers else -1, size, version)
+        row = _row(
+            image, matching_names, created, containers if counts_containers else -1, size, version
+        )
         if image.parent:
             row = replace(row, ParentId=parent_of(env, image))
         if manifests:
-            row = replace(row, Manifests=summaries(env, image, index))
+            row = replace(row, Manifests=manifest_summaries(env, image, index))
         rows.append((created, row))
     rows.sort(key=lambda row: (-row[0], row[1].Id))
     return [row for _, row in rows]
@@ -92,8 +96,8 @@ def cached_image_list(env: ImagesEnv, version: tuple[int, int]) -> bytes:
     counts = version >= COUNTS_CONTAINERS_SINCE
     key = ("listing", version < _NONE_BEFORE, version < _VIRTUAL_BEFORE, counts)
     uses = env.uses()
-    made_for, content = env.store.derived.get(key, (None, b""))
-    if made_for is not uses:
+    cached_uses, content = env.store.derived.get(key, (None, b""))
+    if cached_uses is not uses:
         content = (
             msgspec.json.encode(list_images(env, {}, counts_containers=counts, version=version))
             + b"\n"
@@ -127,22 +131,22 @@ def _row(
     )
 
 
-def _moments(env: ImagesEnv, wanted: Wanted, key: str) -> list[int]:
+def _creation_times(env: ImagesEnv, filters: FilterValues, key: str) -> list[int]:
     return [
-        ImageFacts(env.store.resolve(ref).created, {}).created_ns for ref in wanted.get(key, ())
+        ImageFacts(env.store.resolve(ref).created, {}).created_ns for ref in filters.get(key, ())
     ]
 
 
-def _shared(env: ImagesEnv) -> dict[str, int]:
+def _shared_layer_sizes(env: ImagesEnv) -> dict[str, int]:
     """Return the sizes of the layers that several images share, by chain id."""
     counts = Counter(chain for image in env.store.all() for chain in image.chain_ids)
-    return {chain: _size(env, chain) for chain in _several(counts)}
+    return {chain: _layer_size(env, chain) for chain in _shared_chains(counts)}
 
 
-def _several(counts: Counter[str]) -> Iterable[str]:
+def _shared_chains(counts: Counter[str]) -> Iterable[str]:
     return (chain for chain, count in counts.items() if count > 1)
 
 
-def _size(env: ImagesEnv, chain: str) -> int:
+def _layer_size(env: ImagesEnv, chain: str) -> int:
     layer = env.store.layer(chain)
     return layer.size if layer else 0

@@ -12,10 +12,10 @@ from engine.core.images.digest import blob_member
 from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import format_platform, matches_platform
-from engine.images.archive_plan import Planned, PlannedIndex, plan_archive
+from engine.images.archive_plan import PlannedImage, PlannedIndex, plan_archive
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
-from engine.images.layer_compression import has_foreign_compression
+from engine.images.layer_compression import has_legacy_compression
 from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
 from engine.images.register import LayerBlob, register_image, unpack_layers
@@ -57,20 +57,22 @@ async def load(
         await staging.discard()
 
 
-def _check_platform(staging: StagedArchive, planned: Planned, wanted: Platform | None) -> None:
-    """Refuse an image for another platform than requested. Errors: NotFound."""
+def _check_platform(
+    staging: StagedArchive, planned: PlannedImage, requested: Platform | None
+) -> None:
+    """Reject an image that does not match the requested platform. Errors: NotFound."""
     config = read_config(staging.read(planned.config, MAX_CONFIG_BYTES))
-    has = Platform(os=config.os, architecture=config.architecture, variant=config.variant)
-    if wanted is not None and not matches_platform(has, wanted):
+    actual = Platform(os=config.os, architecture=config.architecture, variant=config.variant)
+    if requested is not None and not matches_platform(actual, requested):
         name = planned.references[0] if planned.references else planned.config
         raise NotFound(
-            f"image {name} was found but its platform ({format_platform(has)}) does not match the "
-            f"specified platform ({format_platform(wanted)})"
+            f"image {name} was found but its platform ({format_platform(actual)}) does not "
+            f"match the specified platform ({format_platform(requested)})"
         )
 
 
 async def _load_image(
-    env: ImagesEnv, staging: StagedArchive, planned: Planned, progress: ProgressOutput
+    env: ImagesEnv, staging: StagedArchive, planned: PlannedImage, progress: ProgressOutput
 ) -> ImageRecord:
     config = read_config(staging.read(planned.config, MAX_CONFIG_BYTES))
     diff_ids = config.rootfs.diff_ids
@@ -89,15 +91,15 @@ async def _load_image(
     try:
         with env.store.holding([*digests, *diff_ids, *chains]):
             for name in members:
-                await staging.keep(name)
-            bars = _bars(staging, planned, diff_ids, progress)
+                await staging.commit(name)
+            bars = _progress_reporter(staging, planned, diff_ids, progress)
             layers = await unpack_layers(env, blobs, bars)
             image = await register_image(
                 env,
                 digests[0],
                 staging.digest(planned.manifest) if planned.manifest else "",
                 layers,
-                [await _pushable(env, blob) for blob in blobs],
+                [await _ensure_pushable(env, blob) for blob in blobs],
                 planned.references,
             )
     except BaseException:
@@ -107,9 +109,9 @@ async def _load_image(
     return image
 
 
-async def _pushable(env: ImagesEnv, blob: LayerBlob) -> str:
-    """Return the digest of a layer's blob in a form that registries know."""
-    if not has_foreign_compression(env, blob):
+async def _ensure_pushable(env: ImagesEnv, blob: LayerBlob) -> str:
+    """Decompress a layer that registries would not accept; return the digest of its blob."""
+    if not has_legacy_compression(env, blob):
         return blob.digest
     digest, _ = await env.blobs.ingest_plain(env.blobs.chunks(blob.digest))
     return digest
@@ -118,42 +120,42 @@ async def _pushable(env: ImagesEnv, blob: LayerBlob) -> str:
 async def _load_index(
     env: ImagesEnv,
     staging: StagedArchive,
-    planned: Planned,
+    planned: PlannedImage,
     index: PlannedIndex,
     progress: ProgressOutput,
 ) -> ImageRecord:
-    """Load all that an index lists, then give it its names. Return the image for this machine."""
+    """Load all entries of an index, then tag it. Return the image for this host's platform."""
     members = [blob_member(index.descriptor.digest)]
     members += [name for entry in index.entries for name in entry.members]
     digests = [staging.digest(name) for name in members]
     entries = []
     async with rollback_on_failure(env, digests):
         for name in members:
-            await staging.keep(name)
+            await staging.commit(name)
         for entry in index.entries:
             document, config, *layers = entry.members
             image_id = ""
             if entry.is_image:
-                alone = Planned(config, layers, (), document)
-                image_id = (await _load_image(env, staging, alone, progress)).id
+                planned_image = PlannedImage(config, layers, (), document)
+                image_id = (await _load_image(env, staging, planned_image, progress)).id
             blobs = [staging.digest(name) for name in entry.members]
             entries.append(IndexEntry(descriptor=entry.descriptor, blobs=blobs, image=image_id))
-        main = next(
+        native_id = next(
             entry.image for entry in entries if entry.blobs[0] == staging.digest(planned.manifest)
         )
-        record = IndexRecord(image=main, descriptor=index.descriptor, entries=entries)
+        record = IndexRecord(image=native_id, descriptor=index.descriptor, entries=entries)
         return await tag_index(env, record, planned.references)
 
 
-def _bars(
-    staging: StagedArchive, planned: Planned, diff_ids: Sequence[str], progress: ProgressOutput
+def _progress_reporter(
+    staging: StagedArchive, planned: PlannedImage, diff_ids: Sequence[str], progress: ProgressOutput
 ) -> Callable[[int, int], None]:
     """Return a function that reports the bytes read of a layer, by its index."""
     sizes = [staging.size(name) for name in planned.layers]
     names = [short_id(diff_id) for diff_id in diff_ids]
 
-    def move(index: int, count: int) -> None:
+    def report(index: int, count: int) -> None:
         size = sizes[index]
         progress.report_bytes("Loading layer", names[index], min(count, size), size)
 
-    return move
+    return report

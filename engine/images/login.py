@@ -8,8 +8,8 @@ from engine.images.env import ImagesEnv
 
 
 async def login(env: ImagesEnv, auth: AuthConfig) -> AuthResponse:
-    """Return the registry's answer to the credentials, which are not stored.
+    """Return the registry's response to the credentials, which are not stored.
 
-    Errors:  LoginFailed (401), Internal (no answer).
+    Errors:  LoginFailed (401), Internal (no response).
     """
     return AuthResponse("Login Succeeded", await env.registry.login(expand_auth_field(auth)))

@@ -1,4 +1,4 @@
-"""The manifests of an image or an index, and which of their parts exist here."""
+"""The manifests of an image or an index, and their summaries for the API."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ def stored_manifest(env: ImagesEnv, image: ImageRecord) -> tuple[Descriptor, byt
     document = env.blobs.read(image.manifest_digest)
     manifest = read_manifest(document)
     # A load of an image that was pulled before replaces the layers' blobs.
-    listed = manifest.layers if isinstance(manifest, Manifest) else []
-    if [layer.digest for layer in listed] != image.layer_digests:
+    layers = manifest.layers if isinstance(manifest, Manifest) else []
+    if [layer.digest for layer in layers] != image.layer_digests:
         return None
     media_type = msgspec.json.decode(document).get("mediaType") or OCI_MANIFEST
     descriptor = Descriptor(mediaType=media_type, digest=image.manifest_digest, size=len(document))
@@ -74,7 +74,7 @@ def _descriptor(env: ImagesEnv, media_type: str, digest: str) -> Descriptor:
     return Descriptor(mediaType=media_type, digest=digest, size=env.blobs.size(digest))
 
 
-def summaries(
+def manifest_summaries(
     env: ImagesEnv, image: ImageRecord, index: IndexRecord | None
 ) -> list[ImageManifestSummary]:
     """Return a summary for each manifest of an index, or for the image's own."""
@@ -83,25 +83,25 @@ def summaries(
         blobs = {image.id, *image.layer_digests}
         content = len(document) + sum(env.blobs.size(digest) for digest in blobs)
         return [_image_summary(env, image, descriptor, content)]
-    found = []
+    summaries = []
     for entry in index.entries:
         content = sum(env.blobs.size(digest) for digest in {*entry.blobs})
-        listed = env.store.find(entry.image)
-        if listed is not None:
-            found.append(_image_summary(env, listed, entry.descriptor, content))
+        entry_image = env.store.find(entry.image)
+        if entry_image is not None:
+            summaries.append(_image_summary(env, entry_image, entry.descriptor, content))
             continue
-        of = attested_digest(entry.descriptor)
-        found.append(
+        subject = attested_digest(entry.descriptor)
+        summaries.append(
             ImageManifestSummary(
                 ID=entry.descriptor.digest,
                 Descriptor=entry.descriptor,
                 Available=True,
                 Size=ManifestSize(Total=content, Content=content),
-                Kind="attestation" if of else "unknown",
-                AttestationData=AttestationManifestData(of) if of else UNSET,
+                Kind="attestation" if subject else "unknown",
+                AttestationData=AttestationManifestData(subject) if subject else UNSET,
             )
         )
-    return found
+    return summaries
 
 
 def _image_summary(

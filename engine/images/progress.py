@@ -7,23 +7,23 @@ from typing import Protocol
 
 
 class ProgressOutput(Protocol):
-    """Receives progress reports; no method waits."""
+    """Receives progress reports; no method blocks."""
 
     def report_message(self, status: str, item: str = "") -> None:
         """Report a message, about `item` if given."""
 
     def report_step(self, status: str, item: str) -> None:
-        """Report the present step of a layer."""
+        """Report the current step of a layer."""
 
     def report_bytes(self, status: str, item: str, current: int, total: int) -> None:
         """Report the bytes done of a layer; total is 0 if unknown."""
 
     def report_aux(self, value: object) -> None:
-        """Report a value for programs."""
+        """Report a machine-readable value (Docker's `aux`)."""
 
 
 class _NullProgress:
-    """Fulfils `ProgressOutput` for callers that only need the result."""
+    """Implements `ProgressOutput` for callers that only need the result."""
 
     def report_message(self, status: str, item: str = "") -> None:
         """Do nothing."""
@@ -54,11 +54,11 @@ class ProgressBar:
     verb: str
     last: str = ""
 
-    def queued(self) -> None:
+    def on_queued(self) -> None:
         """Report that the transfer waits for a free slot."""
         self.progress.report_step("Waiting", self.item)
 
-    def moved(self, current: int) -> None:
+    def on_progress(self, current: int) -> None:
         """Report the bytes transferred so far."""
         self.progress.report_bytes(self.verb, self.item, current, self.total)
         if self.last and current == self.total:

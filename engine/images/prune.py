@@ -17,43 +17,43 @@ from engine.images.env import ImagesEnv
 from engine.images.release import release
 from engine.images.remove import delete_image
 
-_KNOWN = {"dangling", "until", "label", "label!"}
+_FILTERS = {"dangling", "until", "label", "label!"}
 
 
-async def prune(env: ImagesEnv, wanted: Mapping[str, Collection[str]]) -> ImagesPruneReport:
-    """Delete unused images: untagged ones, with dangling=false all.
+async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> ImagesPruneReport:
+    """Delete unused images: only untagged images, or all with dangling=false.
 
     Errors:  InvalidArgument for an unknown filter.
     """
-    check_keys(wanted, _KNOWN)
-    until_ns = read_until(wanted, env.clock.now_ns())
-    everything = wants_dangling(wanted) is False
-    used = _used(env)
-    done: list[ImageDeleteItem] = []
+    check_keys(filters, _FILTERS)
+    until_ns = read_until(filters, env.clock.now_ns())
+    prune_all = wants_dangling(filters) is False
+    used = _used_images(env)
+    deleted: list[ImageDeleteItem] = []
     reclaimed = 0
     for image in env.store.all():
-        if env.store.find(image.id) is None or env.store.indexes.listing(image.id):
+        if env.store.find(image.id) is None or env.store.indexes.references_listing(image.id):
             continue  # deleted with an index, or kept by one
         names = [parse_normalized(reference) for reference in env.store.references(image.id)]
         is_dangling = not any(name.tag for name in names)
         facts = ImageFacts(image.created, image.config.Labels or {})
-        if image.id in used or env.store.is_held(image.id) or not (is_dangling or everything):
+        if image.id in used or env.store.is_held(image.id) or not (is_dangling or prune_all):
             continue
-        is_young = until_ns is not None and facts.created_ns >= until_ns
-        if is_young or not matches_labels(facts, wanted):
+        is_too_new = until_ns is not None and facts.created_ns >= until_ns
+        if is_too_new or not matches_labels(facts, filters):
             continue
         sizes = {layer.chain_id: layer.size for layer in env.store.layer_records()}
         items = [ImageDeleteItem(Untagged=name.familiar) for name in names]
         items += await delete_image(env, image, len(names))
         reclaimed += sum(sizes.get(item.Deleted, 0) for item in items)
-        done += items
+        deleted += items
     await release(env, [], [])
     env.events.publish("image", "prune", "", {"reclaimed": str(reclaimed)})
-    return ImagesPruneReport(done or None, reclaimed)
+    return ImagesPruneReport(deleted or None, reclaimed)
 
 
-def _used(env: ImagesEnv) -> set[str]:
-    """Return the images of containers, and those that are named together with one of them."""
+def _used_images(env: ImagesEnv) -> set[str]:
+    """Return the images of containers, and the tagged images of the indexes that list them."""
     used = {use.image_id for use in env.uses()}
     indexes = env.store.indexes.all().values()
     return used | {index.image for index in indexes if not used.isdisjoint(index.images)}

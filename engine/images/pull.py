@@ -38,30 +38,30 @@ from process.error_groups import single
 class PlatformMismatch(NotFound):
     """The image is for another platform than requested."""
 
-    def __init__(self, reference: Reference, wanted: Platform, actual: Platform) -> None:
+    def __init__(self, reference: Reference, requested: Platform, actual: Platform) -> None:
         super().__init__(
             f"image with reference {reference.familiar} was found but does not match the "
-            f"specified platform: wanted {format_platform(wanted)}, actual: "
+            f"specified platform: wanted {format_platform(requested)}, actual: "
             f"{format_platform(actual)}"
         )
 
 
 @dataclass(frozen=True, slots=True)
-class _Request:
-    """A requested pull; `platform` "" means this machine's.
+class _PullRequest:
+    """A requested pull; `platform` "" means the host's.
 
     `keeps_others`: images that the name has for other platforms stay, in an index with the new one.
     """
 
     platform: str
-    wanted: Platform
+    requested: Platform
     auth: AuthConfig | None
     keeps_others: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class _Found:
-    """An image in the registry: the manifest for our platform, and its bytes."""
+class _ResolvedImage:
+    """An image in the registry: the manifest for the platform, its bytes, and its config."""
 
     manifest: Manifest
     digest: str
@@ -86,31 +86,38 @@ async def pull(
     platforms stay, in an index with the pulled one.
     Errors:  InvalidArgument, NotFound, Internal (registry unreachable or refusing).
     """
-    named = pull_reference(reference, tag)
-    request = _Request(platform, parse_platform(platform, env.platform), auth, keeps_others)
-    if named.tag or named.digest:
-        references = [named]
+    base_reference = pull_reference(reference, tag)
+    request = _PullRequest(platform, parse_platform(platform, env.platform), auth, keeps_others)
+    if base_reference.tag or base_reference.digest:
+        references = [base_reference]
     else:
-        references = [named.with_tag(tag_name) for tag_name in await env.registry.tags(named, auth)]
+        references = [
+            base_reference.with_tag(tag_name)
+            for tag_name in await env.registry.tags(base_reference, auth)
+        ]
     if not references:
-        raise NotFound(f"repository {named.familiar_name} has no tags")
+        raise NotFound(f"repository {base_reference.familiar_name} has no tags")
     first = await env.registry.manifest(references[0], auth)
     return await _pull_all(env, references, first, request, progress)
 
 
 def pull_reference(reference: str, tag: str) -> Reference:
     """Return the reference that fromImage and tag form together. Errors: InvalidReference."""
-    named = check_new(parse_normalized(reference.removesuffix(":")))
+    base_reference = check_new(parse_normalized(reference.removesuffix(":")))
     if not tag:
-        return named
-    return named.bare().with_digest(tag) if is_digest(tag) else named.bare().with_tag(tag)
+        return base_reference
+    return (
+        base_reference.bare().with_digest(tag)
+        if is_digest(tag)
+        else base_reference.bare().with_tag(tag)
+    )
 
 
 async def _pull_all(
     env: ImagesEnv,
     references: list[Reference],
     first: FetchedManifest,
-    request: _Request,
+    request: _PullRequest,
     progress: ProgressOutput,
 ) -> list[ImageRecord]:
     records: list[ImageRecord] = []
@@ -119,14 +126,14 @@ async def _pull_all(
     for reference in references:
         progress.report_message(f"Pulling from {reference.path}", reference.digest or reference.tag)
         fetched = fetched or await env.registry.manifest(reference, request.auth)
-        record, is_other = await _pull_one(env, reference, fetched, request, progress)
+        record, has_changed = await _pull_one(env, reference, fetched, request, progress)
         records.append(record)
-        is_newer |= is_other
+        is_newer |= has_changed
         progress.report_message(f"Digest: {fetched.digest}")
         fetched = None
     name = references[0].familiar if len(references) == 1 else references[0].familiar_name
-    words = "Downloaded newer image for" if is_newer else "Image is up to date for"
-    progress.report_message(f"Status: {words} {name}")
+    status = "Downloaded newer image for" if is_newer else "Image is up to date for"
+    progress.report_message(f"Status: {status} {name}")
     return records
 
 
@@ -134,16 +141,16 @@ async def _pull_one(
     env: ImagesEnv,
     reference: Reference,
     fetched: FetchedManifest,
-    request: _Request,
+    request: _PullRequest,
     progress: ProgressOutput,
 ) -> tuple[ImageRecord, bool]:
     """Pull one image; return whether the reference named another image, or none, before."""
-    found = await _find(env, reference, fetched, request)
-    manifest = found.manifest
-    config = read_config(found.config)
+    resolved = await _resolve(env, reference, fetched, request)
+    manifest = resolved.manifest
+    config = read_config(resolved.config)
     actual = Platform(os=config.os, architecture=config.architecture, variant=config.variant)
-    if request.platform and not matches_platform(actual, request.wanted):
-        raise PlatformMismatch(reference, request.wanted, actual)
+    if request.platform and not matches_platform(actual, request.requested):
+        raise PlatformMismatch(reference, request.requested, actual)
     plans = plan_layers(
         manifest,
         config.rootfs.diff_ids,
@@ -154,7 +161,7 @@ async def _pull_one(
     if reference.tag and not reference.digest:
         names.append(str(reference))
     before = env.store.target(names[-1])
-    record = await _bring(env, reference, found, plans, names, request, progress)
+    record = await _fetch_image(env, reference, resolved, plans, names, request, progress)
     env.events.publish(
         "image",
         "pull",
@@ -164,13 +171,13 @@ async def _pull_one(
     return record, before != record.id
 
 
-async def _bring(
+async def _fetch_image(
     env: ImagesEnv,
     reference: Reference,
-    found: _Found,
+    resolved: _ResolvedImage,
     plans: list[LayerPlan],
     names: list[str],
-    request: _Request,
+    request: _PullRequest,
     progress: ProgressOutput,
 ) -> ImageRecord:
     """Fetch the missing blobs, and register the image.
@@ -178,17 +185,21 @@ async def _bring(
     A failure leaves no new unpacked layers. Complete blobs are kept for the next attempt, unless
     the registry sent wrong data or the disk is full.
     """
-    config_digest = found.manifest.config.digest
-    blobs = [found.digest, config_digest, *(plan.blob.digest for plan in plans)]
+    config_digest = resolved.manifest.config.digest
+    blobs = [resolved.digest, config_digest, *(plan.blob.digest for plan in plans)]
     chains = [plan.chain_id for plan in plans]
     try:
         with env.store.holding([*blobs, *chains]):
-            sources = _sources(env, plans)
+            sources = _layer_blob_digests(env, plans)
             layers = await _fetch_layers(env, reference, plans, sources, request, progress)
-            await env.blobs.ingest(single_chunk(found.config), config_digest, len(found.config))
-            await env.blobs.ingest(single_chunk(found.document), found.digest, len(found.document))
-            is_same = sources == [plan.blob.digest for plan in plans]
-            manifest_digest = found.digest if is_same else ""
+            await env.blobs.ingest(
+                single_chunk(resolved.config), config_digest, len(resolved.config)
+            )
+            await env.blobs.ingest(
+                single_chunk(resolved.document), resolved.digest, len(resolved.document)
+            )
+            matches_manifest = sources == [plan.blob.digest for plan in plans]
+            manifest_digest = resolved.digest if matches_manifest else ""
             if request.keeps_others:
                 async with rollback_on_failure(env):
                     image = await register_image(
@@ -197,20 +208,20 @@ async def _bring(
                     return await add_platform(env, image, names)
             return await register_image(env, config_digest, manifest_digest, layers, sources, names)
     except BaseException as error:
-        is_lost = isinstance(error, InvalidArgument | NoSpaceLeft)
-        await release(env, blobs if is_lost else [], chains)
+        discard_blobs = isinstance(error, InvalidArgument | NoSpaceLeft)
+        await release(env, blobs if discard_blobs else [], chains)
         raise
 
 
-async def _find(
-    env: ImagesEnv, reference: Reference, fetched: FetchedManifest, request: _Request
-) -> _Found:
+async def _resolve(
+    env: ImagesEnv, reference: Reference, fetched: FetchedManifest, request: _PullRequest
+) -> _ResolvedImage:
     """Resolve a name to the manifest and the configuration for a platform."""
     manifest = read_manifest(fetched.document)
     check_type(reference.familiar, fetched.media_type, manifest)
     digest, document = fetched.digest, fetched.document
     if isinstance(manifest, ImageIndex):
-        entry = choose_manifest(manifest, request.wanted)
+        entry = choose_manifest(manifest, request.requested)
         inner = await env.registry.manifest(
             reference.bare().with_digest(entry.digest), request.auth
         )
@@ -220,13 +231,13 @@ async def _find(
             raise InvalidArgument(f"{entry.digest} is not what the manifest list promised")
         digest, document = inner.digest, inner.document
     check_image(manifest)
-    return _Found(
-        manifest, digest, document, await _config(env, reference, manifest.config, request)
+    return _ResolvedImage(
+        manifest, digest, document, await _fetch_config(env, reference, manifest.config, request)
     )
 
 
-async def _config(
-    env: ImagesEnv, reference: Reference, blob: Descriptor, request: _Request
+async def _fetch_config(
+    env: ImagesEnv, reference: Reference, blob: Descriptor, request: _PullRequest
 ) -> bytes:
     """Return the configuration, from the store if possible. Errors: InvalidArgument (digest)."""
     if blob.size > MAX_CONFIG_BYTES:
@@ -239,20 +250,20 @@ async def _config(
     return document
 
 
-def _sources(env: ImagesEnv, plans: list[LayerPlan]) -> list[str]:
+def _layer_blob_digests(env: ImagesEnv, plans: list[LayerPlan]) -> list[str]:
     """Return the blob that is stored for each layer.
 
-    An unpacked layer may have come as another blob (by load, or compressed otherwise): that blob
-    is used then, and nothing is downloaded.
+    An unpacked layer may be stored as another blob (loaded, or compressed differently): that
+    blob is used then, and nothing is downloaded.
     """
-    wanted = {plan.chain_id for plan in plans if plan.unpacked and not plan.fetched}
-    here = {
+    reusable = {plan.chain_id for plan in plans if plan.unpacked and not plan.fetched}
+    stored = {
         chain: image.layer_digests[index]
         for image in env.store.all()
         for index, chain in enumerate(image.chain_ids)
-        if chain in wanted and env.blobs.has(image.layer_digests[index])
+        if chain in reusable and env.blobs.has(image.layer_digests[index])
     }
-    return [here.get(plan.chain_id, plan.blob.digest) for plan in plans]
+    return [stored.get(plan.chain_id, plan.blob.digest) for plan in plans]
 
 
 async def _fetch_layers(
@@ -260,16 +271,16 @@ async def _fetch_layers(
     reference: Reference,
     plans: list[LayerPlan],
     sources: list[str],
-    request: _Request,
+    request: _PullRequest,
     progress: ProgressOutput,
 ) -> list[Layer]:
     """Return all layers, unpacked; missing ones are fetched in parallel."""
     layers: dict[int, Layer] = {}
     missing: list[int] = []
     for index, plan in enumerate(plans):
-        known = env.store.layer(plan.chain_id)
-        if plan.unpacked and known is not None and env.blobs.has(sources[index]):
-            layers[index] = Layer(known.diff_id, known.chain_id, known.size)
+        record = env.store.layer(plan.chain_id)
+        if plan.unpacked and record is not None and env.blobs.has(sources[index]):
+            layers[index] = Layer(record.diff_id, record.chain_id, record.size)
             progress.report_step("Already exists", short_id(plan.blob.digest))
         else:
             progress.report_step("Pulling fs layer", short_id(plan.blob.digest))

@@ -20,7 +20,7 @@ from engine.core.images.manifest import (
 )
 from engine.core.images.platform import format_platform
 from engine.core.images.push_plan import build_manifest, encode_manifest, names_of
-from engine.images.attested_tag import attested_tag
+from engine.images.attested_tag import fetch_attested_index
 from engine.images.env import ImagesEnv
 from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.images.push_index import push_index
@@ -53,8 +53,8 @@ class NoSuchTag(NotFound):
 
 
 ManifestHook = Callable[[PushTarget, bytes, str], Awaitable[tuple[bytes, str]]]
-"""Gets the manifest of an image whose blobs are pushed, and its media type. Pushes what goes with
-it, and returns the same of what the tag is to name instead."""
+"""Called with an image's manifest and its media type, after the blobs are pushed. It may push more,
+and returns the document and the media type that the tag should point to instead."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,8 +67,8 @@ class PushResult:
 
 
 @dataclass(frozen=True, slots=True)
-class _Source:
-    """An image's original manifest, if its blobs are still those that it lists."""
+class _OriginalManifest:
+    """An image's original manifest, if it still lists the stored blobs."""
 
     manifest: Manifest | None = None
     document: bytes = b""
@@ -87,48 +87,50 @@ async def push(
 
     Errors:  InvalidArgument, NotFound, Internal (registry unreachable or refusing).
     """
-    named = parse_normalized(name)
+    base_reference = parse_normalized(name)
     if tag:
-        named = named.bare().with_tag(tag)
-    if named.digest:
+        base_reference = base_reference.bare().with_tag(tag)
+    if base_reference.digest:
         raise InvalidArgument("cannot push a digest reference")
-    return await _push_all(env, named, platform, auth, progress, accompany)
+    return await _push_all(env, base_reference, platform, auth, progress, accompany)
 
 
 async def _push_all(
     env: ImagesEnv,
-    named: Reference,
+    base_reference: Reference,
     platform: Platform | None,
     auth: AuthConfig | None,
     progress: ProgressOutput,
     accompany: ManifestHook | None,
 ) -> list[PushResult]:
-    progress.report_message(f"The push refers to repository [{named.name}]")
-    names = names_of(named, env.store.by_reference())
+    progress.report_message(f"The push refers to repository [{base_reference.name}]")
+    names = names_of(base_reference, env.store.by_reference())
     if not names:
-        raise NoLocalImage(named)
+        raise NoLocalImage(base_reference)
     pushed = []
-    for reference in [named] if named.tag else [name for name in names if name.tag]:
+    for reference in (
+        [base_reference] if base_reference.tag else [name for name in names if name.tag]
+    ):
         if env.store.target(str(reference)) is None:
             raise NoSuchTag(reference)
-        image = _choose(env, reference, platform)
+        image = _select_image(env, reference, platform)
         index = None if platform else env.store.indexes.of(str(reference))
         target = PushTarget(reference, auth)
         pushed.append(await _push_one(env, target, image, index, progress, accompany))
     return pushed
 
 
-def _choose(env: ImagesEnv, reference: Reference, wanted: Platform | None) -> ImageRecord:
-    """Return the image of a tag, of an index the one for a platform. Errors: NotFound."""
-    if wanted is None:
+def _select_image(env: ImagesEnv, reference: Reference, requested: Platform | None) -> ImageRecord:
+    """Return the image of a tag; for an index, the image for a platform. Errors: NotFound."""
+    if requested is None:
         return choose_image(env, str(reference))
     try:
-        return choose_image(env, str(reference), wanted)
+        return choose_image(env, str(reference), requested)
     except NotFound as error:
         actual = env.store.resolve(str(reference)).platform
         raise NotFound(
             f"image with reference {reference.familiar} was found but does not match the specified "
-            f"platform: wanted {format_platform(wanted)}, actual: {format_platform(actual)}"
+            f"platform: wanted {format_platform(requested)}, actual: {format_platform(actual)}"
         ) from error
 
 
@@ -143,8 +145,8 @@ async def _push_one(
     with env.store.holding([*image.blobs, *image.chain_ids, *(index.blobs if index else ())]):
         if index is not None:
             document, media_type = await push_index(env, target, index, progress)
-        elif accompany is None and (there := await attested_tag(env, target, image)):
-            document, media_type = there
+        elif accompany is None and (attested := await fetch_attested_index(env, target, image)):
+            document, media_type = attested
             for diff_id in image.diff_ids:
                 progress.report_step("Layer already exists", short_id(diff_id))
         else:
@@ -158,8 +160,8 @@ async def _push_one(
     progress.report_aux({"Tag": tag, "Digest": digest, "Size": len(document)})
     if env.store.find(image.id) is not None:
         name = str(target.reference.bare().with_digest(digest))
-        is_whole = index is not None and all(map(env.store.find, index.images))
-        await env.store.put(image, [], [name], index if is_whole else None)
+        is_complete = index is not None and all(map(env.store.find, index.images))
+        await env.store.put(image, [], [name], index if is_complete else None)
     env.events.publish(
         "image",
         "push",
@@ -175,16 +177,18 @@ async def _push_blobs(
     """Push all blobs; return the manifest that lists them, and its media type."""
     for diff_id in reversed(image.diff_ids):
         progress.report_step("Preparing", short_id(diff_id))
-    kinds = [layer_compression(env, digest) for digest in image.layer_digests]
-    source = _source(env, image)
-    is_kept = source.manifest is not None and all(kinds)
-    config = source.manifest.config.digest if source.manifest and is_kept else image.id
+    compressions = [layer_compression(env, digest) for digest in image.layer_digests]
+    original = _original_manifest(env, image)
+    keeps_manifest = original.manifest is not None and all(compressions)
+    config = original.manifest.config.digest if original.manifest and keeps_manifest else image.id
     has_config = await env.registry.blob_size(target.reference, config, target.auth) is not None
     layers = [
         PushedLayer(digest, diff_id, kind, mount_candidates(env, target.reference, digest))
-        for digest, diff_id, kind in zip(image.layer_digests, image.diff_ids, kinds, strict=True)
+        for digest, diff_id, kind in zip(
+            image.layer_digests, image.diff_ids, compressions, strict=True
+        )
     ]
-    # A layer that occurs twice in an image is sent once, under the name of the first.
+    # A layer that occurs twice in an image is sent once, and reported under its first diff id.
     unique = {layer.digest: layer for layer in reversed(layers)}
     try:
         async with asyncio.TaskGroup() as group:
@@ -196,9 +200,9 @@ async def _push_blobs(
                 group.create_task(push_blob(env, target, config))
     except ExceptionGroup as failures:
         raise single(failures) from failures
-    if source.manifest is not None and is_kept:
-        return source.document, source.manifest.mediaType or OCI_MANIFEST
-    is_oci = source.manifest is not None and source.manifest.mediaType != DOCKER_MANIFEST
+    if original.manifest is not None and keeps_manifest:
+        return original.document, original.manifest.mediaType or OCI_MANIFEST
+    is_oci = original.manifest is not None and original.manifest.mediaType != DOCKER_MANIFEST
     manifest = build_manifest(
         (image.id, env.blobs.size(image.id)),
         [tasks[layer.digest].result() for layer in layers],
@@ -208,13 +212,13 @@ async def _push_blobs(
     return encode_manifest(manifest), manifest.mediaType
 
 
-def _source(env: ImagesEnv, image: ImageRecord) -> _Source:
+def _original_manifest(env: ImagesEnv, image: ImageRecord) -> _OriginalManifest:
     if not image.manifest_digest or not env.blobs.has(image.manifest_digest):
-        return _Source()
+        return _OriginalManifest()
     document = env.blobs.read(image.manifest_digest)
     manifest = read_manifest(document)
     if not isinstance(manifest, Manifest):
-        return _Source()
+        return _OriginalManifest()
     if [layer.digest for layer in manifest.layers] != image.layer_digests:
-        return _Source()
-    return _Source(manifest, document)
+        return _OriginalManifest()
+    return _OriginalManifest(manifest, document)

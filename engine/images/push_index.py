@@ -1,4 +1,4 @@
-"""Push what an index lists: images for several platforms, and what accompanies them."""
+"""Push the entries of an index: images for several platforms, and their attestations."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ _PLAIN = "none"
 async def push_index(
     env: ImagesEnv, target: PushTarget, index: IndexRecord, progress: ProgressOutput
 ) -> tuple[bytes, str]:
-    """Push all that an index lists, as it is stored; return its own document and media type.
+    """Push all entries of an index unchanged; return the index's document and media type.
 
-    Errors:  what the registry refuses with.
+    Errors:  the registry's errors.
     """
     layers = {
         layer.digest: layer for entry in index.entries for layer in _layers(env, target, entry)
@@ -35,10 +35,10 @@ async def push_index(
     for layer in layers.values():
         progress.report_step("Preparing", short_id(layer.diff_id))
     manifests = {entry.descriptor.digest: entry.descriptor for entry in index.entries}
-    others = {digest for entry in index.entries for digest in entry.blobs}
+    all_blobs = {digest for entry in index.entries for digest in entry.blobs}
     missing = [
         digest
-        for digest in others - layers.keys() - manifests.keys()
+        for digest in all_blobs - layers.keys() - manifests.keys()
         if await env.registry.blob_size(target.reference, digest, target.auth) is None
     ]
     try:
@@ -49,15 +49,15 @@ async def push_index(
                 group.create_task(push_blob(env, target, digest))
     except ExceptionGroup as failures:
         raise single(failures) from failures
-    for digest, found in manifests.items():
+    for digest, descriptor in manifests.items():
         reference = target.reference.bare().with_digest(digest)
         document = env.blobs.read(digest)
-        await env.registry.put_manifest(reference, found.mediaType, document, target.auth)
+        await env.registry.put_manifest(reference, descriptor.mediaType, document, target.auth)
     return env.blobs.read(index.descriptor.digest), index.descriptor.mediaType
 
 
 def _layers(env: ImagesEnv, target: PushTarget, entry: IndexEntry) -> Iterator[PushedLayer]:
-    """Yield the layers of an image; an attestation has none that deserve to be told of."""
+    """Yield the layers of an image; an attestation's layers get no progress, so yield none."""
     image = env.store.find(entry.image)
     for digest, diff_id in zip(entry.layers, image.diff_ids if image else (), strict=False):
         kind = layer_compression(env, digest) or _PLAIN

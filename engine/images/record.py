@@ -12,8 +12,8 @@ class ImageRecord(Struct, frozen=True, kw_only=True):
     """A complete image: all its layers are unpacked.
 
     `id` is the digest of the configuration blob, `sha256:<64 hex>`; where the manifest names that
-    blob by another algorithm, `config_digest` is its name there. `layer_digests` are of the blobs
-    as stored (maybe compressed), `diff_ids` and `chain_ids` of the same layers, base first. `size`
+    blob by another algorithm, `config_digest` is its name there. `layer_digests` name the blobs
+    as stored (maybe compressed), `diff_ids` and `chain_ids` the same layers, base first. `size`
     is the sum of the unpacked layers in bytes. `created` is RFC 3339.
     `parent` is the id of the image that a commit was based on.
     """
@@ -51,8 +51,8 @@ class ImageRecord(Struct, frozen=True, kw_only=True):
 class IndexEntry(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A manifest that an index lists.
 
-    `blobs` are all that it needs: its own document, its configuration, its layers, base first.
-    `image` is the id of the image that it describes, "" if it is no image, as an attestation.
+    `blobs` are the manifest itself, its configuration, and its layers, base first. `image` is the
+    id of the image that it describes, or "" for another artifact, such as an attestation.
     """
 
     descriptor: Descriptor
@@ -66,10 +66,10 @@ class IndexEntry(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class IndexRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What a reference names besides the image `image`: an index with images for several platforms.
+    """The multi-platform index that a reference points to, in addition to the image `image`.
 
-    `descriptor` is that of its document, a blob. A record whose `image` is not the one that the
-    reference names is out of date: an older release has moved the name.
+    `descriptor` describes the index's blob. If the reference points to another image than `image`,
+    the record is stale: an older release has moved the tag.
     """
 
     image: str
@@ -89,7 +89,7 @@ class IndexRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class CompressedForm(Struct, frozen=True):
-    """Digest and bytes of an uncompressed blob after gzip, as registries know it."""
+    """The digest and size of an uncompressed blob after gzip, as it was pushed."""
 
     digest: str
     size: int

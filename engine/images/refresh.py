@@ -8,12 +8,12 @@ from engine.images.distribution import inspect_distribution
 from engine.images.env import ImagesEnv
 from engine.images.pull import pull
 
-_ANSWER_WITHIN_S = 5.0
+_TIMEOUT_S = 5.0
 """The node has an image to fall back on, so a task does not wait long for a silent registry."""
 
 
 async def refresh_tag(env: ImagesEnv, name: str, auth: AuthConfig | None) -> None:
-    """Pull a local image again if its registry has another one under the tag.
+    """Pull a local image again if its registry has a different image under the tag.
 
     Ids and digests cannot move, and need no request.
     Errors:  those of `inspect_distribution` and `pull`; the local image is then unchanged.
@@ -24,7 +24,7 @@ async def refresh_tag(env: ImagesEnv, name: str, auth: AuthConfig | None) -> Non
     image_id = env.store.target(str(reference))
     if reference.digest or image_id is None or _is_local_only(env, reference):
         return
-    digest = (await inspect_distribution(env, name, auth, _ANSWER_WITHIN_S)).descriptor.digest
+    digest = (await inspect_distribution(env, name, auth, _TIMEOUT_S)).descriptor.digest
     if env.store.target(str(reference.bare().with_digest(digest))) != image_id:
         await pull(env, str(reference), "", "", auth)
 
@@ -32,7 +32,7 @@ async def refresh_tag(env: ImagesEnv, name: str, auth: AuthConfig | None) -> Non
 def _is_local_only(env: ImagesEnv, reference: Reference) -> bool:
     """Return whether a name without a registry was never pulled or pushed here.
 
-    Such an image was built or loaded, and Docker Hub's image of that name is somebody else's.
+    Such an image was built or loaded, and Docker Hub's image of that name is unrelated.
     """
     prefix = f"{reference.name}@"
     return reference.domain == DEFAULT_DOMAIN and not any(

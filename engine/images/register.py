@@ -19,7 +19,7 @@ from process.error_groups import single
 
 @dataclass(frozen=True, slots=True)
 class LayerBlob:
-    """A layer with its blob in the store: the blob's digest, and that of its unpacked tar."""
+    """A layer with its blob in the store: the blob's digest, and its diff id."""
 
     digest: str
     diff_id: str
@@ -42,9 +42,9 @@ async def unpack_layer(
     chain = chain_id(parent, blob.diff_id)
     with env.store.chain_lock(chain) as lock:
         async with lock:
-            known = env.store.layer(chain)
-            if known is not None and env.snapshotter.has_layer(chain):
-                return Layer(known.diff_id, known.chain_id, known.size)
+            existing = env.store.layer(chain)
+            if existing is not None and env.snapshotter.has_layer(chain):
+                return Layer(existing.diff_id, existing.chain_id, existing.size)
             layer = await env.snapshotter.unpack(
                 parent, env.blobs.path(blob.digest), diff_id=blob.diff_id, progress=progress
             )
@@ -65,13 +65,15 @@ async def unpack_layers(
         raise InvalidArgument("max depth exceeded")
     chains = chain_ids([blob.diff_id for blob in blobs])
 
-    def told(index: int) -> Callable[[int], None] | None:
+    def layer_progress(index: int) -> Callable[[int], None] | None:
         return None if progress is None else lambda count: progress(index, count)
 
     try:
         async with asyncio.TaskGroup() as group:
             tasks = [
-                group.create_task(unpack_layer(env, chains[i - 1] if i else None, blob, told(i)))
+                group.create_task(
+                    unpack_layer(env, chains[i - 1] if i else None, blob, layer_progress(i))
+                )
                 for i, blob in enumerate(blobs)
             ]
     except BaseExceptionGroup as failures:
@@ -102,12 +104,12 @@ async def register_image(
     image_id = digest_of(document)
     if image_id != config_digest:
         await env.blobs.ingest(single_chunk(document), image_id, len(document))
-    known = env.store.find(image_id)
+    existing = env.store.find(image_id)
     record = ImageRecord(
         id=image_id,
         config_digest=config_digest if config_digest != image_id else "",
-        manifest_digest=manifest_digest or (known.manifest_digest if known else ""),
-        parent=parent or (known.parent if known else ""),
+        manifest_digest=manifest_digest or (existing.manifest_digest if existing else ""),
+        parent=parent or (existing.parent if existing else ""),
         config=config.config,
         created=config.created or "",
         author=config.author,
@@ -120,7 +122,7 @@ async def register_image(
         diff_ids=[layer.diff_id for layer in layers],
         chain_ids=[layer.chain_id for layer in layers],
         size=sum(layer.size for layer in layers),
-        tagged_ns=env.clock.now_ns() if references else (known.tagged_ns if known else 0),
+        tagged_ns=env.clock.now_ns() if references else (existing.tagged_ns if existing else 0),
     )
     rows = [LayerRecord(layer.diff_id, layer.chain_id, layer.size) for layer in layers]
     await env.store.put(record, rows, references)
@@ -128,5 +130,5 @@ async def register_image(
 
 
 async def single_chunk(document: bytes) -> AsyncIterator[bytes]:
-    """Yield a small blob whole, for a store that takes streams."""
+    """Yield a small blob as one chunk, for `BlobStore.ingest`."""
     yield document

@@ -1,4 +1,4 @@
-"""Delete blobs and layers that are no longer used."""
+"""Garbage collection: delete unused blobs and layers."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from engine.images.env import ImagesEnv
 
 
 async def release(env: ImagesEnv, digests: Iterable[str], chain_ids: Iterable[str]) -> list[str]:
-    """Delete the given blobs and layers, except those that an image, container or verb needs.
+    """Delete these blobs and layers, unless an image, a container or an operation uses them.
 
-    Blobs that no index needs any more go with them.
+    Unused blobs of former indexes are deleted too.
     Returns the chain ids of the deleted layers, in the order given.
     """
     used_chains = env.store.chains_in_use()
-    gone = []
+    deleted = []
     for chain in dict.fromkeys(chain_ids):
         with env.store.chain_lock(chain) as lock:
             async with lock:
@@ -22,25 +22,25 @@ async def release(env: ImagesEnv, digests: Iterable[str], chain_ids: Iterable[st
                     continue
                 if await env.snapshotter.remove_layer(chain):
                     env.store.forget_layer(chain)
-                    gone.append(chain)
-    loose, env.store.indexes.loose = env.store.indexes.loose, set()
-    for digest in dict.fromkeys([*digests, *loose]):
+                    deleted.append(chain)
+    candidates, env.store.indexes.gc_candidates = env.store.indexes.gc_candidates, set()
+    for digest in dict.fromkeys([*digests, *candidates]):
         if digest in env.store.digests_in_use():
             continue
         if not env.store.is_held(digest):
             await env.blobs.delete(digest)
-        elif digest in loose:
-            env.store.indexes.loose.add(digest)
-    return gone
+        elif digest in candidates:
+            env.store.indexes.gc_candidates.add(digest)
+    return deleted
 
 
 async def release_unused_layers(env: ImagesEnv) -> None:
-    """Delete every layer that no image, container, build record or verb needs."""
+    """Delete every layer that no image, container, build cache record or operation uses."""
     await release(env, (), env.snapshotter.layers())
 
 
-async def _forget_incomplete(env: ImagesEnv) -> None:
-    """Forget indexes that lack blobs: an older release, which knows none, has deleted them."""
+async def _forget_incomplete_indexes(env: ImagesEnv) -> None:
+    """Forget indexes that lack blobs: a release without index support has deleted them."""
     incomplete = [
         name
         for name, index in env.store.indexes.all().items()
@@ -51,11 +51,11 @@ async def _forget_incomplete(env: ImagesEnv) -> None:
 
 
 async def restore(env: ImagesEnv) -> None:
-    """Read the records; delete what a crash left: half-written blobs and layers, and strays.
+    """Load the records; delete partial and unreferenced blobs and layers that a crash left.
 
     Blobs and layers that are held, as by the build cache, are kept.
     """
     await env.store.load()
-    await _forget_incomplete(env)
+    await _forget_incomplete_indexes(env)
     await env.blobs.sweep(env.store.digests_in_use() | env.store.held())
     await env.snapshotter.sweep(env.store.chains_in_use() | env.store.held())

@@ -31,7 +31,7 @@ _BLOCK = 512
 
 @dataclass(frozen=True, slots=True)
 class SavedIndex:
-    """An index to save: its document, and the blobs that it leads to."""
+    """An index to save: its document, and the blobs that it references."""
 
     descriptor: Descriptor
     document: bytes
@@ -40,7 +40,7 @@ class SavedIndex:
 
 @dataclass(slots=True)
 class SavedImage:
-    """An image to save, with the requested names, and the index that they name beside it."""
+    """An image to save, with the requested names, and the index that they also point to."""
 
     image: ImageRecord
     names: list[Reference] = field(default_factory=list)
@@ -48,20 +48,20 @@ class SavedImage:
 
     @property
     def blobs(self) -> set[str]:
-        """All blobs that the archive needs, but for the image's manifest, which may be made."""
-        own = {*self.image.blobs} - {self.image.manifest_digest}
-        return own | {*(self.index.blobs if self.index else ())}
+        """All blobs that the archive needs, except the image's manifest, which may be generated."""
+        image_blobs = {*self.image.blobs} - {self.image.manifest_digest}
+        return image_blobs | {*(self.index.blobs if self.index else ())}
 
 
 @dataclass(frozen=True, slots=True)
-class _Listing:
+class _ArchiveEntry:
     """An image as the archive lists it.
 
     index.json names `document`, and manifest.json names `layers`. `stored` are the blobs that are
     copied unchanged.
     """
 
-    choice: SavedImage
+    saved: SavedImage
     descriptor: Descriptor
     document: bytes
     layers: Sequence[str]
@@ -76,28 +76,28 @@ def save(
     A name without tag means all tags of its repository. Blobs are kept while they are sent.
     Errors:  NoSuchImage, InvalidArgument, NotFound (an image for none of the platforms).
     """
-    return _write(env, _choose(env, refs, platforms))
+    return _write(env, _select_images(env, refs, platforms))
 
 
-def _choose(
+def _select_images(
     env: ImagesEnv, refs: Sequence[str], platforms: Sequence[Platform]
 ) -> Sequence[SavedImage]:
-    chosen: dict[tuple[str, bytes], SavedImage] = {}
+    images: dict[tuple[str, bytes], SavedImage] = {}
 
     def add(image: ImageRecord, name: Reference | None) -> None:
         if platforms:
             image = choose_image(env, name.familiar if name else image.id, *platforms)
-        listing = env.store.indexes.of(str(name)) if name else None
-        index = saved_index(env, listing, platforms) if listing else None
-        if index and listing:
-            image = _as_listed(image, listing)
+        index_record = env.store.indexes.image_id(str(name)) if name else None
+        index = saved_index(env, index_record, platforms) if index_record else None
+        if index and index_record:
+            image = _with_index_blobs(image, index_record)
         key = image.id, index.document if index else b""
-        choice = chosen.setdefault(key, SavedImage(image, index=index))
-        if name is not None and name.tag and name not in choice.names:
-            choice.names.append(name)
+        saved = images.setdefault(key, SavedImage(image, index=index))
+        if name is not None and name.tag and name not in saved.names:
+            saved.names.append(name)
 
     for ref in refs:
-        tags = _repository(env, ref)
+        tags = _repository_tags(env, ref)
         if tags:
             for name, image_id in tags:
                 image = env.store.find(image_id)
@@ -107,22 +107,22 @@ def _choose(
         image = env.store.resolve(ref)
         by_id = is_id(image, ref)
         add(image, None if by_id else parse_normalized(ref).with_default_tag())
-    if not chosen:
+    if not images:
         raise NoSuchImage("")
-    return list(chosen.values())
+    return list(images.values())
 
 
 def saved_index(
     env: ImagesEnv, index: IndexRecord, platforms: Sequence[Platform] = ()
 ) -> SavedIndex | None:
-    """Return what to save of an index: all, or the part for platforms; None for one image alone."""
+    """Return the whole index, or its part for `platforms`; None if that is a single image."""
     document = env.blobs.read(index.descriptor.digest)
     if not platforms:
         return SavedIndex(index.descriptor, document, index.blobs)
-    chosen = entries_for(index, platforms)
-    if len(chosen) < 2:
+    matches = entries_for(index, platforms)
+    if len(matches) < 2:
         return None
-    images = {entry.descriptor.digest for entry in chosen}
+    images = {entry.descriptor.digest for entry in matches}
     entries = [
         entry
         for entry in index.entries
@@ -133,51 +133,56 @@ def saved_index(
     return SavedIndex(describe(document, index.descriptor.mediaType), document, blobs)
 
 
-def _as_listed(image: ImageRecord, index: IndexRecord) -> ImageRecord:
-    """Return an image with the blobs by which an index lists it."""
+def _with_index_blobs(image: ImageRecord, index: IndexRecord) -> ImageRecord:
+    """Return an image with the manifest and the layer blobs that an index lists for it."""
     entry = next(entry for entry in index.entries if entry.image == image.id)
     return replace(image, manifest_digest=entry.descriptor.digest, layer_digests=entry.layers)
 
 
-def _repository(env: ImagesEnv, ref: str) -> list[tuple[Reference, str]]:
+def _repository_tags(env: ImagesEnv, ref: str) -> list[tuple[Reference, str]]:
     """Return the tags of a repository for a reference without a tag."""
     bare = ref.removeprefix("sha256:")
     if is_canonical(f"sha256:{bare}") or ref.startswith("sha256:"):
         return []
-    wanted = parse_normalized(ref)
-    if wanted.tag or wanted.digest:
+    repository = parse_normalized(ref)
+    if repository.tag or repository.digest:
         return []
-    names = [(parse_normalized(name), of) for name, of in sorted(env.store.by_reference().items())]
-    return [(name, of) for name, of in names if name.name == wanted.name and name.tag]
+    names = [
+        (parse_normalized(name), image_id)
+        for name, image_id in sorted(env.store.by_reference().items())
+    ]
+    return [
+        (name, image_id) for name, image_id in names if name.name == repository.name and name.tag
+    ]
 
 
-async def _write(env: ImagesEnv, choices: Sequence[SavedImage]) -> AsyncIterator[bytes]:
-    async for chunk in write_archive(env, choices):
+async def _write(env: ImagesEnv, saved_images: Sequence[SavedImage]) -> AsyncIterator[bytes]:
+    async for chunk in write_archive(env, saved_images):
         yield chunk
-    for choice in choices:
-        publish_event(env, "save", choice.image)
+    for saved in saved_images:
+        publish_event(env, "save", saved.image)
 
 
-async def write_archive(env: ImagesEnv, choices: Sequence[SavedImage]) -> AsyncIterator[bytes]:
-    """Yield an archive of images, whose blobs are here; the images need not be in the store."""
-    with env.store.holding([digest for choice in choices for digest in choice.blobs]):
-        plain_forms: dict[str, Descriptor] = {}
-        listings = [await _list_image(env, choice, plain_forms) for choice in choices]
-        files = _documents(listings)
-        stored = {blob_member(digest): digest for listing in listings for digest in listing.stored}
-        plain = {blob_member(form.digest): digest for digest, form in plain_forms.items()}
+async def write_archive(env: ImagesEnv, saved_images: Sequence[SavedImage]) -> AsyncIterator[bytes]:
+    """Yield an archive of images, whose blobs are stored; the images need not be in the store."""
+    with env.store.holding([digest for saved in saved_images for digest in saved.blobs]):
+        decompressed: dict[str, Descriptor] = {}
+        entries = [await _plan_entry(env, saved, decompressed) for saved in saved_images]
+        files = _metadata_files(entries)
+        stored = {blob_member(digest): digest for entry in entries for digest in entry.stored}
+        plain = {blob_member(form.digest): digest for digest, form in decompressed.items()}
         names = sorted({*files, *stored, *plain})
         yield _directory("blobs/")
-        for folder in sorted({name.rpartition("/")[0] for name in names} - {""}):
-            yield _directory(f"{folder}/")
+        for directory in sorted({name.rpartition("/")[0] for name in names} - {""}):
+            yield _directory(f"{directory}/")
         for name in names:
             if name in files:
-                yield _member(name, files[name])
+                yield _file_member(name, files[name])
                 continue
             if name in stored:
                 size, chunks = env.blobs.size(stored[name]), env.blobs.chunks(stored[name])
             else:
-                size, chunks = plain_forms[plain[name]].size, env.blobs.plain_chunks(plain[name])
+                size, chunks = decompressed[plain[name]].size, env.blobs.plain_chunks(plain[name])
             yield _header(name, size)
             async for chunk in chunks:
                 yield chunk
@@ -185,43 +190,43 @@ async def write_archive(env: ImagesEnv, choices: Sequence[SavedImage]) -> AsyncI
         yield bytes(2 * _BLOCK)
 
 
-async def _list_image(
-    env: ImagesEnv, choice: SavedImage, plain_forms: dict[str, Descriptor]
-) -> _Listing:
-    """Plan an image's members; add the layers to decompress to `plain_forms`, by stored digest."""
-    image = choice.image
+async def _plan_entry(
+    env: ImagesEnv, saved: SavedImage, decompressed: dict[str, Descriptor]
+) -> _ArchiveEntry:
+    """Plan an image's members; add the layers to decompress to `decompressed`, by stored digest."""
+    image = saved.image
     compressed = layers_to_decompress(env, map(LayerBlob, image.layer_digests, image.diff_ids))
-    for digest in compressed.keys() - plain_forms.keys():
+    for digest in compressed.keys() - decompressed.keys():
         # A tar header needs the size first. Decompressing twice needs no space on the disk.
         size = sum([len(chunk) async for chunk in env.blobs.plain_chunks(digest)])
-        plain_forms[digest] = Descriptor(mediaType=OCI_LAYER, digest=compressed[digest], size=size)
+        decompressed[digest] = Descriptor(mediaType=OCI_LAYER, digest=compressed[digest], size=size)
     layers = [compressed.get(digest, digest) for digest in image.layer_digests]
-    index = choice.index
+    index = saved.index
     original = (index.descriptor, index.document) if index else stored_manifest(env, image)
     if original:
         # Signatures and attestations name its digest, so its layers are in the archive as well.
-        return _Listing(choice, *original, layers, choice.blobs)
-    made = new_manifest(env, image, {digest: plain_forms[digest] for digest in compressed})
-    return _Listing(choice, *made, layers, choice.blobs - compressed.keys())
+        return _ArchiveEntry(saved, *original, layers, saved.blobs)
+    generated = new_manifest(env, image, {digest: decompressed[digest] for digest in compressed})
+    return _ArchiveEntry(saved, *generated, layers, saved.blobs - compressed.keys())
 
 
-def _documents(listings: Sequence[_Listing]) -> dict[str, bytes]:
+def _metadata_files(entries: Sequence[_ArchiveEntry]) -> dict[str, bytes]:
     """Return the members that describe the images, by name."""
     files = {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}'}
     descriptors: list[dict[str, Any]] = []
-    for listing in listings:
-        files[blob_member(listing.descriptor.digest)] = listing.document
-        descriptors += _named(msgspec.to_builtins(listing.descriptor), listing.choice.names)
+    for entry in entries:
+        files[blob_member(entry.descriptor.digest)] = entry.document
+        descriptors += _annotate_names(msgspec.to_builtins(entry.descriptor), entry.saved.names)
     index = {"schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": descriptors}
     files["index.json"] = _json(index)
-    files["manifest.json"] = _json([_docker_item(listing) for listing in listings])
-    repositories = _repositories(listings)
+    files["manifest.json"] = _json([_docker_item(entry) for entry in entries])
+    repositories = _repositories(entries)
     if repositories:
         files["repositories"] = _json(repositories)
     return files
 
 
-def _named(descriptor: dict[str, Any], names: Sequence[Reference]) -> list[dict[str, Any]]:
+def _annotate_names(descriptor: dict[str, Any], names: Sequence[Reference]) -> list[dict[str, Any]]:
     """Return one descriptor for each name, or a single one without names."""
     return [
         {
@@ -235,28 +240,28 @@ def _named(descriptor: dict[str, Any], names: Sequence[Reference]) -> list[dict[
     ] or [descriptor]
 
 
-def _docker_item(listing: _Listing) -> dict[str, Any]:
+def _docker_item(entry: _ArchiveEntry) -> dict[str, Any]:
     return {
-        "Config": blob_member(listing.choice.image.id),
-        "RepoTags": [name.familiar for name in listing.choice.names] or None,
-        "Layers": [blob_member(digest) for digest in listing.layers],
+        "Config": blob_member(entry.saved.image.id),
+        "RepoTags": [name.familiar for name in entry.saved.names] or None,
+        "Layers": [blob_member(digest) for digest in entry.layers],
     }
 
 
-def _repositories(listings: Sequence[_Listing]) -> dict[str, dict[str, str]]:
-    found: dict[str, dict[str, str]] = {}
-    for listing in listings:
-        for name in listing.choice.names:
-            if listing.layers:
-                found.setdefault(name.familiar_name, {})[name.tag] = hex_of(listing.layers[-1])
-    return found
+def _repositories(entries: Sequence[_ArchiveEntry]) -> dict[str, dict[str, str]]:
+    repositories: dict[str, dict[str, str]] = {}
+    for entry in entries:
+        for name in entry.saved.names:
+            if entry.layers:
+                repositories.setdefault(name.familiar_name, {})[name.tag] = hex_of(entry.layers[-1])
+    return repositories
 
 
 def _json(value: object) -> bytes:
     return msgspec.json.encode(value)
 
 
-def _member(name: str, content: bytes) -> bytes:
+def _file_member(name: str, content: bytes) -> bytes:
     return _header(name, len(content)) + content + bytes(-len(content) % _BLOCK)
 
 

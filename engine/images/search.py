@@ -8,7 +8,7 @@ from api.types.registry import AuthConfig
 from engine.core.images.registry_search import (
     SearchResult,
     check_filters,
-    passes,
+    matches_filters,
     search_query,
     split_term,
 )
@@ -19,15 +19,15 @@ async def search(
     env: ImagesEnv,
     term: str,
     limit: int,
-    wanted: Mapping[str, Collection[str]],
+    filters: Mapping[str, Collection[str]],
     auth: AuthConfig | None,
 ) -> list[SearchResult]:
     """Search Docker Hub, or the registry named before the first slash.
 
     `limit` 0 means the default.
-    Errors:  InvalidArgument, NoSearch (the registry has none), Internal (no answer, refused).
+    Errors:  InvalidArgument, NoSearch (the registry has none), Internal (no response, refused).
     """
-    check_filters(wanted)
-    domain, words = split_term(term)
-    found = await env.registry.search(domain, search_query(words, limit), auth)
-    return [result for result in found if passes(result, wanted)]
+    check_filters(filters)
+    domain, repository_term = split_term(term)
+    results = await env.registry.search(domain, search_query(repository_term, limit), auth)
+    return [result for result in results if matches_filters(result, filters)]

@@ -21,11 +21,11 @@ _HEX = re.compile(r"[0-9a-f]{1,64}")
 
 
 class ImageStore:
-    """All images of this machine. Reads use memory; writes return once they are durable.
+    """All local images. Reads use memory; writes return once they are durable.
 
     References are kept in full: `docker.io/library/busybox:latest`,
-    `docker.io/library/busybox@sha256:...`; each names one image, and maybe an index that lists
-    it with others.
+    `docker.io/library/busybox@sha256:...`; each points to one image, and optionally to an index
+    that lists it.
     `derived` is a cache for readers, emptied at every change.
     """
 
@@ -33,7 +33,7 @@ class ImageStore:
         self._records = records
         self._images: dict[str, ImageRecord] = {}
         self._references: dict[str, str] = {}
-        self._of_image: dict[str, set[str]] = {}
+        self._references_by_image: dict[str, set[str]] = {}
         self._layers: dict[str, LayerRecord] = {}
         self._compressed: dict[str, CompressedForm] = {}
         self._unsynced_layers: set[str] = set()
@@ -54,16 +54,16 @@ class ImageStore:
             k: msgspec.json.decode(v, type=CompressedForm) for k, v in compressed.items()
         }
         self._references = {}
-        self._of_image = {}
+        self._references_by_image = {}
         for name, document in references.items():
             image_id = document.decode()
             if image_id in self._images:
-                self._point(name, image_id)
+                self._set_reference(name, image_id)
         await self._load_indexes()
         self.derived.clear()
 
     async def _load_indexes(self) -> None:
-        """Read the indexes; forget those whose name or images an older release has changed."""
+        """Read the indexes; drop any whose name or images an older release has changed."""
         self.indexes = Indexes()
         stale = []
         for name, document in (await self._records.load("index")).items():
@@ -76,7 +76,7 @@ class ImageStore:
             await self.forget_indexes(stale)
 
     async def forget_indexes(self, references: Sequence[str]) -> None:
-        """Let references name their image alone."""
+        """Remove the indexes of these references, which keep pointing to their images."""
         await self._records.apply([RecordChange("index", name, None) for name in references])
         for name in references:
             self.indexes.put(name, None)
@@ -85,7 +85,7 @@ class ImageStore:
     def resolve(self, ref: str) -> ImageRecord:
         """Return the image of a reference, id or unique id prefix.
 
-        A name that is also the beginning of an id counts as the name, as in Docker; a full id
+        A name that is also an id prefix counts as the name, as in Docker; a full id
         counts as the id.
         Errors:  NoSuchImage, AmbiguousPrefix, InvalidArgument (malformed reference).
         """
@@ -97,14 +97,14 @@ class ImageStore:
         bare = ref.removeprefix("sha256:")
         full = f"sha256:{bare}"
         if len(bare) == 64 and _HEX.fullmatch(bare):
-            found = self._with_digest(full)
-            if found is None:
+            resolved = self._find_by_digest(full)
+            if resolved is None:
                 raise NoSuchImage(ref)
-            return found
+            return resolved
         if not ref.startswith("sha256:"):
-            found = self._named(parse_normalized(ref))
-            if found is not None:
-                return found
+            resolved = self._find_by_reference(parse_normalized(ref))
+            if resolved is not None:
+                return resolved
         if not _HEX.fullmatch(bare):
             raise NoSuchImage(_with_tag(ref))
         matches = [image_id for image_id in self._images if image_id.startswith(full)]
@@ -114,8 +114,8 @@ class ImageStore:
             raise AmbiguousPrefix(ref)
         return matches[0]
 
-    def _with_digest(self, digest: str) -> str | None:
-        """Return the image of an id, or of a manifest's or an index's digest: clients know both."""
+    def _find_by_digest(self, digest: str) -> str | None:
+        """Return the image of an id, or of a manifest's or an index's digest: clients use both."""
         if digest in self._images:
             return digest
         for image in self._images.values():
@@ -127,7 +127,7 @@ class ImageStore:
         return None
 
     def index_of(self, ref: str) -> IndexRecord | None:
-        """Return the index that a reference names, as people write it; an id names none."""
+        """Return the index of a reference in familiar or full form; None for an image id."""
         if ref.startswith("sha256:") or (len(ref) == 64 and _HEX.fullmatch(ref)):
             return None
         reference = parse_normalized(ref)
@@ -135,7 +135,7 @@ class ImageStore:
             return self.indexes.of(f"{reference.name}@{reference.digest}")
         return self.indexes.of(str(reference.with_default_tag()))
 
-    def _named(self, reference: Reference) -> str | None:
+    def _find_by_reference(self, reference: Reference) -> str | None:
         if reference.digest:
             by_digest = self._references.get(f"{reference.name}@{reference.digest}")
             if by_digest is None and reference.digest in self._images:
@@ -154,7 +154,7 @@ class ImageStore:
 
     def references(self, image_id: str) -> list[str]:
         """Return the full references of an image, sorted: tags and digests."""
-        return sorted(self._of_image.get(image_id, ()))
+        return sorted(self._references_by_image.get(image_id, ()))
 
     def target(self, reference: str) -> str | None:
         """Return the image id of a full reference."""
@@ -170,7 +170,7 @@ class ImageStore:
         self._unsynced_layers.add(layer.chain_id)
 
     def forget_layer(self, chain_id: str) -> None:
-        """Forget a layer that was noted and is removed, if known."""
+        """Forget a removed layer, if it is recorded."""
         self._unsynced_layers.discard(chain_id)
         self._layers.pop(chain_id, None)
 
@@ -194,9 +194,9 @@ class ImageStore:
         references: Sequence[str],
         index: IndexRecord | None = None,
     ) -> dict[str, str]:
-        """Write an image with its layers and references at once.
+        """Write an image with its layers and references in one transaction.
 
-        The references name `index` too, and no other one.
+        `index` replaces any index that the references had.
         Returns the references that named another image before, with its id.
         """
         layers = list(layers)
@@ -220,7 +220,7 @@ class ImageStore:
         self._layers.update({layer.chain_id: layer for layer in layers})
         self._images[image.id] = image
         for name in references:
-            self._point(name, image.id)
+            self._set_reference(name, image.id)
         for name in indexed:
             self.indexes.put(name, index)
         self.derived.clear()
@@ -229,23 +229,23 @@ class ImageStore:
     async def tag(
         self, reference: str, image: ImageRecord, index: IndexRecord | None = None
     ) -> None:
-        """Let a full reference name an image; `image` is written with it (its tagging time)."""
+        """Point a full reference to an image, and store `image` for its new tag time."""
         await self.put(image, [], [reference], index)
 
     async def untag(self, references: Sequence[str]) -> None:
         """Forget references, if known, and the indexes that they name."""
-        await self._records.apply([*self._forgotten(references)])
+        await self._records.apply([*self._reference_deletions(references)])
         for name in references:
-            self._unpoint(name)
+            self._remove_reference(name)
         self.derived.clear()
 
     async def drop(self, image_id: str, chain_ids: Sequence[str]) -> None:
         """Forget an image, its references and the layers given, if known.
 
-        References to others forget the indexes that list it.
+        Indexes that list it are removed from other images' references.
         """
         names = self.references(image_id)
-        listing = self.indexes.listing(image_id)
+        index_names = self.indexes.references_listing(image_id)
         others = {
             digest
             for image in self._images.values()
@@ -255,8 +255,8 @@ class ImageStore:
         unused = self._compressed.keys() - others
         await self._records.apply(
             [
-                *self._forgotten(names),
-                *(RecordChange("index", name, None) for name in listing),
+                *self._reference_deletions(names),
+                *(RecordChange("index", name, None) for name in index_names),
                 RecordChange("image", image_id, None),
                 *(RecordChange("layer", chain_id, None) for chain_id in chain_ids),
                 *(RecordChange("blob", digest, None) for digest in unused),
@@ -265,8 +265,8 @@ class ImageStore:
         for digest in unused:
             self._compressed.pop(digest, None)
         for name in names:
-            self._unpoint(name)
-        for name in listing:
+            self._remove_reference(name)
+        for name in index_names:
             self.indexes.put(name, None)
         self._images.pop(image_id, None)
         for chain_id in chain_ids:
@@ -275,7 +275,7 @@ class ImageStore:
 
     @contextmanager
     def holding(self, keys: Iterable[str]) -> Iterator[None]:
-        """Keep blobs (digests), layers (chain ids) and images (ids) from being removed inside."""
+        """Hold blobs (digests), layers (chain ids) and images (ids) for the duration of a block."""
         held = list(keys)
         self.hold(held)
         try:
@@ -284,18 +284,18 @@ class ImageStore:
             self.unhold(held)
 
     def hold(self, keys: Sequence[str]) -> None:
-        """Keep them from being removed until `unhold`."""
+        """Protect blobs, layers or images from garbage collection until `unhold`."""
         self._held.update(keys)
 
     def unhold(self, keys: Sequence[str]) -> None:
-        """Undo `hold`; the last holder calls `release` if need be."""
+        """Undo `hold`; the last holder calls `release` if necessary."""
         self._held.subtract(keys)
         for key in keys:
             if self._held[key] <= 0:
                 del self._held[key]
 
     def is_held(self, key: str) -> bool:
-        """Return whether a blob, layer or image is held by a verb or the build cache."""
+        """Return whether a blob, layer or image is held by an operation or the build cache."""
         return self._held[key] > 0
 
     def held(self) -> set[str]:
@@ -304,7 +304,7 @@ class ImageStore:
 
     @contextmanager
     def chain_lock(self, chain_id: str) -> Iterator[asyncio.Lock]:
-        """Lend the lock of one layer, so that concurrent requests unpack it once."""
+        """Yield the lock of one layer, so that concurrent requests unpack it once."""
         lock = self._chain_locks.setdefault(chain_id, asyncio.Lock())
         with self.holding([f"lock {chain_id}"]):
             yield lock
@@ -323,43 +323,43 @@ class ImageStore:
         return {chain_id for image in self._images.values() for chain_id in image.chain_ids}
 
     def by_reference(self) -> Mapping[str, str]:
-        """Return every full reference with its image id; not to be changed."""
+        """Return every full reference with its image id. Callers must not modify it."""
         return self._references
 
     def _has_new_files(self, image: ImageRecord, index: IndexRecord | None) -> bool:
         """Return whether an image needs a blob or layer that may not be on disk yet."""
-        known = self._images.get(image.id)
+        stored = self._images.get(image.id)
         return (
-            known is None
-            or not {*image.blobs} <= {*known.blobs}
+            stored is None
+            or not {*image.blobs} <= {*stored.blobs}
             or not self._unsynced_layers.isdisjoint(image.chain_ids)
             or (index is not None and not {*index.blobs} <= self.indexes.digests())
         )
 
-    def _forgotten(self, references: Iterable[str]) -> Iterator[RecordChange]:
-        """Yield what deletes references from the records."""
+    def _reference_deletions(self, references: Iterable[str]) -> Iterator[RecordChange]:
+        """Yield the record changes that delete these references."""
         for name in references:
             yield RecordChange("reference", name, None)
             if self.indexes.of(name):
                 yield RecordChange("index", name, None)
 
-    def _point(self, name: str, image_id: str) -> None:
-        self._unpoint(name)
+    def _set_reference(self, name: str, image_id: str) -> None:
+        self._remove_reference(name)
         self._references[name] = image_id
-        self._of_image.setdefault(image_id, set()).add(name)
+        self._references_by_image.setdefault(image_id, set()).add(name)
 
-    def _unpoint(self, name: str) -> None:
+    def _remove_reference(self, name: str) -> None:
         before = self._references.pop(name, None)
         if before is not None:
-            names = self._of_image[before]
+            names = self._references_by_image[before]
             names.discard(name)
             if not names:
-                del self._of_image[before]
+                del self._references_by_image[before]
             self.indexes.put(name, None)
 
 
 def _with_tag(ref: str) -> str:
-    """Return the reference as Docker's answer shows it: with `:latest` if it has no tag."""
+    """Return the reference as Docker's error shows it: with `:latest` if it has no tag."""
     if ref.startswith("sha256:"):
         return ref
     return parse_normalized(ref).with_default_tag().familiar

@@ -10,7 +10,7 @@ from engine.images.events import publish_event
 
 
 async def tag(env: ImagesEnv, ref: str, repository: str, tag_name: str) -> None:
-    """Let `repository:tag_name` name the image of `ref`; it names no other from now on.
+    """Point `repository:tag_name` to the image of `ref`, replacing its previous target.
 
     Errors:  NoSuchImage, InvalidArgument.
     """

@@ -1,4 +1,4 @@
-"""Give an index its names, once all that it lists is here."""
+"""Tag an index, once all its entries are stored."""
 
 from __future__ import annotations
 
@@ -16,18 +16,20 @@ from engine.images.remove import delete_image
 
 @asynccontextmanager
 async def rollback_on_failure(env: ImagesEnv, digests: Sequence[str] = ()) -> AsyncIterator[None]:
-    """Hold blobs while the images of an index are made; a failure takes back all that is new.
+    """Hold blobs while the images of an index are created; delete the new images on failure.
 
     Images are safe from `prune` meanwhile if their configurations are held.
     """
     before = {image.id for image in env.store.all()}
-    env.store.indexes.loose.update(digests)
+    env.store.indexes.gc_candidates.update(digests)
     try:
         with env.store.holding(digests):
             yield
     except BaseException:
         for image in env.store.all():
-            is_named = env.store.references(image.id) or env.store.indexes.listing(image.id)
+            is_named = env.store.references(image.id) or env.store.indexes.references_listing(
+                image.id
+            )
             if not (image.id in before or is_named or env.store.is_held(image.id)):
                 await delete_image(env, image, 0)
         await release(env, [], [])
@@ -35,7 +37,7 @@ async def rollback_on_failure(env: ImagesEnv, digests: Sequence[str] = ()) -> As
 
 
 async def tag_index(env: ImagesEnv, index: IndexRecord, references: Sequence[str]) -> ImageRecord:
-    """Let references name an index and the image that the machine runs of it; return that image.
+    """Point references to an index and to its image for this host's platform; return that image.
 
     Errors:  Conflict (an image was removed meanwhile).
     """

@@ -13,12 +13,12 @@ ReportBytes = Callable[[int], None]
 
 
 class TransferListener(Protocol):
-    """Receives news of a transfer."""
+    """Receives the progress of a transfer."""
 
-    def queued(self) -> None:
+    def on_queued(self) -> None:
         """Report that all slots are taken."""
 
-    def moved(self, current: int) -> None:
+    def on_progress(self, current: int) -> None:
         """Report the bytes transferred so far."""
 
 
@@ -31,12 +31,12 @@ class _Transfer:
 
 
 def concurrent_downloads(settings: Settings) -> int:
-    """Return how many blobs may come at a time."""
+    """Return the limit of concurrent downloads."""
     return settings.max_concurrent_downloads
 
 
 def concurrent_uploads(settings: Settings) -> int:
-    """Return how many blobs may go at a time."""
+    """Return the limit of concurrent uploads."""
     return settings.max_concurrent_uploads
 
 
@@ -44,10 +44,10 @@ class Transfers:
     """Running transfers by key; the settings limit how many run at a time."""
 
     def __init__(
-        self, settings: LiveSettings, width: Callable[[Settings], int] = concurrent_downloads
+        self, settings: LiveSettings, get_limit: Callable[[Settings], int] = concurrent_downloads
     ) -> None:
         self._settings = settings
-        self._width = width
+        self._get_limit = get_limit
         self._running: dict[str, _Transfer] = {}
         self._limit = 0
         self._slots = asyncio.Semaphore(0)
@@ -67,7 +67,7 @@ class Transfers:
             self._running[key] = transfer
         transfer.listeners.append(listener)
         if transfer.is_queued:
-            listener.queued()
+            listener.on_queued()
         try:
             await asyncio.shield(transfer.task)
         finally:
@@ -78,7 +78,7 @@ class Transfers:
                 await asyncio.wait([transfer.task])
 
     async def close(self) -> None:
-        """Cancel everything and return when it has ended."""
+        """Cancel all transfers, and wait until they have stopped."""
         tasks = [transfer.task for transfer in self._running.values()]
         for task in tasks:
             task.cancel()
@@ -90,14 +90,14 @@ class Transfers:
 
         def report(current: int) -> None:
             for listener in transfer.listeners:
-                listener.moved(current)
+                listener.on_progress(current)
 
         try:
             slots = self._current_slots()
             if slots.locked():
                 transfer.is_queued = True
                 for listener in transfer.listeners:
-                    listener.queued()
+                    listener.on_queued()
             async with slots:
                 transfer.is_queued = False
                 await work(report)
@@ -105,8 +105,8 @@ class Transfers:
             del self._running[key]
 
     def _current_slots(self) -> asyncio.Semaphore:
-        """Return the slots; after a reload that changed their number, new ones."""
-        limit = max(1, self._width(self._settings.current))
+        """Return the semaphore; replace it if a reload has changed the limit."""
+        limit = max(1, self._get_limit(self._settings.current))
         if limit != self._limit:
             self._limit, self._slots = limit, asyncio.Semaphore(limit)
         return self._slots

@@ -1,4 +1,4 @@
-"""Push one layer to a registry: as it is stored, or compressed on the way."""
+"""Push one layer to a registry: as it is stored, or compressed on the fly."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _HEAD_BYTES = 4
 class PushedLayer:
     """A layer to push: its blob as stored, its diff id, and repositories that may have it.
 
-    A blob of no `kind` is compressed on its way, all others stay as they are.
+    `kind` is the blob's compression. With "", it is gzipped on the fly; otherwise it is sent as is.
     """
 
     digest: str
@@ -41,7 +41,7 @@ class PushTarget:
 
 
 class StoredBlobSource:
-    """Fulfils `Upload`: a blob as it is."""
+    """Implements `Upload`: a stored blob, unchanged."""
 
     def __init__(self, env: ImagesEnv, digest: str, report: ReportBytes) -> None:
         self._env = env
@@ -51,9 +51,9 @@ class StoredBlobSource:
     async def chunks(self) -> AsyncIterator[bytes]:
         """Yield the content."""
         sent = 0
-        async for piece in self._env.blobs.chunks(self._digest):
-            yield piece
-            sent += len(piece)
+        async for chunk in self._env.blobs.chunks(self._digest):
+            yield chunk
+            sent += len(chunk)
             self._report(sent)
 
     def descriptor(self) -> tuple[str, int]:
@@ -62,7 +62,7 @@ class StoredBlobSource:
 
 
 class GzipBlobSource:
-    """Fulfils `Upload`: a blob that is stored plain, compressed on its way."""
+    """Implements `Upload`: an uncompressed blob, gzipped on the fly."""
 
     def __init__(self, env: ImagesEnv, digest: str, report: ReportBytes) -> None:
         self._env = env
@@ -82,7 +82,7 @@ class GzipBlobSource:
 
 
 def layer_compression(env: ImagesEnv, digest: str) -> str:
-    """Return what a stored blob is compressed with, "" for nothing."""
+    """Return a stored blob's compression: "gzip", "zstd" or ""."""
     return compression(env.blobs.head(digest, _HEAD_BYTES))
 
 
@@ -107,18 +107,18 @@ async def push_layer(
 ) -> Blob:
     """Return (digest, size) of a layer as the registry has it now.
 
-    Errors:  what the registry refuses with.
+    Errors:  the registry's errors.
     """
     item = short_id(layer.diff_id)
-    here = _as_sent(env, layer)
-    if here is not None:
-        if await env.registry.blob_size(target.reference, here[0], target.auth) is not None:
+    blob = _pushed_blob(env, layer)
+    if blob is not None:
+        if await env.registry.blob_size(target.reference, blob[0], target.auth) is not None:
             progress.report_step("Layer already exists", item)
-            return here
-        origin = await env.registry.mount(target.reference, here[0], layer.origins, target.auth)
+            return blob
+        origin = await env.registry.mount(target.reference, blob[0], layer.origins, target.auth)
         if origin:
-            progress.report_step(f"Mounted from {_shown(target.reference, origin)}", item)
-            return here
+            progress.report_step(f"Mounted from {_familiar_path(target.reference, origin)}", item)
+            return blob
 
     async def work(report: ReportBytes) -> None:
         if layer.kind:
@@ -130,28 +130,28 @@ async def push_layer(
         await env.store.record_compressed(layer.digest, CompressedForm(*plain.descriptor()))
 
     bar = ProgressBar(progress, item, env.blobs.size(layer.digest), "Pushing")
-    bar.moved(0)
+    bar.on_progress(0)
     await env.uploads.share(f"{target.reference.name}@{layer.digest}", work, bar)
     progress.report_step("Pushed", item)
-    sent = _as_sent(env, layer)
+    sent = _pushed_blob(env, layer)
     assert sent is not None
     return sent
 
 
 async def push_blob(env: ImagesEnv, target: PushTarget, digest: str) -> None:
-    """Push a blob that is no layer, such as a configuration. Errors: as `push_layer`."""
+    """Push a blob that is not a layer, such as a configuration. Errors: as `push_layer`."""
     content = StoredBlobSource(env, digest, lambda _: None)
     await env.registry.upload(target.reference, content, target.auth)
 
 
-def _as_sent(env: ImagesEnv, layer: PushedLayer) -> Blob | None:
-    """Return the layer's compressed form; None if it was never compressed."""
+def _pushed_blob(env: ImagesEnv, layer: PushedLayer) -> Blob | None:
+    """Return (digest, size) of the layer as it is pushed; None if it was never compressed."""
     if layer.kind:
         return layer.digest, env.blobs.size(layer.digest)
-    known = env.store.compressed(layer.digest)
-    return None if known is None else (known.digest, known.size)
+    form = env.store.compressed(layer.digest)
+    return None if form is None else (form.digest, form.size)
 
 
-def _shown(reference: Reference, origin: str) -> str:
-    """Return a repository as people write it."""
+def _familiar_path(reference: Reference, origin: str) -> str:
+    """Return a repository's familiar name without its registry."""
     return Reference(reference.domain, origin).familiar_name.removeprefix(f"{reference.domain}/")

@@ -10,7 +10,7 @@ from engine.ports.registry import Registry
 
 
 class BytesBlobSource:
-    """Fulfils `Upload`."""
+    """Implements `Upload`."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content
@@ -20,10 +20,10 @@ class BytesBlobSource:
         yield self._content
 
     def descriptor(self) -> tuple[str, int]:
-        """Return what it is."""
+        """Return (digest, size) of the content."""
         return digest_of(self._content), len(self._content)
 
 
 async def upload_document(registry: Registry, target: PushTarget, content: bytes) -> None:
-    """Push a document as a blob. Errors: what the registry refuses with."""
+    """Push a document as a blob. Errors: the registry's errors."""
     await registry.upload(target.reference, BytesBlobSource(content), target.auth)

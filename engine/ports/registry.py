@@ -16,7 +16,7 @@ from engine.core.images.registry_search import SearchResult
 
 @dataclass(frozen=True, slots=True)
 class FetchedManifest:
-    """A manifest or an index exactly as the registry sent it; `digest` is that of the bytes."""
+    """A manifest or an index exactly as the registry sent it, with the digest of these bytes."""
 
     media_type: str
     digest: str
@@ -24,17 +24,17 @@ class FetchedManifest:
 
 
 class AuthProvider(Protocol):
-    """A client program that asks token servers itself, so that nobody else sees its password."""
+    """A client that requests tokens itself, so that its password never reaches the daemon."""
 
     async def token(self, realm: str, service: str, scopes: Sequence[str]) -> BearerToken:
-        """Return a token for a registry. Errors: the token server's, as reported."""
+        """Return a token for a registry. Errors: the token server's, as the client reports."""
 
     async def login(self) -> AuthConfig | None:
-        """Return the login itself, for registries without a token server."""
+        """Return the credentials, for registries without a token server."""
 
 
 class DelegatedAuth(AuthConfig, frozen=True, kw_only=True):
-    """Credentials that stay with their owner; `identity` is the same for equal ones."""
+    """Credentials that stay with the client; equal credentials have the same `identity`."""
 
     provider: AuthProvider
     identity: str
@@ -60,7 +60,7 @@ class Registry(Protocol):
         """Return the manifest of a tag or digest; a digest is verified.
 
         Errors:  NotFound (no such manifest, repository, or no access), InvalidArgument (wrong
-                 digest, too large), Internal (no answer, refused).
+                 digest, too large), Internal (no response, refused).
         """
 
     async def read_blob(
@@ -91,13 +91,13 @@ class Registry(Protocol):
         """Return the size of a blob in the repository, None if it does not exist there.
 
         Skips mirrors, since this precedes a push.
-        Errors:  Internal (no answer, refused).
+        Errors:  Internal (no response, refused).
         """
 
     async def mount(
         self, reference: Reference, digest: str, origins: Sequence[str], auth: AuthConfig | None
     ) -> str:
-        """Mount a blob from another repository of the same registry; return that one's path, or "".
+        """Mount a blob from another repository of the same registry; return its path, or "".
 
         `origins` are the paths of candidate repositories, tried in order.
         Errors:  as `blob_size`.
@@ -119,13 +119,13 @@ class Registry(Protocol):
     async def search(self, domain: str, query: str, auth: AuthConfig | None) -> list[SearchResult]:
         """Return a registry's search results; `query` is a query string.
 
-        Errors:  NoSearch, Internal (no answer, refused).
+        Errors:  NoSearch, Internal (no response, refused).
         """
 
     async def login(self, auth: AuthConfig) -> str:
         """Check credentials with `auth.serveraddress`; return an identity token or "".
 
-        Errors:  LoginFailed (401), Internal (no answer).
+        Errors:  LoginFailed (401), Internal (no response).
         """
 
     async def close(self) -> None:

@@ -1,4 +1,4 @@
-"""Blobs, unpacked layers, and the trees of containers."""
+"""The content store (blobs), and the snapshotter (unpacked layers and containers' rootfs)."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class CompressedStream(Protocol):
 
 
 class StagedArchive(Protocol):
-    """An unpacked image archive: its members by cleaned name, none of them a blob yet."""
+    """An unpacked image archive: its members by normalized name, not yet in the blob store."""
 
     def names(self) -> set[str]:
         """Return the members' names."""
@@ -41,7 +41,7 @@ class StagedArchive(Protocol):
     def read(self, name: str, limit: int) -> bytes:
         """Return a small member. Errors: NotFound, InvalidArgument if it exceeds the limit."""
 
-    async def keep(self, name: str) -> str:
+    async def commit(self, name: str) -> str:
         """Turn a member into a blob; return its digest. Errors: NotFound."""
 
     async def discard(self) -> None:
@@ -67,10 +67,10 @@ class BlobStore(Protocol):
         """Return a blob's first bytes. Errors: NotFound."""
 
     def chunks(self, digest: str) -> AsyncIterator[bytes]:
-        """Yield a blob's content in large pieces. Errors: NotFound."""
+        """Yield a blob's content in large chunks. Errors: NotFound."""
 
     def plain_chunks(self, digest: str) -> AsyncIterator[bytes]:
-        """Yield a blob's uncompressed content in large pieces. Errors: NotFound, Internal."""
+        """Yield a blob's uncompressed content in large chunks. Errors: NotFound, Internal."""
 
     def compressed(self, digest: str, progress: Callable[[int], None]) -> CompressedStream:
         """Compress a blob with gzip; `progress` gets the number of uncompressed bytes read."""
@@ -85,7 +85,7 @@ class BlobStore(Protocol):
         """
 
     async def ingest_written(self, write: Callable[[int], Awaitable[None]]) -> tuple[str, int]:
-        """Store what a function writes into the open file that it receives.
+        """Store the data that `write` writes to the file descriptor that it receives.
 
         Returns (digest, size).
         """
@@ -94,7 +94,7 @@ class BlobStore(Protocol):
         """Delete a blob and its partial download, if they exist."""
 
     def partial(self, digest: str) -> tuple[Path, int]:
-        """Return the file of a partly downloaded blob, and its present size.
+        """Return the file of a partly downloaded blob, and its current size.
 
         The downloading caller appends to that file; only one writer at a time.
         """
@@ -134,7 +134,7 @@ class Layer:
 
 
 class Snapshotter(Protocol):
-    """Unpacked layers and container roots (overlayfs)."""
+    """Unpacked layers and containers' root filesystems (overlayfs)."""
 
     def has_layer(self, chain_id: str) -> bool:
         """Return whether a layer is unpacked."""
@@ -152,26 +152,26 @@ class Snapshotter(Protocol):
         Runs in a process that cannot access anything outside the layer's directory. The parent need
         not be unpacked yet. `diff_id` is the expected digest of the content; `progress` gets the
         bytes read of the blob.
-        Errors:  InvalidArgument when the tar is malformed, leads outside or has another digest.
+        Errors:  InvalidArgument when the tar is malformed, escapes its root or has another digest.
         """
 
     async def remove_layer(self, chain_id: str) -> bool:
-        """Delete a layer unless a container's tree uses it; return whether it was deleted."""
+        """Delete a layer unless a container's rootfs uses it; return whether it was deleted."""
 
     def layers(self) -> set[str]:
         """Return the chain ids of all unpacked layers."""
 
     async def sweep(self, keep: set[str]) -> None:
-        """Delete incomplete trees and all layers except `keep`, at the start of the daemon."""
+        """Delete incomplete directories and all layers except `keep`, at daemon start."""
 
     async def prepare(self, container_id: str, chain_ids: Sequence[str]) -> None:
-        """Create an empty writable tree over the layers, base first."""
+        """Create a rootfs: an empty writable layer over these layers, base first."""
 
     async def mount(self, container_id: str) -> Path:
-        """Mount a container's tree; return its root. Idempotent."""
+        """Mount a container's rootfs; return its path. Idempotent."""
 
     async def hold(self, container_id: str, chain_ids: Sequence[str]) -> None:
-        """Protect further layers that a prepared container will read, until its tree is removed."""
+        """Protect additional layers that a container mounts, until its rootfs is removed."""
 
     async def mount_view(self, chain_ids: Sequence[str], target: Path) -> None:
         """Mount layers, base first, read-only on an empty directory. Errors: NotFound."""
@@ -180,19 +180,19 @@ class Snapshotter(Protocol):
         """Undo `mount`, if mounted."""
 
     async def remove(self, container_id: str) -> None:
-        """Unmount and delete a container's writable tree, if it exists."""
+        """Unmount a container's rootfs and delete its writable layer, if it exists."""
 
     def root(self, container_id: str) -> Path:
-        """Return the path where `mount` mounts the tree."""
+        """Return the path where `mount` mounts the rootfs."""
 
     def driver_data(self, container_id: str, chain_ids: Sequence[str]) -> dict[str, str]:
         """Return LowerDir, MergedDir, UpperDir, WorkDir as inspect shows them."""
 
     def rootfs_paths(self, container_id: str, chain_ids: Sequence[str]) -> tuple[Path, list[Path]]:
-        """Return the writable tree's own directory, and those of the layers below it, top first."""
+        """Return the writable layer's directory, and the lower layers' directories, top first."""
 
     async def usage(self, container_id: str) -> int:
-        """Return the size of the writable tree."""
+        """Return the size of the writable layer in bytes."""
 
     def container_ids(self) -> set[str]:
-        """Return the containers that have a writable tree on disk."""
+        """Return the containers that have a writable layer on disk."""

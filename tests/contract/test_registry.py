@@ -15,7 +15,7 @@ from aiohttp import web
 from api.errors import Forbidden, InvalidArgument, NotFound, SkepError, Unsupported
 from api.references import Reference, parse_normalized
 from api.types.registry import AuthConfig
-from engine.adapters.registry.registry import DeferredRegistry
+from engine.adapters.registry.registry import LazyRegistry
 from engine.core.images.manifest import Descriptor
 from engine.core.images.registry_errors import LoginFailed, RegistryRefused
 from engine.ports.registry import Registry
@@ -35,7 +35,7 @@ def digest_of(content: bytes) -> str:
 @pytest_asyncio.fixture
 async def client() -> AsyncIterator[Registry]:
     """Lend a client that gives up early."""
-    registry = DeferredRegistry(LiveSettings(Settings(max_download_attempts=2)))
+    registry = LazyRegistry(LiveSettings(Settings(max_download_attempts=2)))
     yield registry
     await registry.close()
 
@@ -321,7 +321,7 @@ async def test_mirror_404_is_reported_when_docker_hub_is_unreachable(
     for name in ("HTTPS_PROXY", "https_proxy"):
         monkeypatch.setenv(name, f"http://127.0.0.1:{free_port()}")  # nothing listens there
     server.is_open = True
-    client = DeferredRegistry(LiveSettings(Settings(registry_mirrors=(f"http://{server.host}",))))
+    client = LazyRegistry(LiveSettings(Settings(registry_mirrors=(f"http://{server.host}",))))
 
     with pytest.raises(NotFound, match=r"manifest for busybox:nosuch not found.*proxyconnect"):
         await client.manifest(parse_normalized("busybox:nosuch"), None)

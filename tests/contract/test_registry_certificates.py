@@ -12,7 +12,7 @@ import pytest_asyncio
 from aiohttp import ClientConnectorCertificateError, ClientSession, web
 
 from api.references import parse_normalized
-from engine.adapters.registry.registry import DeferredRegistry
+from engine.adapters.registry.registry import LazyRegistry
 from engine.adapters.registry.registry_certificates import RegistryCertificates, UnusableCertificate
 from engine.core.images.registry_errors import RegistryUnreachable
 from engine.settings import LiveSettings, Settings
@@ -74,7 +74,7 @@ async def test_a_client_certificate_is_shown_where_there_is_one(
     host: str, keys: Path, certs_d: Path
 ) -> None:
     """And from the moment on that it is there, without a restart."""
-    client = DeferredRegistry(LiveSettings(Settings()))
+    client = LazyRegistry(LiveSettings(Settings()))
     name = parse_normalized(f"{host}/x:latest")
     with pytest.raises(RegistryUnreachable):
         await client.manifest(name, None)

@@ -16,7 +16,7 @@ import pytest_asyncio
 from api.errors import SkepError
 from api.references import parse_normalized
 from api.types.registry import AuthConfig
-from engine.adapters.registry.registry import DeferredRegistry
+from engine.adapters.registry.registry import LazyRegistry
 from engine.settings import LiveSettings, Settings
 from tests.certificates import make_certificates
 from tests.fakes.token_server import TokenRegistry, serve_tokens
@@ -46,7 +46,7 @@ async def proxy() -> AsyncIterator[TokenRegistry]:
 
 async def manifest(host: str, auth: AuthConfig | None = None) -> bytes:
     """Return the manifest of the image x at a host that is insecure, by a client made now."""
-    client = DeferredRegistry(LiveSettings(Settings(insecure_registries=(host,))))
+    client = LazyRegistry(LiveSettings(Settings(insecure_registries=(host,))))
     try:
         return (await client.manifest(parse_normalized(f"{host}/x:latest"), auth)).document
     finally:
@@ -160,7 +160,7 @@ async def test_a_proxy_that_refuses_is_named_without_its_password(
 ) -> None:
     """Asked for a tunnel, which it does not know."""
     environment.setenv("HTTPS_PROXY", f"http://me:secret@{proxy.host}")
-    client = DeferredRegistry(LiveSettings(Settings()))
+    client = LazyRegistry(LiveSettings(Settings()))
 
     with pytest.raises(SkepError, match="the proxy answered 404") as caught:
         await client.manifest(parse_normalized("registry.invalid/x:latest"), None)

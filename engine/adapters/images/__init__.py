@@ -1,1 +1,1 @@
-"""Images on the disk."""
+"""Image storage on disk: blobs, layers and root filesystems."""

@@ -40,9 +40,9 @@ class _File:
 
 
 class FileStaging:
-    """Fulfils `Staging`: the members of one archive by their cleaned names.
+    """Implements `Staging`: the members of one archive by their normalized names.
 
-    `blobs` is the layout's directory of that name.
+    `blobs` is the `blobs` directory of the OCI layout.
     """
 
     def __init__(self, directory: Path, blobs: Path) -> None:
@@ -61,25 +61,25 @@ class FileStaging:
         return self._find(name).digest
 
     def size(self, name: str) -> int:
-        """Return a member's bytes. Errors: NotFound."""
+        """Return a member's size. Errors: NotFound."""
         return self._find(name).size
 
     def read(self, name: str, limit: int) -> bytes:
         """Return a small member. Errors: NotFound, InvalidArgument when it exceeds the limit."""
-        found = self._find(name)
-        if found.size > limit:
+        file = self._find(name)
+        if file.size > limit:
             raise InvalidArgument(f"{name} in the archive is larger than {limit} bytes")
-        return found.path.read_bytes()
+        return file.path.read_bytes()
 
-    async def keep(self, name: str) -> str:
-        """Make a member a blob; return its digest. Errors: NotFound."""
-        found = self._find(name)
-        target = self._blobs / algorithm_of(found.digest) / hex_of(found.digest)
-        await finish_in_thread(_keep, found.path, target)
-        return found.digest
+    async def commit(self, name: str) -> str:
+        """Turn a member into a blob; return its digest. Errors: NotFound."""
+        file = self._find(name)
+        target = self._blobs / algorithm_of(file.digest) / hex_of(file.digest)
+        await finish_in_thread(_link_blob, file.path, target)
+        return file.digest
 
     async def discard(self) -> None:
-        """Delete what was not kept."""
+        """Delete the members that were not committed."""
         await finish_in_thread(shutil.rmtree, self._directory, ignore_errors=True)
 
     def _find(self, name: str) -> _File:
@@ -94,63 +94,63 @@ class FileStaging:
         except KeyError:
             raise NotFound(f"{name} is not in the archive") from None
 
-    def take(self, stream: StreamSource) -> None:
-        """Read the whole archive; for a thread. Errors: TarError, OSError."""
+    def extract(self, stream: StreamSource) -> None:
+        """Read the whole archive. Blocks: call it in a thread. Errors: TarError, OSError."""
         self._directory.mkdir(mode=0o700)
         for count, entry in enumerate(tar.entries(stream)):
             if count > _MAX_MEMBERS:
                 raise tar.TarError(f"the archive has more than {_MAX_MEMBERS} members")
-            name = _clean(entry.name)
+            name = _normalize_name(entry.name)
             if entry.kind == tar.REGULAR:
                 self._links.pop(name, None)
-                self._files[name] = self._take_file(stream, entry, count, member_algorithm(name))
+                self._files[name] = self._extract_file(stream, entry, count, member_algorithm(name))
             elif entry.kind == tar.SYMLINK:
                 target = posixpath.join(
                     posixpath.dirname(name), entry.link.decode(errors="replace")
                 )
                 self._links[name] = posixpath.normpath(target).lstrip("/")
             elif entry.kind == tar.HARD_LINK:
-                self._links[name] = _clean(entry.link)
+                self._links[name] = _normalize_name(entry.link)
         stream.drain()
 
-    def _take_file(
+    def _extract_file(
         self, stream: StreamSource, entry: TarEntry, number: int, algorithm: str
     ) -> _File:
         """Write a member's content to a file of its own; a sparse one keeps its holes."""
         path = self._directory / str(number)
-        hashed = hashlib.new(algorithm)
+        hasher = hashlib.new(algorithm)
         self._holes_bytes += entry.real_size - entry.size
         if self._holes_bytes > _MAX_HOLES_BYTES:
             raise tar.TarError(f"sparse members with more than {_MAX_HOLES_BYTES} bytes of holes")
         fd = os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_CLOEXEC, 0o600)
         try:
-            at = 0
+            position = 0
             for offset, length in entry.regions or [(0, entry.size)]:
-                _hash_zeros(hashed, offset - at)
+                _hash_zeros(hasher, offset - position)
                 os.lseek(fd, offset, os.SEEK_SET)
-                stream.copy_to(fd, length, hashed)
-                at = offset + length
-            _hash_zeros(hashed, entry.real_size - at)
+                stream.copy_to(fd, length, hasher)
+                position = offset + length
+            _hash_zeros(hasher, entry.real_size - position)
             os.ftruncate(fd, entry.real_size)
         finally:
             os.close(fd)
-        return _File(path, f"{algorithm}:{hashed.hexdigest()}", entry.real_size)
+        return _File(path, f"{algorithm}:{hasher.hexdigest()}", entry.real_size)
 
 
-def _hash_zeros(hashed: hashlib._Hash, count: int) -> None:
+def _hash_zeros(hasher: hashlib._Hash, count: int) -> None:
     while count > 0:
-        hashed.update(_ZEROS[:count])
+        hasher.update(_ZEROS[:count])
         count -= len(_ZEROS)
 
 
 async def stage_archive(chunks: AsyncIterator[bytes], directory: Path, blobs: Path) -> FileStaging:
-    """Take an archive apart in a thread while it arrives; plain or compressed.
+    """Unpack a plain or compressed archive in a thread while it arrives.
 
-    Errors:  InvalidArgument when it is no proper tar, Internal; nothing is left then.
+    Errors:  InvalidArgument for a malformed tar, Internal; nothing is left then.
     """
     staging = FileStaging(directory, blobs)
     try:
-        await read_in_thread(chunks, lambda read: staging.take(StreamSource(decompressed(read))))
+        await read_in_thread(chunks, lambda read: staging.extract(StreamSource(decompressed(read))))
     except BaseException as error:
         await run_to_completion(staging.discard())
         if isinstance(error, tar.TarError):
@@ -167,13 +167,13 @@ def _disk_error(error: OSError) -> Internal:
     return Internal(f"image storage: {error}")
 
 
-def _clean(name: bytes) -> str:
+def _normalize_name(name: bytes) -> str:
     return posixpath.normpath(name.decode(errors="replace")).lstrip("/")
 
 
-def _keep(source: Path, target: Path) -> None:
+def _link_blob(source: Path, target: Path) -> None:
     with contextlib.suppress(FileNotFoundError):
-        if target.stat().st_size != source.stat().st_size:  # cut short by a power cut
+        if target.stat().st_size != source.stat().st_size:  # truncated by a power loss
             target.unlink()
     with contextlib.suppress(FileExistsError):
         os.link(source, target)

@@ -33,7 +33,7 @@ _ALGORITHMS = tuple(DIGEST_HEX_LENGTHS)
 
 
 class FileBlobStore:
-    """Fulfils `BlobStore` on files."""
+    """Implements `BlobStore` on files."""
 
     def __init__(self, data_root: Path) -> None:
         root = data_root / "images"
@@ -47,16 +47,16 @@ class FileBlobStore:
         (root / "oci-layout").write_text('{"imageLayoutVersion":"1.0.0"}')
 
     def path(self, digest: str) -> Path:
-        """Return where a blob is, or would be."""
+        """Return the path of a blob, whether it exists or not."""
         assert is_digest(digest), digest
         return self._blobs / algorithm_of(digest) / hex_of(digest)
 
     def has(self, digest: str) -> bool:
-        """Return whether the whole blob is here."""
+        """Return whether the complete blob exists."""
         return is_digest(digest) and self.path(digest).exists()
 
     def size(self, digest: str) -> int:
-        """Return a blob's bytes. Errors: NotFound."""
+        """Return a blob's size. Errors: NotFound."""
         try:
             return self.path(digest).stat().st_size
         except FileNotFoundError as error:
@@ -78,31 +78,31 @@ class FileBlobStore:
             raise NotFound(f"blob {digest} not found") from error
 
     async def chunks(self, digest: str) -> AsyncIterator[bytes]:
-        """Yield a blob's content in pieces of 1 MiB."""
+        """Yield a blob's content in chunks of 1 MiB."""
         try:
             file = await asyncio.to_thread(self.path(digest).open, "rb", 0)
         except FileNotFoundError as error:
             raise NotFound(f"blob {digest} not found") from error
         with file:
-            while piece := await asyncio.to_thread(file.read, _CHUNK):
-                yield piece
+            while data := await asyncio.to_thread(file.read, _CHUNK):
+                yield data
 
     async def plain_chunks(self, digest: str) -> AsyncIterator[bytes]:
-        """Yield a blob's uncompressed content in pieces of at most 1 MiB."""
+        """Yield a blob's uncompressed content in chunks of at most 1 MiB."""
         try:
             file = await asyncio.to_thread(self.path(digest).open, "rb", 0)
         except FileNotFoundError as error:
             raise NotFound(f"blob {digest} not found") from error
         with file:
-            pieces = filter(None, decompressed(file.read))
+            plain = filter(None, decompressed(file.read))
             try:
-                while piece := await finish_in_thread(lambda: next(pieces, b"")):
-                    yield piece
+                while data := await finish_in_thread(lambda: next(plain, b"")):
+                    yield data
             except TarError as error:
                 raise Internal(f"blob {digest} is damaged: {error}") from error
 
     def compressed(self, digest: str, progress: Callable[[int], None]) -> GzipStream:
-        """Return a blob as gzip makes it."""
+        """Return a gzip stream of a blob."""
         return GzipStream(self.path(digest), progress)
 
     async def ingest(
@@ -110,50 +110,50 @@ class FileBlobStore:
     ) -> tuple[str, int]:
         """Store a stream; return (digest, size)."""
         temporary = self._incoming / secrets.token_hex(8)
-        hashed = hashlib.new(algorithm_of(digest))
+        hasher = hashlib.new(algorithm_of(digest))
         total = 0
         try:
             with await asyncio.to_thread(temporary.open, "xb", 0) as file:
-                async for piece in _gathered(chunks):
-                    total += len(piece)
+                async for data in _coalesce(chunks):
+                    total += len(data)
                     if size is not None and total > size:
                         raise InvalidArgument(f"blob is larger than the {size} bytes it should be")
-                    await finish_in_thread(_write, file.fileno(), hashed, piece)
-            found = f"{algorithm_of(digest)}:{hashed.hexdigest()}"
-            _verify(found, total, digest, size)
-            await finish_in_thread(temporary.rename, self.path(found))
+                    await finish_in_thread(_write, file.fileno(), hasher, data)
+            actual = f"{algorithm_of(digest)}:{hasher.hexdigest()}"
+            _verify(actual, total, digest, size)
+            await finish_in_thread(temporary.rename, self.path(actual))
         except OSError as error:
             raise storage_error(error) from error
         finally:
             temporary.unlink(missing_ok=True)
-        return found, total
+        return actual, total
 
     async def ingest_written(self, write: Callable[[int], Awaitable[None]]) -> tuple[str, int]:
-        """Store what a function appends to the open file that it is given."""
+        """Store the data that `write` appends to the file descriptor that it receives."""
         temporary = self._incoming / secrets.token_hex(8)
         try:
             with await asyncio.to_thread(temporary.open, "xb+", 0) as file:
-                found, total = await _hash_growing(file.fileno(), write(file.fileno()))
-            await finish_in_thread(temporary.rename, self.path(found))
+                actual, total = await _hash_growing(file.fileno(), write(file.fileno()))
+            await finish_in_thread(temporary.rename, self.path(actual))
         except OSError as error:
             raise storage_error(error) from error
         finally:
             temporary.unlink(missing_ok=True)
-        return found, total
+        return actual, total
 
     async def ingest_plain(self, chunks: AsyncIterator[bytes]) -> tuple[str, int]:
-        """Store a stream uncompressed, whatever it was compressed by; return (digest, size)."""
+        """Store a stream uncompressed, whatever its compression; return (digest, size)."""
         temporary = self._incoming / secrets.token_hex(8)
         try:
-            found, total = await read_in_thread(chunks, lambda read: _write_plain(temporary, read))
-            await finish_in_thread(temporary.rename, self.path(found))
+            actual, total = await read_in_thread(chunks, lambda read: _write_plain(temporary, read))
+            await finish_in_thread(temporary.rename, self.path(actual))
         except TarError as error:
             raise InvalidArgument(f"invalid archive: {error}") from error
         except OSError as error:
             raise storage_error(error) from error
         finally:
             temporary.unlink(missing_ok=True)
-        return found, total
+        return actual, total
 
     async def delete(self, digest: str) -> None:
         """Delete a blob and its partial, if it exists.
@@ -161,13 +161,13 @@ class FileBlobStore:
         The blob is renamed before the first await, so that the caller's check that it is unused
         still holds; its space is freed in a thread.
         """
-        aside = self._incoming / secrets.token_hex(8)
+        trash_path = self._incoming / secrets.token_hex(8)
         with contextlib.suppress(FileNotFoundError):
-            self.path(digest).rename(aside)
-        await finish_in_thread(_unlink, [aside, self.partial(digest)[0]])
+            self.path(digest).rename(trash_path)
+        await finish_in_thread(_unlink, [trash_path, self.partial(digest)[0]])
 
     def partial(self, digest: str) -> tuple[Path, int]:
-        """Return where a blob's first bytes are gathered, and how many there are now."""
+        """Return the file of a partly downloaded blob, and its current size."""
         path = self._partial / self.path(digest).name
         try:
             return path, path.stat().st_size
@@ -175,11 +175,11 @@ class FileBlobStore:
             return path, 0
 
     async def commit_partial(self, digest: str, size: int | None = None) -> int:
-        """Make a whole partial the blob; return its size."""
+        """Turn a complete partial download into the blob; return its size."""
         path, _ = self.partial(digest)
         try:
-            found, total = await asyncio.to_thread(_hash_file, path, algorithm_of(digest))
-            _verify(found, total, digest, size)
+            actual, total = await asyncio.to_thread(_hash_file, path, algorithm_of(digest))
+            _verify(actual, total, digest, size)
             await finish_in_thread(path.rename, self.path(digest))
         except OSError as error:
             raise storage_error(error) from error
@@ -188,12 +188,12 @@ class FileBlobStore:
         return total
 
     async def stage(self, chunks: AsyncIterator[bytes]) -> FileStaging:
-        """Take an image archive apart; see `archive_staging`."""
+        """Unpack an image archive; see `archive_staging`."""
         directory = self._incoming / secrets.token_hex(8)
         return await stage_archive(chunks, directory, self._blobs)
 
     def digests(self) -> set[str]:
-        """Return every whole blob."""
+        """Return the digests of all complete blobs."""
         return {
             f"{algorithm}:{name}"
             for algorithm in _ALGORITHMS
@@ -202,37 +202,37 @@ class FileBlobStore:
         }
 
     async def sweep(self, keep: set[str]) -> None:
-        """Delete partly written files, emptied blobs and all blobs but `keep`, at start."""
+        """Delete partial files, truncated blobs and all blobs except `keep`, at daemon start."""
         await finish_in_thread(self._sweep, keep)
 
     def _sweep(self, keep: set[str]) -> None:
         _unlink(
             self.path(digest)
             for digest in self.digests()
-            if digest not in keep or self._is_emptied(digest)
+            if digest not in keep or self._is_truncated(digest)
         )
-        for left in (*self._incoming.iterdir(), *self._partial.iterdir()):
-            if left.is_dir():
-                _unlink(left.iterdir())
-                left.rmdir()
+        for leftover in (*self._incoming.iterdir(), *self._partial.iterdir()):
+            if leftover.is_dir():
+                _unlink(leftover.iterdir())
+                leftover.rmdir()
             else:
-                left.unlink(missing_ok=True)
+                leftover.unlink(missing_ok=True)
 
-    def _is_emptied(self, digest: str) -> bool:
-        """Return whether a power cut took a blob's content; a load or pull then replaces it."""
-        of_nothing = hashlib.new(algorithm_of(digest)).hexdigest()
-        return self.size(digest) == 0 and hex_of(digest) != of_nothing
+    def _is_truncated(self, digest: str) -> bool:
+        """Return whether a power loss emptied a blob; a load or pull then replaces it."""
+        empty_hex = hashlib.new(algorithm_of(digest)).hexdigest()
+        return self.size(digest) == 0 and hex_of(digest) != empty_hex
 
 
 def storage_error(error: OSError) -> Internal:
-    """Return the answer for a failure of the disk under the images."""
+    """Convert a disk error of the image storage to an API error."""
     if error.errno in {errno.ENOSPC, errno.EDQUOT}:
         return NoSpaceLeft("the data root cannot take the image")
     return Internal(f"image storage: {error}")
 
 
-async def _gathered(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-    """Yield the stream in pieces of about 1 MiB, so that a thread is worth its wake-up."""
+async def _coalesce(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    """Yield the stream in chunks of about 1 MiB, so that a thread is worth its wake-up."""
     pending: list[bytes] = []
     size = 0
     async for chunk in chunks:
@@ -245,36 +245,36 @@ async def _gathered(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
         yield b"".join(pending)
 
 
-def _write(fd: int, hashed: hashlib._Hash, piece: bytes) -> None:
-    hashed.update(piece)
-    view = memoryview(piece)
+def _write(fd: int, hasher: hashlib._Hash, data: bytes) -> None:
+    hasher.update(data)
+    view = memoryview(data)
     while view:
         view = view[os.write(fd, view) :]
 
 
 def _write_plain(path: Path, read: Callable[[int], bytes]) -> tuple[str, int]:
-    hashed = hashlib.sha256()
+    hasher = hashlib.sha256()
     total = 0
     with path.open("xb", 0) as file:
-        for piece in decompressed(read):
-            _write(file.fileno(), hashed, piece)
-            total += len(piece)
-    return f"sha256:{hashed.hexdigest()}", total
+        for data in decompressed(read):
+            _write(file.fileno(), hasher, data)
+            total += len(data)
+    return f"sha256:{hasher.hexdigest()}", total
 
 
-async def _hash_growing(file: int, appending: Awaitable[None]) -> tuple[str, int]:
-    """Return digest and size of a file, hashed on another processor while it is written."""
+async def _hash_growing(file: int, write_task: Awaitable[None]) -> tuple[str, int]:
+    """Return digest and size of a file, hashed in another thread while it is written."""
     algorithm = algorithm_of(None)
-    hashed, total = hashlib.new(algorithm), 0
+    hasher, total = hashlib.new(algorithm), 0
 
     def catch_up(offset: int) -> int:
         end = os.fstat(file).st_size
         while offset < end and (chunk := os.pread(file, min(_CHUNK, end - offset), offset)):
-            hashed.update(chunk)
+            hasher.update(chunk)
             offset += len(chunk)
         return offset
 
-    writer = asyncio.ensure_future(appending)
+    writer = asyncio.ensure_future(write_task)
     try:
         while not (await asyncio.wait([writer], timeout=_CATCH_UP_S))[0]:
             total = await finish_in_thread(catch_up, total)
@@ -282,19 +282,19 @@ async def _hash_growing(file: int, appending: Awaitable[None]) -> tuple[str, int
         total = await finish_in_thread(catch_up, total)
     finally:
         await cancel(writer)
-    return f"{algorithm}:{hashed.hexdigest()}", total
+    return f"{algorithm}:{hasher.hexdigest()}", total
 
 
 def _hash_file(path: Path, algorithm: str) -> tuple[str, int]:
     with path.open("rb") as file:
-        hashed = hashlib.file_digest(file, algorithm)
-        return f"{algorithm}:{hashed.hexdigest()}", file.tell()
+        hasher = hashlib.file_digest(file, algorithm)
+        return f"{algorithm}:{hasher.hexdigest()}", file.tell()
 
 
-def _verify(found: str, total: int, digest: str | None, size: int | None) -> None:
+def _verify(actual: str, total: int, digest: str | None, size: int | None) -> None:
     if size is not None and total != size:
         raise InvalidArgument(f"blob has {total} bytes and should have {size}")
-    if digest is not None and found != digest:
+    if digest is not None and actual != digest:
         raise InvalidArgument(f"filesystem layer verification failed for digest {digest}")
 
 

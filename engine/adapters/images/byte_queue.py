@@ -24,13 +24,13 @@ class ByteQueue:
         self._changed = threading.Condition()
         self._chunks: deque[bytes] = deque()
         self._pending = 0
-        self._ended = False
-        self._cut = False
-        self._left = False
-        self._room = asyncio.Event()
+        self._is_eof = False
+        self._is_aborted = False
+        self._is_reader_closed = False
+        self._has_space = asyncio.Event()
 
     async def feed(self, chunks: AsyncIterator[bytes]) -> None:
-        """Hand all chunks over; return when the last is queued, or when the reader left."""
+        """Queue all chunks; return when the last is queued, or when the reader has closed."""
         complete = False
         try:
             async for chunk in chunks:
@@ -39,8 +39,8 @@ class ByteQueue:
             complete = True
         finally:
             with self._changed:
-                self._ended = True
-                self._cut = not complete
+                self._is_eof = True
+                self._is_aborted = not complete
                 self._changed.notify()
 
     async def _put(self, chunk: bytes) -> bool:
@@ -49,47 +49,47 @@ class ByteQueue:
             self._pending += len(chunk)
             full = self._pending > _LIMIT_BYTES
             if full:
-                self._room.clear()
+                self._has_space.clear()
             self._changed.notify()
-        if full and not self._left:
-            await self._room.wait()
-        return not self._left
+        if full and not self._is_reader_closed:
+            await self._has_space.wait()
+        return not self._is_reader_closed
 
     def read(self, count: int) -> bytes:
-        """Return at least one byte and about `count` at most; b"" at the end. For the thread.
+        """Return at least one byte and about `count` at most; b"" at the end. Reader only.
 
-        Errors:  Internal when the writer was cut off.
+        Errors:  Internal if the writer was aborted.
         """
         with self._changed:
-            while not self._chunks and not self._ended:
+            while not self._chunks and not self._is_eof:
                 self._changed.wait()
-            if self._cut:
+            if self._is_aborted:
                 raise Internal("the upload was cut off")
-            taken: list[bytes] = []
+            batch: list[bytes] = []
             size = 0
-            while self._chunks and (not taken or size + len(self._chunks[0]) <= count):
-                taken.append(self._chunks.popleft())
-                size += len(taken[-1])
+            while self._chunks and (not batch or size + len(self._chunks[0]) <= count):
+                batch.append(self._chunks.popleft())
+                size += len(batch[-1])
             was_full = self._pending > _LIMIT_BYTES
             self._pending -= size
         if was_full and self._pending <= _LIMIT_BYTES:
-            self._loop.call_soon_threadsafe(self._room.set)
-        return taken[0] if len(taken) == 1 else b"".join(taken)
+            self._loop.call_soon_threadsafe(self._has_space.set)
+        return batch[0] if len(batch) == 1 else b"".join(batch)
 
-    def leave(self) -> None:
-        """Stop reading; drop what is fed afterwards. For the thread."""
+    def close_reader(self) -> None:
+        """Stop reading; later chunks are dropped. Reader only."""
         with self._changed:
-            self._left = True
+            self._is_reader_closed = True
             self._chunks.clear()
-        self._loop.call_soon_threadsafe(self._room.set)
+        self._loop.call_soon_threadsafe(self._has_space.set)
 
 
 async def read_in_thread(
     chunks: AsyncIterator[bytes], work: Callable[[Callable[[int], bytes]], Result]
 ) -> Result:
-    """Run `work(read)` in a thread while the chunks arrive; return what it returns.
+    """Run `work(read)` in a thread while the chunks arrive; return its result.
 
-    Also after an error or a cancellation, this only returns when the thread has ended.
+    Also after an error or a cancellation, this only returns when the thread has finished.
     """
     queue = ByteQueue()
 
@@ -97,7 +97,7 @@ async def read_in_thread(
         try:
             return work(queue.read)
         finally:
-            queue.leave()
+            queue.close_reader()
 
     reader = asyncio.ensure_future(asyncio.to_thread(run))
     try:

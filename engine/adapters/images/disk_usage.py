@@ -1,4 +1,4 @@
-"""Disk usage of a layer or of a container's writable tree."""
+"""Disk usage of a layer, or of a container's writable layer."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 
 def usage_of(top: Path) -> int:
-    """Return the bytes of the files in a tree, those with several names once."""
+    """Return the total size of the files under a directory; hard links count once."""
     seen: set[int] = set()
     total = 0
     pending = [str(top)]
@@ -18,10 +18,10 @@ def usage_of(top: Path) -> int:
                     if item.is_dir(follow_symlinks=False):
                         pending.append(item.path)
                         continue
-                    found = item.stat(follow_symlinks=False)
-                    if found.st_nlink == 1 or found.st_ino not in seen:
-                        seen.add(found.st_ino)
-                        total += found.st_size
+                    info = item.stat(follow_symlinks=False)
+                    if info.st_nlink == 1 or info.st_ino not in seen:
+                        seen.add(info.st_ino)
+                        total += info.st_size
         except FileNotFoundError:
-            continue  # a container goes on working in it
+            continue  # a running container may delete files meanwhile
     return total

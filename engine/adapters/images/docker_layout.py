@@ -2,11 +2,11 @@
 
 cAdvisor ignores a container unless it can read `image/overlay2/layerdb/mounts/<id>/mount-id`, and
 measures `overlay2/<mount id>/diff`. Both parent directories are symbolic links to `roots`, so the
-paths come and go with the container's tree. The links are relative, because cAdvisor sees the data
-root below `/rootfs`.
+paths exist as long as the container's rootfs. The links are relative, because cAdvisor sees the
+data root below `/rootfs`.
 
 cAdvisor does not follow `diff` if that is a link. So `diff` is the writable layer, and `upper`, the
-name that releases up to 0.2.0 use, links to it. In their trees, it is the other way round.
+name that releases up to 0.2.0 use, links to it. A rootfs of theirs has it the other way round.
 """
 
 from __future__ import annotations
@@ -26,22 +26,22 @@ def link_roots(roots: Path) -> None:
         (roots.parent / "overlay2").symlink_to(roots.name)
 
 
-def adapt_new_tree(tree: Path, container_id: str) -> None:
-    """Give Docker's names to a tree that is still being staged."""
-    (tree / "upper").rename(tree / "diff")
-    (tree / "upper").symlink_to("diff")
-    (tree / "mount-id").write_text(container_id)
+def adapt_new_rootfs(directory: Path, container_id: str) -> None:
+    """Give Docker's names to a rootfs that is still being staged."""
+    (directory / "upper").rename(directory / "diff")
+    (directory / "upper").symlink_to("diff")
+    (directory / "mount-id").write_text(container_id)
 
 
-def adapt_existing_tree(tree: Path) -> None:
-    """Add Docker's names to a tree that lacks them; it may be mounted, so nothing is renamed."""
+def adapt_existing_rootfs(directory: Path) -> None:
+    """Add Docker's names to a rootfs that lacks them; it may be mounted, so nothing is renamed."""
     with suppress(FileExistsError):
-        (tree / "diff").symlink_to("upper")
-    mount_id = tree / "mount-id"  # not synced, so a power cut may have emptied it
-    if not mount_id.is_file() or mount_id.read_bytes() != tree.name.encode():
-        mount_id.write_text(tree.name)
+        (directory / "diff").symlink_to("upper")
+    mount_id = directory / "mount-id"  # not synced, so a power loss may have emptied it
+    if not mount_id.is_file() or mount_id.read_bytes() != directory.name.encode():
+        mount_id.write_text(directory.name)
 
 
-def writable_layer(tree: Path) -> Path:
+def writable_layer(directory: Path) -> Path:
     """Return the writable layer's directory, and not the link to it."""
-    return tree / ("diff" if (tree / "upper").is_symlink() else "upper")
+    return directory / ("diff" if (directory / "upper").is_symlink() else "upper")

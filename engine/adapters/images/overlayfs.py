@@ -1,16 +1,16 @@
-"""Layers and container roots on overlayfs.
+"""The overlayfs snapshotter: layers and containers' root filesystems.
 
-<data root>/layers/<chain hex>/diff   a layer's tree; `link` beside it holds its short name, and
+<data root>/layers/<chain hex>/diff   a layer's files; `link` beside it holds its short name, and
                                       `unlisted` is explained in unlisted.py
-<data root>/layers/l/<short name>     symbolic link to the tree, so that many fit in one mount
+<data root>/layers/l/<short name>     symbolic link to `diff`, so that many fit in one mount
 <data root>/roots/<container>/        upper, work, merged, and `layers`: short names, top first;
-                                      `views`: those of further layers that it mounts;
+                                      `views`: short names of other layers that it mounts;
                                       `diff` and `mount-id` are explained in docker_layout.py
-<data root>/{layers,roots}/new-*      layers and roots being made; a rename completes them
+<data root>/{layers,roots}/new-*      layers and roots being created; a rename completes them
 <data root>/trash/                    files being deleted
 
-With a user namespace's maps, all owners in these trees are host ids, and the namespace's root can
-reach the roots of containers, but read and change nothing above them.
+With a user namespace's maps, all owners in these directories are host ids, and the namespace's root
+can reach the roots of containers, but read and change nothing above them.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from api.errors import Internal, InvalidArgument, NotFound, SkepError
 from engine.adapters.ext4_topdir import set_topdir_flag
 from engine.adapters.images import docker_layout
 from engine.adapters.images.disk_usage import usage_of
-from engine.adapters.images.unlisted import is_settled, settle
+from engine.adapters.images.unlisted import has_inherited, inherit_attributes
 from engine.adapters.images.unpack_process import UnpackProcesses
 from engine.adapters.mounts import detach, unshare_mounts, unshare_working_directory
 from engine.adapters.runtime.mount_namespace import in_own_thread
@@ -53,13 +53,13 @@ Result = TypeVar("Result")
 
 _OPTIONS = {"index": "off", "metacopy": "off", "redirect_dir": "off"}
 _PARAMETERS = Path("/sys/module/overlay/parameters")
-_LANES = 4
-_MARK = ".dockerenv"
+_MAX_THREADS = 4
+_DOCKERENV = ".dockerenv"
 _STAGING = "new-"
 
 
 class OverlaySnapshotter:
-    """Fulfils `Snapshotter`. Mounts are made by threads whose working directory is `layers`."""
+    """Implements `Snapshotter`. It mounts in threads whose working directory is `layers`."""
 
     def __init__(self, data_root: Path, ids: IdMaps | None = None) -> None:
         self._owner = ids.root if ids else (0, 0)
@@ -69,20 +69,20 @@ class OverlaySnapshotter:
         for directory in (self._layers, self._links, self._roots):
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             set_topdir_flag(directory)
-        self._let_pass(self._roots)
+        self._allow_traversal(self._roots)
         self._trash = Trash(data_root / "trash")
         self._processes = UnpackProcesses(ids)
-        self._lane = ThreadPoolExecutor(_LANES, "overlay", self._enter)
+        self._executor = ThreadPoolExecutor(_MAX_THREADS, "overlay", self._init_thread)
         self._options = "".join(
             f",{name}={value}" for name, value in _OPTIONS.items() if (_PARAMETERS / name).exists()
         )
-        self._rename_lock = Lock()  # while links are followed: a layer may get another name
-        self._settling = Lock()
-        self._unsettled: set[str] = set()
+        self._rename_lock = Lock()  # held while a mount follows links: layers get renamed
+        self._inherit_lock = Lock()
+        self._pending_inherit: set[str] = set()
         self._link_by_chain = self._read_layers()
-        self._rootfs_links = self._read_trees()
+        self._rootfs_links = self._read_rootfs_links()
         self._views = {
-            container_id: _links_in(self._roots / container_id / "views")
+            container_id: _read_links(self._roots / container_id / "views")
             for container_id in self._rootfs_links
         }
 
@@ -105,45 +105,47 @@ class OverlaySnapshotter:
         """Unpack a blob in a process of its own; the layer appears whole or not at all."""
         staging = staging_in(self._layers)
         try:
-            await self._run(_make_staging, staging, self._owner)
-            found = await self._processes.unpack(
+            await self._run(_create_staging, staging, self._owner)
+            unpacked = await self._processes.unpack(
                 blob, staging / "diff", over_lower=parent is not None, progress=progress
             )
-            _check_diff_id(diff_id, found.diff_id)
-            chain = chain_id(parent, found.diff_id)
+            _check_diff_id(diff_id, unpacked.diff_id)
+            chain = chain_id(parent, unpacked.diff_id)
             self._link_by_chain[chain] = await self._run(self._commit, staging, chain)
         except BaseException:
             await run_to_completion(self._run(self._trash.discard, staging))
             raise
-        return Layer(found.diff_id, chain, found.size)
+        return Layer(unpacked.diff_id, chain, unpacked.size)
 
     async def remove_layer(self, chain_id: str) -> bool:
-        """Delete a layer unless a container's tree uses it; return whether it was deleted."""
+        """Delete a layer unless a container's rootfs uses it; return whether it was deleted."""
         link = self._link_by_chain.get(chain_id)
         if link is None or any(
-            link in links for held in (self._rootfs_links, self._views) for links in held.values()
+            link in links
+            for by_container in (self._rootfs_links, self._views)
+            for links in by_container.values()
         ):
             return False
         del self._link_by_chain[chain_id]
-        await self._run(self._drop_layer, chain_id, link)
+        await self._run(self._delete_layer, chain_id, link)
         return True
 
     async def prepare(self, container_id: str, chain_ids: Sequence[str]) -> None:
-        """Make an empty writable tree over the layers, base first."""
+        """Create a rootfs: an empty writable layer over these layers, base first."""
         links = [self._link(chain) for chain in reversed(chain_ids)]
-        await self._prepare(container_id, links, [_MARK], durable=True)
+        await self._prepare(container_id, links, [_DOCKERENV], durable=True)
 
     async def mount(self, container_id: str) -> Path:
-        """Mount a container's tree; return its root. Idempotent."""
+        """Mount a container's rootfs; return its path. Idempotent."""
         try:
-            await self._settle(self._rootfs_links.get(container_id, ()))
-        except SkepError as error:  # it ran without before
+            await self._inherit_attributes(self._rootfs_links.get(container_id, ()))
+        except SkepError as error:  # not fatal: the container has run without this before
             log.warning("layers.not_settled", container_id=container_id, reason=error.message)
         await self._run(self._mount, container_id)
         return self.root(container_id)
 
     async def hold(self, container_id: str, chain_ids: Sequence[str]) -> None:
-        """Keep layers that a prepared container will look into, until its tree is removed."""
+        """Protect additional layers that a container mounts, until its rootfs is removed."""
         links = [self._link(chain) for chain in chain_ids]
         self._views[container_id] = links
         await self._run(self._write_views, container_id, links)
@@ -151,7 +153,7 @@ class OverlaySnapshotter:
     async def mount_view(self, chain_ids: Sequence[str], target: Path) -> None:
         """Mount layers, base first, read-only on an empty directory. Errors: NotFound."""
         links = [self._link(chain_id) for chain_id in reversed(chain_ids)]
-        await self._settle(links)
+        await self._inherit_attributes(links)
         await self._run(self._mount_view, links, target)
 
     async def unmount(self, container_id: str) -> None:
@@ -159,45 +161,45 @@ class OverlaySnapshotter:
         await self._run(detach, self.root(container_id))
 
     async def remove(self, container_id: str) -> None:
-        """Unmount and delete a container's writable tree, if it exists."""
-        await self._run(self._drop_tree, container_id)
+        """Unmount a container's rootfs and delete its writable layer, if it exists."""
+        await self._run(self._delete_rootfs, container_id)
         self._rootfs_links.pop(container_id, None)
         self._views.pop(container_id, None)
 
     def root(self, container_id: str) -> Path:
-        """Return where `mount` puts the tree."""
+        """Return the path where `mount` mounts the rootfs."""
         return self._roots / container_id / "merged"
 
     def driver_data(self, container_id: str, chain_ids: Sequence[str]) -> dict[str, str]:
         """Return LowerDir, MergedDir, UpperDir, WorkDir as inspect shows them."""
         lower = ":".join(str(self.layer_path(chain)) for chain in reversed(chain_ids))
-        tree = self._roots / container_id
+        directory = self._roots / container_id
         return {
             "LowerDir": lower,
-            "MergedDir": str(tree / "merged"),
-            "UpperDir": str(docker_layout.writable_layer(tree)),
-            "WorkDir": str(tree / "work"),
+            "MergedDir": str(directory / "merged"),
+            "UpperDir": str(docker_layout.writable_layer(directory)),
+            "WorkDir": str(directory / "work"),
         }
 
     def rootfs_paths(self, container_id: str, chain_ids: Sequence[str]) -> tuple[Path, list[Path]]:
-        """Return the writable tree's own directory, and the layers' below it, top first."""
+        """Return the writable layer's directory, and the lower layers' directories, top first."""
         upper = docker_layout.writable_layer(self._roots / container_id)
         return upper, [self.layer_path(chain) for chain in reversed(chain_ids)]
 
     def layer_path(self, chain_id: str) -> Path:
-        """Return where a layer's tree is."""
+        """Return the directory with a layer's files."""
         return self._layers / chain_id.removeprefix("sha256:") / "diff"
 
     async def usage(self, container_id: str) -> int:
-        """Return the bytes of the files in the writable tree."""
+        """Return the size of the writable layer in bytes."""
         return await self._run(usage_of, self._roots / container_id / "upper")
 
     def container_ids(self) -> set[str]:
-        """Return the containers that have a writable tree on disk."""
+        """Return the containers that have a writable layer on disk."""
         return set(self._rootfs_links)
 
     async def sweep(self, keep: set[str]) -> None:
-        """Delete half-made trees and layers but `keep` and those under containers."""
+        """Delete incomplete directories, and all layers except `keep` and containers' layers."""
         await self._run(self._sweep_staging)
         await self._run(self._add_docker_paths, self.container_ids())
         for chain in self.layers() - keep:
@@ -206,77 +208,84 @@ class OverlaySnapshotter:
     def close(self) -> None:
         """Stop the threads; mounts stay."""
         self._trash.close()
-        self._lane.shutdown(wait=False, cancel_futures=True)
+        self._executor.shutdown(wait=False, cancel_futures=True)
 
     async def _prepare(
-        self, tree_id: str, links: list[str], marks: Sequence[str], *, durable: bool = False
+        self,
+        rootfs_id: str,
+        links: list[str],
+        marker_files: Sequence[str],
+        *,
+        durable: bool = False,
     ) -> None:
-        self._rootfs_links[tree_id] = links
+        self._rootfs_links[rootfs_id] = links
         try:
-            await self._settle(links)
-            await self._run(self._make_tree, tree_id, links, marks, durable)
+            await self._inherit_attributes(links)
+            await self._run(self._create_rootfs, rootfs_id, links, marker_files, durable)
         except BaseException:
-            await run_to_completion(self.remove(tree_id))
+            await run_to_completion(self.remove(rootfs_id))
             raise
 
     async def _run(self, work: Callable[[*Args], Result], *args: *Args) -> Result:
-        """Do blocking work in a thread of ours. Errors: Internal with the kernel's words."""
+        """Run blocking work in the executor. Errors: Internal, with the kernel's message."""
         loop = asyncio.get_running_loop()
-        with _translated():
-            # No cancellation stops a thread: what follows must not run beside it.
-            return await run_to_completion(loop.run_in_executor(self._lane, work, *args))
+        with _translate_errors():
+            # A thread cannot be cancelled, and the caller's cleanup must not race with it.
+            return await run_to_completion(loop.run_in_executor(self._executor, work, *args))
 
-    async def _settle(self, links: Sequence[str]) -> None:
-        """See to the unlisted directories of layers, top first, before the first mount of them."""
-        if not self._unsettled.isdisjoint(links):
-            with _translated():
-                await in_own_thread(partial(self._settle_all, links), lambda _: None)
+    async def _inherit_attributes(self, links: Sequence[str]) -> None:
+        """Fix the unlisted directories of layers (given top first) before their first mount."""
+        if not self._pending_inherit.isdisjoint(links):
+            with _translate_errors():
+                await in_own_thread(
+                    partial(self._inherit_attributes_blocking, links), lambda _: None
+                )
 
-    def _settle_all(self, links: Sequence[str]) -> None:
-        """Work from the base up; the mounts of lower layers end with the thread."""
-        with self._settling:
-            if self._unsettled.isdisjoint(links):
+    def _inherit_attributes_blocking(self, links: Sequence[str]) -> None:
+        """Work from the base up; the mounts of lower layers vanish with the thread."""
+        with self._inherit_lock:
+            if self._pending_inherit.isdisjoint(links):
                 return  # another container came first
-            self._enter()
+            self._init_thread()
             unshare_mounts()
-            for at in reversed(range(len(links))):
-                if links[at] in self._unsettled:
-                    below = links[at + 1 :]
+            for index in reversed(range(len(links))):
+                if links[index] in self._pending_inherit:
+                    below = links[index + 1 :]
                     self._mount_view(below, self._roots)
-                    layer = (self._links / links[at]).resolve().parent
-                    settle(layer, self._roots if below else None, self._owner)
+                    layer = (self._links / links[index]).resolve().parent
+                    inherit_attributes(layer, self._roots if below else None, self._owner)
                     detach(self._roots)
-                    self._unsettled.discard(links[at])
+                    self._pending_inherit.discard(links[index])
 
-    def _enter(self) -> None:
+    def _init_thread(self) -> None:
         unshare_working_directory()
         os.chdir(self._layers)
 
     def _read_layers(self) -> dict[str, str]:
-        found: dict[str, str] = {}
+        links: dict[str, str] = {}
         for directory in self._layers.iterdir():
             if len(directory.name) == 64 and (directory / "link").is_file():
                 link = (directory / "link").read_text()
-                if not link:  # a power cut came before its files reached the disk
+                if not link:  # power was lost before its files reached the disk
                     log.warning("storage.layer_incomplete", path=str(directory))
                     self._trash.discard(directory)
                     continue
-                found[f"sha256:{directory.name}"] = link
-                if not is_settled(directory):
-                    self._unsettled.add(link)
-        return found
+                links[f"sha256:{directory.name}"] = link
+                if not has_inherited(directory):
+                    self._pending_inherit.add(link)
+        return links
 
-    def _read_trees(self) -> dict[str, list[str]]:
-        """Return the containers' trees. A directory without a list of layers may not be Skep's."""
-        found: dict[str, list[str]] = {}
+    def _read_rootfs_links(self) -> dict[str, list[str]]:
+        """Return each container's layers. A directory without a layer list may not be Skep's."""
+        links: dict[str, list[str]] = {}
         for directory in self._roots.iterdir():
             if directory.name.startswith(_STAGING):
                 continue
             if (directory / "layers").is_file():
-                found[directory.name] = _links_in(directory / "layers")
+                links[directory.name] = _read_links(directory / "layers")
             else:
                 log.warning("storage.tree_without_layers", path=str(directory))
-        return found
+        return links
 
     def _commit(self, staging: Path, chain: str) -> str:
         final = self._layers / chain.removeprefix("sha256:")
@@ -290,63 +299,65 @@ class OverlaySnapshotter:
         (staging / "link").write_text(link)
         self._trash.discard(final)
         staging.rename(final)
-        if not is_settled(final):
-            self._unsettled.add(link)
+        if not has_inherited(final):
+            self._pending_inherit.add(link)
         return link
 
-    def _drop_layer(self, chain: str, link: str) -> None:
+    def _delete_layer(self, chain: str, link: str) -> None:
         self._trash.discard(self._layers / chain.removeprefix("sha256:"))
         (self._links / link).unlink(missing_ok=True)
 
-    def _make_tree(
-        self, container_id: str, links: Sequence[str], marks: Sequence[str], durable: bool
+    def _create_rootfs(
+        self, container_id: str, links: Sequence[str], marker_files: Sequence[str], durable: bool
     ) -> None:
         staging = staging_in(self._roots)
         try:
-            self._stage_tree(staging, links, marks)
-            if _MARK in marks:  # a container's tree, not a build step's
-                docker_layout.adapt_new_tree(staging, container_id)
+            self._stage_rootfs(staging, links, marker_files)
+            if _DOCKERENV in marker_files:  # a container's rootfs, not a build step's
+                docker_layout.adapt_new_rootfs(staging, container_id)
             if durable:
                 fsync_paths(staging / "layers", staging)
             staging.rename(self._roots / container_id)
-            if durable:  # the next start removes a container that has no tree
+            if durable:  # the next start removes a container that has no rootfs
                 fsync_paths(self._roots)
         except OSError:
             self._trash.discard(staging)
             raise
 
-    def _stage_tree(self, tree: Path, links: Sequence[str], marks: Sequence[str]) -> None:
-        tree.mkdir(mode=0o700)
-        self._let_pass(tree)
-        upper = tree / "upper"
+    def _stage_rootfs(
+        self, directory: Path, links: Sequence[str], marker_files: Sequence[str]
+    ) -> None:
+        directory.mkdir(mode=0o700)
+        self._allow_traversal(directory)
+        upper = directory / "upper"
         upper.mkdir(mode=0o755)
         os.chown(upper, *self._owner)
-        for name in marks:
-            self._make_mark(upper / name)
-        (tree / "work").mkdir(mode=0o700)
-        (tree / "merged").mkdir(mode=0o700)
+        for name in marker_files:
+            self._create_marker_file(upper / name)
+        (directory / "work").mkdir(mode=0o700)
+        (directory / "merged").mkdir(mode=0o700)
         upper.chmod(0o755)
-        (tree / "layers").write_text("\n".join(links))
+        (directory / "layers").write_text("\n".join(links))
 
-    def _make_mark(self, path: Path) -> None:
+    def _create_marker_file(self, path: Path) -> None:
         """Create the empty file by which programs detect that they run in a container."""
-        made = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o755)
+        fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o755)
         try:
-            os.fchmod(made, 0o755)
-            os.fchown(made, *self._owner)
+            os.fchmod(fd, 0o755)
+            os.fchown(fd, *self._owner)
         finally:
-            os.close(made)
+            os.close(fd)
 
-    def _let_pass(self, directory: Path) -> None:
-        """Let the namespace's root walk through, as the runtime does that prepares its mounts."""
+    def _allow_traversal(self, directory: Path) -> None:
+        """Let the user namespace's root traverse a directory, which the OCI runtime needs."""
         if self._owner != (0, 0):
             os.chown(directory, 0, self._owner[1])
             directory.chmod(0o710)
 
     def _mount(self, container_id: str) -> None:
-        tree = self._roots / container_id
-        merged = tree / "merged"
-        if merged.stat().st_dev != tree.stat().st_dev:
+        directory = self._roots / container_id
+        merged = directory / "merged"
+        if merged.stat().st_dev != directory.stat().st_dev:
             return
         links = self._rootfs_links.get(container_id)
         if links is None:
@@ -366,7 +377,7 @@ class OverlaySnapshotter:
         replace_file(self._roots / container_id / "views", "\n".join(links).encode())
 
     def _mount_view(self, links: Sequence[str], target: Path) -> None:
-        # Without a writable directory the kernel wants two trees at least.
+        # Without a writable directory overlayfs needs at least two lower ones.
         lower = ":".join([*(f"l/{link}" for link in links), self._empty()])
         if links:
             with self._rename_lock:
@@ -374,18 +385,18 @@ class OverlaySnapshotter:
 
     def _empty(self) -> str:
         empty = self._layers / "empty"
-        # Steps that run side by side may both be the first to need it.
+        # Concurrent build steps may both be the first to need it.
         empty.mkdir(mode=0o755, exist_ok=True)
         os.chown(empty, *self._owner)
         return "empty"
 
-    def _drop_tree(self, container_id: str) -> None:
+    def _delete_rootfs(self, container_id: str) -> None:
         detach(self.root(container_id))
         self._trash.discard(self._roots / container_id)
 
     def _sweep_staging(self) -> None:
         self._trash.sweep()
-        self._mend_links()
+        self._repair_links()
         for path in (*self._layers.iterdir(), *self._roots.iterdir()):
             if path.name.startswith(_STAGING):
                 self._trash.discard(path)
@@ -397,11 +408,11 @@ class OverlaySnapshotter:
         try:
             docker_layout.link_roots(self._roots)
             for container_id in container_ids:
-                docker_layout.adapt_existing_tree(self._roots / container_id)
+                docker_layout.adapt_existing_rootfs(self._roots / container_id)
         except OSError as error:  # the daemon must start on a full disk too
             log.warning("storage.docker_paths_missing", reason=str(error))
 
-    def _mend_links(self) -> None:
+    def _repair_links(self) -> None:
         """Repair the links of layers after an interrupted rename."""
         for chain, link in self._link_by_chain.items():
             if not (self._links / link).exists():
@@ -410,7 +421,7 @@ class OverlaySnapshotter:
 
 
 @contextmanager
-def _translated() -> Iterator[None]:
+def _translate_errors() -> Iterator[None]:
     try:
         yield
     except OSError as error:
@@ -419,16 +430,16 @@ def _translated() -> Iterator[None]:
         raise Internal(f"overlay storage: {error}") from error
 
 
-def _links_in(file: Path) -> list[str]:
+def _read_links(file: Path) -> list[str]:
     return file.read_text().split() if file.is_file() else []
 
 
 def staging_in(directory: Path) -> Path:
-    """Return a new path for an unfinished tree, which `sweep` deletes after a crash."""
+    """Return a new path for an unfinished directory, which `sweep` deletes after a crash."""
     return directory / f"{_STAGING}{secrets.token_hex(8)}"
 
 
-def _make_staging(staging: Path, owner: tuple[int, int]) -> None:
+def _create_staging(staging: Path, owner: tuple[int, int]) -> None:
     staging.mkdir(mode=0o700)
     diff = staging / "diff"
     diff.mkdir()
@@ -436,8 +447,8 @@ def _make_staging(staging: Path, owner: tuple[int, int]) -> None:
     os.chown(diff, *owner)
 
 
-def _check_diff_id(expected: str | None, found: str) -> None:
-    if expected not in {None, found}:
+def _check_diff_id(expected: str | None, actual: str) -> None:
+    if expected not in {None, actual}:
         raise InvalidArgument(
-            f"wrong diff id calculated on extraction: expected {expected}, got {found}"
+            f"wrong diff id calculated on extraction: expected {expected}, got {actual}"
         )

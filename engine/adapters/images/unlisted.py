@@ -1,8 +1,8 @@
-"""Attributes of directories that a layer does not list, but has content in.
+"""Fix the attributes of implicit directories, which a layer's tar uses but does not list.
 
 overlayfs shows the attributes of the uppermost directory. So a directory that unpacking created
-only for its content gets those of the directory in the layers below. Layers are unpacked in any
-order; this is done before the first container uses them.
+only for its content inherits them from the directory in the layers below. Layers are unpacked in
+any order; this is done before the first container uses them.
 
 <layer>/unlisted   the directories' names, each ended by a NUL; empty once their attributes are
                    set, missing in layers that the first release unpacked
@@ -25,30 +25,32 @@ _MODE = 0o755
 _CHUNK = 1 << 16
 
 
-def is_settled(layer: Path) -> bool:
-    """Return whether nothing is left to do for a layer."""
+def has_inherited(layer: Path) -> bool:
+    """Return whether a layer's unlisted directories already have their attributes."""
     try:
         return (layer / "unlisted").stat().st_size == 0
     except FileNotFoundError:
         return False
 
 
-def settle(layer: Path, below: Path | None, owner: tuple[int, int]) -> None:
+def inherit_attributes(layer: Path, below: Path | None, owner: tuple[int, int]) -> None:
     """Give unlisted directories the attributes that they have in the tree `below`, if any.
 
-    That is a mount of all lower layers, settled before. `owner` is whose the directories are that
-    unpacking makes. Killed midway, it can be done again.
+    `below` is a mount of all lower layers, which must be fixed first. `owner` is the owner of the
+    directories that unpacking creates. An interrupted call can be repeated.
     Errors:  OSError.
     """
     names = layer / "unlisted"
     if below is not None:
         if not names.exists():
-            found = layer / "unlisted.new"
-            found.write_bytes(b"".join(name + b"\0" for name in _found(layer / "diff", owner)))
-            found.rename(names)
+            temporary = layer / "unlisted.new"
+            temporary.write_bytes(
+                b"".join(name + b"\0" for name in _find_unlisted(layer / "diff", owner))
+            )
+            temporary.rename(names)
         tree, lower = (os.open(path, _DIRECTORY | os.O_CLOEXEC) for path in (layer / "diff", below))
         try:
-            for name in _read(names):
+            for name in _read_names(names):
                 _inherit(tree, lower, os.fsdecode(name))
         finally:
             os.close(tree)
@@ -56,33 +58,33 @@ def settle(layer: Path, below: Path | None, owner: tuple[int, int]) -> None:
     names.write_bytes(b"")
 
 
-def _read(names: Path) -> Iterator[bytes]:
-    """Yield the names bit by bit: an image of someone else decides how many there are."""
+def _read_names(names: Path) -> Iterator[bytes]:
+    """Yield the names incrementally: an untrusted image can have any number of them."""
     rest = b""
     with names.open("rb") as file:
         while chunk := file.read(_CHUNK):
-            *whole, rest = (rest + chunk).split(b"\0")
-            yield from whole
+            *complete, rest = (rest + chunk).split(b"\0")
+            yield from complete
 
 
 def _inherit(tree: int, lower: int, name: str) -> None:
-    opened = _opened(tree, name)
-    if opened is None:
+    upper_fd = _open_directory(tree, name)
+    if upper_fd is None:
         return
     try:
         # The name may lead through links of the layer itself.
-        top, place = (os.readlink(f"/proc/self/fd/{fd}") for fd in (tree, opened))
-        under = _opened(lower, place.removeprefix(top))
-        if under is not None:
+        top, real_path = (os.readlink(f"/proc/self/fd/{fd}") for fd in (tree, upper_fd))
+        lower_fd = _open_directory(lower, real_path.removeprefix(top))
+        if lower_fd is not None:
             try:
-                copy_metadata(under, opened, os.fstat(under))
+                copy_metadata(lower_fd, upper_fd, os.fstat(lower_fd))
             finally:
-                os.close(under)
+                os.close(lower_fd)
     finally:
-        os.close(opened)
+        os.close(upper_fd)
 
 
-def _opened(root: int, name: str) -> int | None:
+def _open_directory(root: int, name: str) -> int | None:
     try:
         return open_in_root(root, name, _DIRECTORY)
     except OSError as error:
@@ -91,7 +93,7 @@ def _opened(root: int, name: str) -> int | None:
         raise
 
 
-def _found(tree: Path, owner: tuple[int, int]) -> Iterator[bytes]:
+def _find_unlisted(tree: Path, owner: tuple[int, int]) -> Iterator[bytes]:
     """Yield the directories of a tree that were created only for their content.
 
     Listed directories have the modification time of the archive; in these it is still the time of
@@ -100,18 +102,18 @@ def _found(tree: Path, owner: tuple[int, int]) -> Iterator[bytes]:
     top = os.fsencode(tree)
     pending = [top]
     while pending:
-        for path, found in _directories(pending.pop()):
-            is_plain = stat.S_IMODE(found.st_mode) == _MODE and owner == (
-                found.st_uid,
-                found.st_gid,
+        for path, info in _subdirectories(pending.pop()):
+            is_plain = stat.S_IMODE(info.st_mode) == _MODE and owner == (
+                info.st_uid,
+                info.st_gid,
             )
-            if is_plain and found.st_mtime_ns == found.st_ctime_ns:
+            if is_plain and info.st_mtime_ns == info.st_ctime_ns:
                 yield path[len(top) + 1 :]
             pending.append(path)
 
 
-def _directories(path: bytes) -> list[tuple[bytes, os.stat_result]]:
-    """Return what a directory has of its kind; nothing where its path is too long to open."""
+def _subdirectories(path: bytes) -> list[tuple[bytes, os.stat_result]]:
+    """Return a directory's subdirectories with their status; [] if its path is too long."""
     try:
         with os.scandir(path) as items:
             return [

@@ -24,34 +24,34 @@ from engine.adapters.worker_launcher import (
 from engine.core.errors import NoSpaceLeft
 from engine.core.runtime.id_maps import IdMaps
 
-_LIMIT_S = 3600.0
+_TIMEOUT_S = 3600.0
 _CANONICAL_DIGITS = 64
 
 
-class _Line(msgspec.Struct, frozen=True):
+class _WorkerMessage(msgspec.Struct, frozen=True):
     read: int | None = None
     diff_id: str = ""
     size: int = 0
 
 
 @dataclass(frozen=True, slots=True)
-class Unpacked:
-    """What a blob turned out to be: uncompressed digest, bytes of its files."""
+class UnpackResult:
+    """An unpacked layer's diff id, and the size of its files."""
 
     diff_id: str
     size: int
 
 
 class UnpackProcesses:
-    """Runs at most as many unpacking processes as there are processors (and at least two).
+    """Runs at most as many unpacking processes as there are CPUs (and at least two).
 
     Owners are translated by the maps `ids`, if any.
     """
 
     def __init__(self, ids: IdMaps | None = None) -> None:
         self._ids = ids.text() if ids else ""
-        width = max(2, os.cpu_count() or 1)
-        self._executor = ThreadPoolExecutor(width, thread_name_prefix="unpack")
+        max_processes = max(2, os.cpu_count() or 1)
+        self._executor = ThreadPoolExecutor(max_processes, thread_name_prefix="unpack")
         self._zstd = find_package_path("zstandard")
 
     async def unpack(
@@ -61,16 +61,16 @@ class UnpackProcesses:
         *,
         over_lower: bool,
         progress: Callable[[int], None] | None = None,
-    ) -> Unpacked:
+    ) -> UnpackResult:
         """Unpack a blob into an empty directory, whose content is useless after an error.
 
-        A blob of an image store is named by its digest: the diff id of an uncompressed one.
+        A blob of an image store is named by its digest, which is the diff id if it is uncompressed.
         Errors:  InvalidArgument, Unsupported, Internal.
         """
         loop = asyncio.get_running_loop()
-        report = progress and partial(_soon, loop, progress)
+        report = progress and partial(_report_in_loop, loop, progress)
         arguments = [str(target), "1" if over_lower else "0", self._ids, self._zstd]
-        async with asyncio.timeout(_LIMIT_S):
+        async with asyncio.timeout(_TIMEOUT_S):
             return await run_with_processes(
                 self._executor, partial(_unpack, blob, arguments, report)
             )
@@ -78,7 +78,7 @@ class UnpackProcesses:
 
 def _unpack(
     blob: Path, arguments: list[str], report: Callable[[int], object] | None, runner: ProcessRunner
-) -> Unpacked:
+) -> UnpackResult:
     """Run the worker on a blob and relay its progress. Blocks: call it in a thread."""
     result = None
     with blob.open("rb", 0) as file:
@@ -89,21 +89,23 @@ def _unpack(
             assert process.stdout is not None
             assert process.stderr is not None
             for text in process.stdout:
-                line = msgspec.json.decode(text, type=_Line)
+                line = msgspec.json.decode(text, type=_WorkerMessage)
                 if line.read is None:
                     result = line
                 elif report is not None:
                     report(line.read)
             if result is None:
-                raise _error(parse_worker_error(process.stderr.read()))
-    return Unpacked(f"sha256:{blob.name if is_plain else result.diff_id}", result.size)
+                raise _parse_error(parse_worker_error(process.stderr.read()))
+    return UnpackResult(f"sha256:{blob.name if is_plain else result.diff_id}", result.size)
 
 
-def _soon(loop: asyncio.AbstractEventLoop, progress: Callable[[int], None], count: int) -> None:
+def _report_in_loop(
+    loop: asyncio.AbstractEventLoop, progress: Callable[[int], None], count: int
+) -> None:
     loop.call_soon_threadsafe(progress, count)
 
 
-def _error(error: str) -> SkepError:
+def _parse_error(error: str) -> SkepError:
     kind, _, text = error.partition(" ")
     if kind == "invalid":
         return InvalidArgument(f"failed to register layer: {text}")

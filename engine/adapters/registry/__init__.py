@@ -1,1 +1,1 @@
-"""Registries over HTTP."""
+"""The HTTP client for image registries."""

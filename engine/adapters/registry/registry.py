@@ -19,30 +19,30 @@ from engine.ports.registry import BlobSource, FetchedManifest, Registry
 from engine.settings import LiveSettings
 
 
-class DeferredRegistry:
-    """Fulfils `Registry` through a client that is created at the first call."""
+class LazyRegistry:
+    """Implements `Registry` through a client that is created at the first call."""
 
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
-        self._made: Registry | None = None
+        self._delegate: Registry | None = None
 
     async def _client(self) -> Registry:
-        if self._made is None:
+        if self._delegate is None:
             module = await asyncio.to_thread(
                 importlib.import_module, "engine.adapters.registry.registry_http"
             )
-            if self._made is None:
-                self._made = cast("Registry", module.HttpRegistry(self._settings))
-        return self._made
+            if self._delegate is None:
+                self._delegate = cast("Registry", module.HttpRegistry(self._settings))
+        return self._delegate
 
     async def manifest(self, reference: Reference, auth: AuthConfig | None) -> FetchedManifest:
-        """Fulfil `Registry.manifest`."""
+        """Implement `Registry.manifest`."""
         return await (await self._client()).manifest(reference, auth)
 
     async def read_blob(
         self, reference: Reference, blob: Descriptor, auth: AuthConfig | None
     ) -> bytes:
-        """Fulfil `Registry.read_blob`."""
+        """Implement `Registry.read_blob`."""
         return await (await self._client()).read_blob(reference, blob, auth)
 
     async def download(
@@ -53,47 +53,47 @@ class DeferredRegistry:
         path: Path,
         progress: Callable[[int], None],
     ) -> None:
-        """Fulfil `Registry.download`."""
+        """Implement `Registry.download`."""
         await (await self._client()).download(reference, blob, auth, path, progress)
 
     async def tags(self, reference: Reference, auth: AuthConfig | None) -> list[str]:
-        """Fulfil `Registry.tags`."""
+        """Implement `Registry.tags`."""
         return await (await self._client()).tags(reference, auth)
 
     async def blob_size(
         self, reference: Reference, digest: str, auth: AuthConfig | None
     ) -> int | None:
-        """Fulfil `Registry.blob_size`."""
+        """Implement `Registry.blob_size`."""
         return await (await self._client()).blob_size(reference, digest, auth)
 
     async def mount(
         self, reference: Reference, digest: str, origins: Sequence[str], auth: AuthConfig | None
     ) -> str:
-        """Fulfil `Registry.mount`."""
+        """Implement `Registry.mount`."""
         return await (await self._client()).mount(reference, digest, origins, auth)
 
     async def upload(
         self, reference: Reference, content: BlobSource, auth: AuthConfig | None
     ) -> None:
-        """Fulfil `Registry.upload`."""
+        """Implement `Registry.upload`."""
         await (await self._client()).upload(reference, content, auth)
 
     async def put_manifest(
         self, reference: Reference, media_type: str, document: bytes, auth: AuthConfig | None
     ) -> None:
-        """Fulfil `Registry.put_manifest`."""
+        """Implement `Registry.put_manifest`."""
         await (await self._client()).put_manifest(reference, media_type, document, auth)
 
     async def search(self, domain: str, query: str, auth: AuthConfig | None) -> list[SearchResult]:
-        """Fulfil `Registry.search`."""
+        """Implement `Registry.search`."""
         return await (await self._client()).search(domain, query, auth)
 
     async def login(self, auth: AuthConfig) -> str:
-        """Fulfil `Registry.login`."""
+        """Implement `Registry.login`."""
         return await (await self._client()).login(auth)
 
     async def close(self) -> None:
-        """Fulfil `Registry.close`, if the client was created."""
-        if self._made is not None:
-            await self._made.close()
-            self._made = None
+        """Implement `Registry.close`, if the client was created."""
+        if self._delegate is not None:
+            await self._delegate.close()
+            self._delegate = None

@@ -10,7 +10,11 @@ from urllib.parse import urlsplit, urlunsplit
 from api.errors import InvalidArgument
 from api.types.registry import AuthConfig
 from engine.adapters.registry.registry_retry import with_retry_after
-from engine.adapters.registry.registry_session import RegistrySession, read_limited, translated
+from engine.adapters.registry.registry_session import (
+    RegistrySession,
+    read_limited,
+    translate_errors,
+)
 from engine.adapters.ttl_cache import TtlCache
 from engine.core.images.auth import (
     BearerToken,
@@ -33,24 +37,26 @@ from engine.core.images.registry_errors import (
 )
 from engine.ports.registry import DelegatedAuth
 
-_ANSWER_LIMIT = 1 << 20
-_EARLY_S = 5
+_MAX_RESPONSE_BYTES = 1 << 20
+_EXPIRY_MARGIN_S = 5
 
 
 class Authorizer:
-    """Answers registries' challenges. One user's tokens are never used for another user."""
+    """Responds to registries' challenges. One user's tokens are never used for another user."""
 
     def __init__(self, session: RegistrySession) -> None:
         self._session = session
         self._headers: TtlCache[str, str] = TtlCache(float("inf"))
 
-    def known(self, endpoint: RegistryEndpoint, scope: str, auth: AuthConfig | None) -> str | None:
+    def cached_header(
+        self, endpoint: RegistryEndpoint, scope: str, auth: AuthConfig | None
+    ) -> str | None:
         """Return the Authorization header that a registry accepted before, if it is still valid."""
         if auth is not None and auth.registrytoken:
             return f"Bearer {auth.registrytoken}"
-        return self._headers.get(_key(endpoint, scope, auth))
+        return self._headers.get(_cache_key(endpoint, scope, auth))
 
-    async def answer(
+    async def authorize(
         self,
         endpoint: RegistryEndpoint,
         scope: str,
@@ -68,29 +74,29 @@ class Authorizer:
         }
         life_s = float("inf")
         if (bearer := challenges.get("bearer")) and bearer.parameters.get("realm"):
-            token = await self._token(endpoint, bearer, scope, auth)
-            header, life_s = f"Bearer {token.value}", token.life_s - _EARLY_S
+            token = await self._fetch_token(endpoint, bearer, scope, auth)
+            header, life_s = f"Bearer {token.value}", token.life_s - _EXPIRY_MARGIN_S
         elif "basic" in challenges:
-            given = await auth.provider.login() if isinstance(auth, DelegatedAuth) else auth
-            if given is None or not given.username:
+            credentials = await auth.provider.login() if isinstance(auth, DelegatedAuth) else auth
+            if credentials is None or not credentials.username:
                 raise NoCredentials(url)
-            header = basic_auth_header(given)
+            header = basic_auth_header(credentials)
         else:
             raise NotLoggedIn("unauthorized: authentication required")
-        self._headers.put(_key(endpoint, scope, auth), header, life_s)
+        self._headers.put(_cache_key(endpoint, scope, auth), header, life_s)
         return header
 
-    async def identity(
+    async def fetch_identity_token(
         self, endpoint: RegistryEndpoint, headers: list[str], auth: AuthConfig
     ) -> str:
         """Return the refresh token that a token server issues for a password, "" for none."""
         for challenge in parse_challenges(headers):
             if challenge.scheme == "bearer" and challenge.parameters.get("realm"):
-                token = await self._token(endpoint, challenge, "", auth, offline=True)
+                token = await self._fetch_token(endpoint, challenge, "", auth, offline=True)
                 return token.refresh
         return ""
 
-    async def _token(
+    async def _fetch_token(
         self,
         endpoint: RegistryEndpoint,
         challenge: Challenge,
@@ -126,18 +132,18 @@ class Authorizer:
                 kind = RegistryBusy if is_busy else RegistryRefused
                 failure = kind(f"the token server {parts.netloc} answered {response.status}")
                 raise with_retry_after(failure, response)
-            with translated(realm):
-                body = await read_limited(response, _ANSWER_LIMIT, "token")
+            with translate_errors(realm):
+                body = await read_limited(response, _MAX_RESPONSE_BYTES, "token")
         try:
             return read_token(body)
         except InvalidArgument as error:
             raise RegistryRefused(error.message) from error
 
 
-def _key(endpoint: RegistryEndpoint, scope: str, auth: AuthConfig | None) -> str:
-    who = ""
+def _cache_key(endpoint: RegistryEndpoint, scope: str, auth: AuthConfig | None) -> str:
+    identity = ""
     if isinstance(auth, DelegatedAuth):
-        who = auth.identity
+        identity = auth.identity
     elif auth is not None:
-        who = "\0".join((auth.username, auth.password, auth.identitytoken))
-    return f"{endpoint.url} {scope} {hashlib.sha256(who.encode()).hexdigest()}"
+        identity = "\0".join((auth.username, auth.password, auth.identitytoken))
+    return f"{endpoint.url} {scope} {hashlib.sha256(identity.encode()).hexdigest()}"

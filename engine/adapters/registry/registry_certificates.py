@@ -1,6 +1,6 @@
 """Certificates for registries, from the directories where Docker's users keep them.
 
-`certs.d/<host>[:<port>]/` may hold `*.crt` (authorities, besides the system's own), and pairs of
+`certs.d/<host>[:<port>]/` may hold `*.crt` (CAs, in addition to the system's own), and pairs of
 `*.cert` and `*.key` (client certificates). They are read when needed, so that a change needs no
 restart.
 """
@@ -33,16 +33,16 @@ class RegistryCertificates:
 
     def __init__(self, roots: Sequence[Path]) -> None:
         self._roots = roots
-        self._made: dict[tuple[str, bool], tuple[_Stamp, ssl.SSLContext]] = {}
+        self._contexts: dict[tuple[str, bool], tuple[_Stamp, ssl.SSLContext]] = {}
 
-    async def of(self, host: str, *, verify: bool) -> ssl.SSLContext:
+    async def context_for(self, host: str, *, verify: bool) -> ssl.SSLContext:
         """Return the context for `host:port`, shared by all hosts without their own files.
 
         Errors:  UnusableCertificate, naming the file.
         """
-        return await asyncio.to_thread(self._of, host, verify)
+        return await asyncio.to_thread(self._load_context, host, verify)
 
-    def _of(self, host: str, verify: bool) -> ssl.SSLContext:
+    def _load_context(self, host: str, verify: bool) -> ssl.SSLContext:
         files = self._files(host)
         if not files:
             host = ""
@@ -50,25 +50,25 @@ class RegistryCertificates:
             stamp = tuple((str(file), file.stat().st_mtime_ns) for file in files)
         except OSError as error:
             raise UnusableCertificate(f"{error.filename}: {error.strerror}") from error
-        known = self._made.get((host, verify))
-        if known is not None and known[0] == stamp:
-            return known[1]
-        context = _context(files, verify=verify)
-        self._made[host, verify] = (stamp, context)
+        cached = self._contexts.get((host, verify))
+        if cached is not None and cached[0] == stamp:
+            return cached[1]
+        context = _create_context(files, verify=verify)
+        self._contexts[host, verify] = (stamp, context)
         return context
 
     def _files(self, host: str) -> list[Path]:
         if not host or host.startswith(".") or "/" in host:
             return []
-        found: list[Path] = []
+        paths: list[Path] = []
         for root in self._roots:
             directory = root / host
             if directory.is_dir():
-                found += sorted(directory.iterdir())
-        return [file for file in found if file.suffix in {".crt", ".cert", ".key"}]
+                paths += sorted(directory.iterdir())
+        return [file for file in paths if file.suffix in {".crt", ".cert", ".key"}]
 
 
-def _context(files: Sequence[Path], *, verify: bool) -> ssl.SSLContext:
+def _create_context(files: Sequence[Path], *, verify: bool) -> ssl.SSLContext:
     context = ssl.create_default_context()
     trust_as_named(context)
     if not verify:
@@ -80,15 +80,15 @@ def _context(files: Sequence[Path], *, verify: bool) -> ssl.SSLContext:
                 if not add_authorities(context, file.read_bytes()):
                     log.warning("registry.no_certificate_in_file", file=str(file))
             elif file.suffix == ".cert":
-                context.load_cert_chain(file, _partner(file, ".key", files))
+                context.load_cert_chain(file, _paired_file(file, ".key", files))
             else:
-                _partner(file, ".cert", files)
+                _paired_file(file, ".cert", files)
         except OSError as error:
             raise UnusableCertificate(f"{file}: {error.strerror or error}") from error
     return context
 
 
-def _partner(file: Path, suffix: str, files: Sequence[Path]) -> Path:
+def _paired_file(file: Path, suffix: str, files: Sequence[Path]) -> Path:
     """Return the other file of a pair. Errors: UnusableCertificate."""
     partner = file.with_suffix(suffix)
     if partner not in files:

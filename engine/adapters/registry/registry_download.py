@@ -1,4 +1,4 @@
-"""The file of a blob during its download, written by threads in large pieces."""
+"""The file of a blob during its download, written by threads in large batches."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from api.errors import Internal, InvalidArgument
 from engine.core.errors import NoSpaceLeft
 from process.tasks import finish_in_thread, run_to_completion
 
-_PIECE = 1 << 20
+_BATCH_BYTES = 1 << 20
 _MAX_BUFFERS = 512
 
 
@@ -42,7 +42,7 @@ class BlobFile:
             os.close(file._fd)
 
     @property
-    def is_whole(self) -> bool:
+    def is_complete(self) -> bool:
         """Return whether the file is complete."""
         return self.size == self._total
 
@@ -51,7 +51,7 @@ class BlobFile:
         await finish_in_thread(os.ftruncate, self._fd, 0)
         self.size = 0
 
-    async def take(self, chunks: AsyncIterator[bytes]) -> None:
+    async def append(self, chunks: AsyncIterator[bytes]) -> None:
         """Append chunks as they arrive; the next are received while the last are written.
 
         Errors:  InvalidArgument for more bytes than the blob has, Internal if the disk refuses.
@@ -67,7 +67,7 @@ class BlobFile:
                 received = self.size + count
                 if received > self._total:
                     raise InvalidArgument(f"size mismatch: received more than {self._total} bytes")
-                if count >= _PIECE or len(pending) >= _MAX_BUFFERS:
+                if count >= _BATCH_BYTES or len(pending) >= _MAX_BUFFERS:
                     if writing is not None:
                         await writing
                     writing = loop.run_in_executor(None, self._write, pending)
@@ -98,12 +98,12 @@ class BlobFile:
         except OSError as error:
             raise Internal(f"open {self._path}: {error.strerror}") from error
 
-    def _write(self, pieces: list[bytes]) -> None:
+    def _write(self, buffers: list[bytes]) -> None:
         try:
-            left = sum(map(len, pieces))
-            written = os.writev(self._fd, pieces)
-            if written < left:
-                rest = memoryview(b"".join(pieces))[written:]
+            total = sum(map(len, buffers))
+            written = os.writev(self._fd, buffers)
+            if written < total:
+                rest = memoryview(b"".join(buffers))[written:]
                 while rest:
                     rest = rest[os.write(self._fd, rest) :]
         except OSError as error:

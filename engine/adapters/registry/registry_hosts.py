@@ -1,4 +1,4 @@
-"""Endpoints of a registry, chosen by the settings and by recent answers."""
+"""Endpoints of a registry, chosen by the settings and by recent responses."""
 
 from __future__ import annotations
 
@@ -14,38 +14,38 @@ from engine.settings import LiveSettings
 log = structlog.get_logger(__name__)
 
 _HUB_SEARCH = "https://index.docker.io"
-_FAILURE_LIFE_S = 300
+_FAILURE_TTL_S = 300
 
 
 class RegistryHosts:
-    """Remembers registries' last working endpoint, and for some minutes failed mirrors."""
+    """Remembers each registry's last working endpoint, and failed mirrors for some minutes."""
 
     def __init__(
         self, settings: LiveSettings, lookup: Callable[[str], Awaitable[list[str]]]
     ) -> None:
         self._settings = settings
         self._lookup = lookup
-        self._answered: dict[str, RegistryEndpoint] = {}
-        self._failed: TtlCache[str, bool] = TtlCache(_FAILURE_LIFE_S)
+        self._last_working: dict[str, RegistryEndpoint] = {}
+        self._failed: TtlCache[str, bool] = TtlCache(_FAILURE_TTL_S)
 
     async def of(self, domain: str, *, mirrors: bool = True) -> list[RegistryEndpoint]:
-        """Return the endpoints to try; of the registry's own, only one that answered, if any."""
+        """Return the endpoints to try: mirrors, then the last working endpoint or else all."""
         current = self._settings.current
-        chosen = [
+        usable_mirrors = [
             url
             for url in current.registry_mirrors
             if mirrors and not self._failed.get(url.rstrip("/"))
         ]
         insecure = [
             host
-            for host in hosts(domain, chosen)
+            for host in hosts(domain, usable_mirrors)
             if await self._is_insecure(host, current.insecure_registries)
         ]
-        found = endpoints(domain, insecure, chosen)
-        answered = self._answered.get(domain)
-        if answered in found:
-            return [endpoint for endpoint in found if endpoint.is_mirror] + [answered]
-        return found
+        candidates = endpoints(domain, insecure, usable_mirrors)
+        last_working = self._last_working.get(domain)
+        if last_working in candidates:
+            return [endpoint for endpoint in candidates if endpoint.is_mirror] + [last_working]
+        return candidates
 
     async def for_search(self, domain: str) -> list[RegistryEndpoint]:
         """Return the endpoints for a search: Docker Hub has a separate host for it."""
@@ -53,22 +53,22 @@ class RegistryHosts:
             [RegistryEndpoint(_HUB_SEARCH)] if domain == DEFAULT_DOMAIN else await self.of(domain)
         )
 
-    def has_answered(self, domain: str, endpoint: RegistryEndpoint) -> bool:
-        """Return whether an endpoint is the registry's own that answered last."""
-        return self._answered.get(domain) == endpoint
+    def is_last_working(self, domain: str, endpoint: RegistryEndpoint) -> bool:
+        """Return whether an endpoint is the registry's last working one."""
+        return self._last_working.get(domain) == endpoint
 
-    def note_answer(self, domain: str, endpoint: RegistryEndpoint) -> None:
-        """Record an endpoint that answered; later requests use it first."""
+    def record_success(self, domain: str, endpoint: RegistryEndpoint) -> None:
+        """Record an endpoint that responded; later requests use it first."""
         if not endpoint.is_mirror:
-            self._answered[domain] = endpoint
+            self._last_working[domain] = endpoint
 
-    def note_failure(self, domain: str, endpoint: RegistryEndpoint, reason: str) -> None:
-        """Skip a mirror for some minutes; after an own endpoint of the registry, try all again."""
+    def record_failure(self, domain: str, endpoint: RegistryEndpoint, reason: str) -> None:
+        """Skip a failed mirror for some minutes, or forget the last working endpoint."""
         if not endpoint.is_mirror:
-            self._answered.pop(domain, None)
+            self._last_working.pop(domain, None)
             return
         log.warning("registry.mirror_failed", mirror=endpoint.url, reason=reason,
-                    ignored_s=_FAILURE_LIFE_S)  # fmt: skip
+                    ignored_s=_FAILURE_TTL_S)  # fmt: skip
         self._failed.put(endpoint.url, value=True)
 
     async def _is_insecure(self, host: str, listed: tuple[str, ...]) -> bool:

@@ -1,4 +1,4 @@
-"""The registry over HTTP."""
+"""The registry client: pull, search and login over HTTP."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from api.types.registry import AuthConfig
 from engine.adapters.registry.registry_download import BlobFile
 from engine.adapters.registry.registry_requests import RegistryRequests
 from engine.adapters.registry.registry_retry import with_retries
-from engine.adapters.registry.registry_session import read_limited, translated
+from engine.adapters.registry.registry_session import read_limited, translate_errors
 from engine.adapters.registry.registry_upload import Uploader
 from engine.core.images.auth import basic_auth_header, registry_domain
 from engine.core.images.digest import algorithm_of, digest_of
@@ -48,7 +48,7 @@ class _TagList(msgspec.Struct):
 
 
 class HttpRegistry:
-    """Fulfils the port; created in the running loop."""
+    """Implements `Registry`; created in the running loop."""
 
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
@@ -60,16 +60,18 @@ class HttpRegistry:
         self.put_manifest = uploader.put_manifest
 
     async def manifest(self, reference: Reference, auth: AuthConfig | None) -> FetchedManifest:
-        """Fulfil `Registry.manifest`."""
+        """Implement `Registry.manifest`."""
         attempts = min(_MANIFEST_ATTEMPTS, self._settings.current.max_download_attempts)
         return await with_retries(
             lambda: self._manifest(reference, auth), attempts, is_temporary_for_manifest
         )
 
     async def _manifest(self, reference: Reference, auth: AuthConfig | None) -> FetchedManifest:
-        wanted = reference.digest or reference.tag
+        tag_or_digest = reference.digest or reference.tag
         headers = {"Accept": ", ".join(ACCEPTED_MANIFESTS)}
-        async with self._requests.get(reference, f"manifests/{wanted}", auth, headers) as response:
+        async with self._requests.get(
+            reference, f"manifests/{tag_or_digest}", auth, headers
+        ) as response:
             document = await read_limited(response, MAX_MANIFEST_BYTES, "image manifest")
             media_type = bare_type(response.headers.get("Content-Type", ""))
         digest = digest_of(document, algorithm_of(reference.digest))
@@ -80,7 +82,7 @@ class HttpRegistry:
     async def read_blob(
         self, reference: Reference, blob: Descriptor, auth: AuthConfig | None
     ) -> bytes:
-        """Fulfil `Registry.read_blob`."""
+        """Implement `Registry.read_blob`."""
 
         async def read() -> bytes:
             async with self._requests.get(reference, f"blobs/{blob.digest}", auth, {}) as response:
@@ -89,22 +91,22 @@ class HttpRegistry:
         return await self._retry(read)
 
     async def tags(self, reference: Reference, auth: AuthConfig | None) -> list[str]:
-        """Fulfil `Registry.tags`."""
-        found: dict[str, None] = {}
-        path, left = "tags/list", _TAGS_LIMIT
+        """Implement `Registry.tags`."""
+        tags: dict[str, None] = {}
+        path, remaining_bytes = "tags/list", _TAGS_LIMIT
         while path:
             async with self._requests.get(reference, path, auth, {}) as response:
-                document = await read_limited(response, left, "list of tags")
+                document = await read_limited(response, remaining_bytes, "list of tags")
                 query = next_query(response.headers.getall("Link", []))
             try:
                 page = msgspec.json.decode(document, type=_TagList).tags or []
             except (msgspec.MsgspecError, RecursionError) as error:
                 raise RegistryRefused(f"malformed list of tags: {error}") from error
             # A page without a new tag is the last one: a registry might send pages endlessly.
-            path = f"tags/list?{query}" if query and not found.keys() >= set(page) else ""
-            found.update(dict.fromkeys(page))
-            left -= len(document)
-        return list(found)
+            path = f"tags/list?{query}" if query and not tags.keys() >= set(page) else ""
+            tags.update(dict.fromkeys(page))
+            remaining_bytes -= len(document)
+        return list(tags)
 
     async def download(
         self,
@@ -114,7 +116,7 @@ class HttpRegistry:
         path: Path,
         progress: Callable[[int], None],
     ) -> None:
-        """Fulfil `Registry.download`."""
+        """Implement `Registry.download`."""
         async with BlobFile.open(path, blob.size, progress) as file:
             await self._retry(lambda: self._download_rest(reference, blob, auth, file))
 
@@ -125,19 +127,19 @@ class HttpRegistry:
     async def _download_rest(
         self, reference: Reference, blob: Descriptor, auth: AuthConfig | None, file: BlobFile
     ) -> None:
-        if file.is_whole:  # the connection broke after the last byte
+        if file.is_complete:  # the connection broke after the last byte
             return
         offset = file.size
         headers = {"Range": f"bytes={offset}-"} if offset else {}
         async with self._requests.get(reference, f"blobs/{blob.digest}", auth, headers) as response:
-            if offset and not _continues(response, offset):
+            if offset and not _is_resumed(response, offset):
                 await file.restart()
-            await file.take(response.content.iter_any())
-            if not file.is_whole:
+            await file.append(response.content.iter_any())
+            if not file.is_complete:
                 raise RegistryUnreachable(str(response.url), "unexpected EOF")
 
     async def search(self, domain: str, query: str, auth: AuthConfig | None) -> list[SearchResult]:
-        """Fulfil `Registry.search`."""
+        """Implement `Registry.search`."""
         failure: RegistryUnreachable | None = None
         for endpoint in await self._requests.hosts.for_search(domain):
             url = f"{endpoint.url}/v1/search?{query}"
@@ -146,7 +148,7 @@ class HttpRegistry:
                 async with await self._requests.session.request(
                     endpoint, "GET", url, headers
                 ) as response:
-                    with translated(url):
+                    with translate_errors(url):
                         document = await read_limited(response, _SEARCH_LIMIT, "list of images")
             except RegistryUnreachable as error:
                 failure = error
@@ -161,7 +163,7 @@ class HttpRegistry:
         raise failure
 
     async def login(self, auth: AuthConfig) -> str:
-        """Fulfil `Registry.login`."""
+        """Implement `Registry.login`."""
         domain = parse_normalized(f"{registry_domain(auth.serveraddress)}/x").domain
         failure: RegistryUnreachable | None = None
         for endpoint in await self._requests.hosts.of(domain, mirrors=False):
@@ -179,10 +181,11 @@ class HttpRegistry:
                 return ""
             challenges = response.headers.getall("WWW-Authenticate", [])
         try:
-            identity = "" if auth.identitytoken else await self._requests.authorizer.identity(
-                endpoint, challenges, auth
-            )  # fmt: skip
-            header = await self._requests.authorizer.answer(endpoint, "", auth, challenges, url)
+            authorizer = self._requests.authorizer
+            identity = ""
+            if not auth.identitytoken:
+                identity = await authorizer.fetch_identity_token(endpoint, challenges, auth)
+            header = await authorizer.authorize(endpoint, "", auth, challenges, url)
         except RegistryRefused as error:
             raise LoginFailed(url, f"401 Unauthorized: {error.message}") from error
         headers = {"Authorization": header}
@@ -193,12 +196,12 @@ class HttpRegistry:
         return identity
 
     async def close(self) -> None:
-        """Fulfil `Registry.close`."""
+        """Implement `Registry.close`."""
         await self._requests.close()
 
 
-def _continues(response: aiohttp.ClientResponse, offset: int) -> bool:
-    """Return whether the answer starts at the file's end; otherwise it is the complete blob."""
+def _is_resumed(response: aiohttp.ClientResponse, offset: int) -> bool:
+    """Return whether the response starts at the file's end; otherwise it is the complete blob."""
     if response.status != HTTPStatus.PARTIAL_CONTENT:
         return False
     match = _CONTENT_RANGE.fullmatch(response.headers.get("Content-Range", ""))

@@ -17,10 +17,10 @@ from engine.adapters.registry.registry_auth import Authorizer
 from engine.adapters.registry.registry_hosts import RegistryHosts
 from engine.adapters.registry.registry_retry import with_retry_after
 from engine.adapters.registry.registry_session import (
-    SILENCE_S,
+    READ_TIMEOUT_S,
     RegistrySession,
     read_head,
-    translated,
+    translate_errors,
 )
 from engine.adapters.ttl_cache import TtlCache
 from engine.core.images.auth import is_local_host
@@ -38,18 +38,18 @@ from engine.ports.registry import DelegatedAuth
 from engine.settings import LiveSettings
 
 _ERROR_BODY_LIMIT = 64 << 10
-_REDIRECTS = 5
-_CHALLENGES_LIFE_S = 300
-_ANY_METHOD = {HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PERMANENT_REDIRECT}
-_READS_ONLY = {HTTPStatus.MOVED_PERMANENTLY, HTTPStatus.FOUND, HTTPStatus.SEE_OTHER}
+_MAX_REDIRECTS = 5
+_CHALLENGES_TTL_S = 300
+_REDIRECTS_FOR_ANY_METHOD = {HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PERMANENT_REDIRECT}
+_REDIRECTS_FOR_READS = {HTTPStatus.MOVED_PERMANENTLY, HTTPStatus.FOUND, HTTPStatus.SEE_OTHER}
 
 
 @dataclass(frozen=True, slots=True)
 class RegistryRequest:
     """One request to a registry.
 
-    `target` is a path below the repository, or the whole URL from an earlier answer. `content` is
-    called for each attempt. `silence_s` limits the wait for the answer.
+    `target` is a path below the repository, or the whole URL from an earlier response. `content` is
+    called for each attempt. `read_timeout_s` limits the wait for the response.
     """
 
     method: str
@@ -58,7 +58,7 @@ class RegistryRequest:
     expected: Set[int]
     headers: Mapping[str, str] = field(default_factory=dict)
     content: Callable[[], bytes | AsyncIterator[bytes]] | None = None
-    silence_s: float | None = SILENCE_S
+    read_timeout_s: float | None = READ_TIMEOUT_S
 
 
 class RegistryRequests:
@@ -68,7 +68,7 @@ class RegistryRequests:
         self.session = RegistrySession()
         self.hosts = RegistryHosts(settings, self.session.addresses)
         self.authorizer = Authorizer(self.session)
-        self._challenges: TtlCache[RegistryEndpoint, list[str]] = TtlCache(_CHALLENGES_LIFE_S)
+        self._challenges: TtlCache[RegistryEndpoint, list[str]] = TtlCache(_CHALLENGES_TTL_S)
 
     async def close(self) -> None:
         """Close all connections."""
@@ -78,32 +78,32 @@ class RegistryRequests:
     async def get(
         self, reference: Reference, path: str, auth: AuthConfig | None, headers: Mapping[str, str]
     ) -> AsyncIterator[aiohttp.ClientResponse]:
-        """Try the endpoints in turn; return the first good answer, or raise the last error."""
+        """Try the endpoints in turn; return the first good response, or raise the last error."""
         failure: SkepError | None = None
         scope = f"repository:{reference.path}:pull"
-        order = RegistryRequest(
+        request = RegistryRequest(
             "GET", path, scope, {HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT}, headers
         )
         for endpoint in await self.hosts.of(reference.domain):
             try:
-                response = await self._read(endpoint, reference, order, auth)
+                response = await self._read(endpoint, reference, request, auth)
             except RegistryUnreachable as error:
-                self.hosts.note_failure(reference.domain, endpoint, error.message)
-                failure = _after_unreachable(failure, error, path)
+                self.hosts.record_failure(reference.domain, endpoint, error.message)
+                failure = _error_to_report(failure, error, path)
                 continue
             except SkepError as error:
                 if not endpoint.is_mirror:
                     raise
                 if isinstance(error, RegistryBusy):
-                    self.hosts.note_failure(reference.domain, endpoint, error.message)
+                    self.hosts.record_failure(reference.domain, endpoint, error.message)
                 failure = error
                 continue
-            self.hosts.note_answer(reference.domain, endpoint)
+            self.hosts.record_success(reference.domain, endpoint)
             try:
-                with translated(str(response.url)):
+                with translate_errors(str(response.url)):
                     yield response
             except RegistryUnreachable as error:
-                self.hosts.note_failure(reference.domain, endpoint, error.message)
+                self.hosts.record_failure(reference.domain, endpoint, error.message)
                 raise
             finally:
                 response.release() if response.content.at_eof() else response.close()
@@ -113,41 +113,41 @@ class RegistryRequests:
 
     @asynccontextmanager
     async def write(
-        self, reference: Reference, order: RegistryRequest, auth: AuthConfig | None
+        self, reference: Reference, request: RegistryRequest, auth: AuthConfig | None
     ) -> AsyncIterator[aiohttp.ClientResponse]:
-        """Send a request to the registry, never a mirror; return an answer of expected status.
+        """Send a request to the registry, never a mirror; yield a response of expected status.
 
-        Errors:  RegistryUnreachable; for other answers those of `push_error`.
+        Errors:  RegistryUnreachable; for other statuses, the errors of `push_error`.
         """
-        endpoint = await self._home(reference.domain)
-        url = urljoin(f"{endpoint.url}/v2/{reference.path}/", order.target)
-        if order.target.startswith(("http:", "https:")):
+        endpoint = await self._push_endpoint(reference.domain)
+        url = urljoin(f"{endpoint.url}/v2/{reference.path}/", request.target)
+        if request.target.startswith(("http:", "https:")):
             _check_redirect(url, endpoint)
         try:
-            response = await self._send(endpoint, url, order, auth)
+            response = await self._send(endpoint, url, request, auth)
         except RegistryUnreachable as error:
-            self.hosts.note_failure(reference.domain, endpoint, error.message)
+            self.hosts.record_failure(reference.domain, endpoint, error.message)
             raise
         try:
-            with translated(url):
-                if response.status not in order.expected:
+            with translate_errors(url):
+                if response.status not in request.expected:
                     body = await read_head(response, _ERROR_BODY_LIMIT)
                     raise with_retry_after(push_error(response.status, url, body), response)
                 yield response
         finally:
             response.release() if response.content.at_eof() else response.close()
 
-    async def _home(self, domain: str) -> RegistryEndpoint:
-        """Return the registry's first endpoint that answers at all."""
+    async def _push_endpoint(self, domain: str) -> RegistryEndpoint:
+        """Return the registry's first endpoint that responds at all."""
         failure: SkepError | None = None
         for endpoint in await self.hosts.of(domain, mirrors=False):
             try:
-                if not self.hosts.has_answered(domain, endpoint):
-                    await self._ask_challenges(endpoint)
+                if not self.hosts.is_last_working(domain, endpoint):
+                    await self._fetch_challenges(endpoint)
             except RegistryUnreachable as error:
                 failure = error
                 continue
-            self.hosts.note_answer(domain, endpoint)
+            self.hosts.record_success(domain, endpoint)
             return endpoint
         assert failure is not None
         raise failure
@@ -156,39 +156,47 @@ class RegistryRequests:
         self,
         endpoint: RegistryEndpoint,
         reference: Reference,
-        order: RegistryRequest,
+        request: RegistryRequest,
         auth: AuthConfig | None,
     ) -> aiohttp.ClientResponse:
-        """Send a GET to an endpoint; return an answer with an expected status."""
-        url = f"{endpoint.url}/v2/{reference.path}/{order.target}"
-        response = await self._send(endpoint, url, order, None if endpoint.is_mirror else auth)
-        if response.status in order.expected:
+        """Send a GET to an endpoint; return a response with an expected status."""
+        url = f"{endpoint.url}/v2/{reference.path}/{request.target}"
+        response = await self._send(endpoint, url, request, None if endpoint.is_mirror else auth)
+        if response.status in request.expected:
             return response
         try:
-            with translated(url):
+            with translate_errors(url):
                 body = await read_head(response, _ERROR_BODY_LIMIT)
         finally:
             response.close()
         raise with_retry_after(registry_error(reference, response.status, url, body), response)
 
     async def _send(
-        self, endpoint: RegistryEndpoint, url: str, order: RegistryRequest, auth: AuthConfig | None
+        self,
+        endpoint: RegistryEndpoint,
+        url: str,
+        request: RegistryRequest,
+        auth: AuthConfig | None,
     ) -> aiohttp.ClientResponse:
         """Send a request; only the registry's own host gets the necessary credentials."""
-        is_home = endpoint.is_same_origin(url)
-        known = await self._introduction(endpoint, order.scope, auth) if is_home else None
-        response = await self._follow(endpoint, url, order, known)
-        is_asked = response.status == HTTPStatus.UNAUTHORIZED
-        if not is_asked or not endpoint.is_same_origin(str(response.url)):
+        is_same_origin = endpoint.is_same_origin(url)
+        cached = (
+            await self._initial_authorization(endpoint, request.scope, auth)
+            if is_same_origin
+            else None
+        )
+        response = await self._follow_redirects(endpoint, url, request, cached)
+        is_challenged = response.status == HTTPStatus.UNAUTHORIZED
+        if not is_challenged or not endpoint.is_same_origin(str(response.url)):
             return response
         response.close()
         challenges = response.headers.getall("WWW-Authenticate", [])
-        answer = await self.authorizer.answer(endpoint, order.scope, auth, challenges, url)
-        if answer == known:
+        header = await self.authorizer.authorize(endpoint, request.scope, auth, challenges, url)
+        if header == cached:
             raise NotLoggedIn("unauthorized: authentication required")
-        return await self._follow(endpoint, url, order, answer)
+        return await self._follow_redirects(endpoint, url, request, header)
 
-    async def _introduction(
+    async def _initial_authorization(
         self, endpoint: RegistryEndpoint, scope: str, auth: AuthConfig | None
     ) -> str | None:
         """Return the Authorization header for a first request, None to send it without.
@@ -196,65 +204,65 @@ class RegistryRequests:
         Registries that serve anonymous clients report private repositories to them as missing. So
         this requests the registry's challenge first, and the first request has credentials.
         """
-        known = self.authorizer.known(endpoint, scope, auth)
-        is_kept = isinstance(auth, DelegatedAuth)
-        if known or auth is None or not (is_kept or auth.username or auth.identitytoken):
-            return known
+        cached = self.authorizer.cached_header(endpoint, scope, auth)
+        is_delegated = isinstance(auth, DelegatedAuth)
+        if cached or auth is None or not (is_delegated or auth.username or auth.identitytoken):
+            return cached
         challenges = self._challenges.get(endpoint)
         if challenges is None:
-            challenges = await self._ask_challenges(endpoint)
+            challenges = await self._fetch_challenges(endpoint)
         if not challenges:
             return None
         try:
-            return await self.authorizer.answer(endpoint, scope, auth, challenges, endpoint.url)
+            return await self.authorizer.authorize(endpoint, scope, auth, challenges, endpoint.url)
         except NoCredentials:
             return None
 
-    async def _ask_challenges(self, endpoint: RegistryEndpoint) -> list[str]:
-        """Request a registry's challenges; [] if it serves everybody.
+    async def _fetch_challenges(self, endpoint: RegistryEndpoint) -> list[str]:
+        """Request a registry's challenges; [] if it allows anonymous access.
 
         Errors:  RegistryUnreachable.
         """
         async with await self.session.request(endpoint, "GET", f"{endpoint.url}/v2/", {}) as root:
-            is_closed = root.status == HTTPStatus.UNAUTHORIZED
-            challenges = root.headers.getall("WWW-Authenticate", []) if is_closed else []
+            needs_auth = root.status == HTTPStatus.UNAUTHORIZED
+            challenges = root.headers.getall("WWW-Authenticate", []) if needs_auth else []
         if root.status < HTTPStatus.INTERNAL_SERVER_ERROR:
             self._challenges.put(endpoint, challenges)
         return challenges
 
-    async def _follow(
+    async def _follow_redirects(
         self,
         endpoint: RegistryEndpoint,
         url: str,
-        order: RegistryRequest,
+        request: RegistryRequest,
         authorization: str | None,
     ) -> aiohttp.ClientResponse:
         """Follow redirects ourselves: credentials are only sent to the host that they are for."""
         target = url
-        for _ in range(_REDIRECTS):
-            headers = dict(order.headers)
+        for _ in range(_MAX_REDIRECTS):
+            headers = dict(request.headers)
             if authorization and endpoint.is_same_origin(target):
                 headers["Authorization"] = authorization
-            content = order.content() if order.content else None
+            content = request.content() if request.content else None
             response = await self.session.request(
-                endpoint, order.method, target, headers, content, order.silence_s
+                endpoint, request.method, target, headers, content, request.read_timeout_s
             )
             location = response.headers.get("Location")
-            followed = _ANY_METHOD | (_READS_ONLY if order.method in {"GET", "HEAD"} else set())
+            followed = _REDIRECTS_FOR_ANY_METHOD | (
+                _REDIRECTS_FOR_READS if request.method in {"GET", "HEAD"} else set()
+            )
             if response.status not in followed or not location:
                 return response
             response.close()
             target = urljoin(target, location)
             _check_redirect(target, endpoint)
-        raise RegistryRefused(f'stopped after {_REDIRECTS} redirects of "{url}"')
+        raise RegistryRefused(f'stopped after {_MAX_REDIRECTS} redirects of "{url}"')
 
 
-def _after_unreachable(
-    earlier: SkepError | None, error: RegistryUnreachable, path: str
-) -> SkepError:
+def _error_to_report(earlier: SkepError | None, error: RegistryUnreachable, path: str) -> SkepError:
     """Return the error to report: a mirror's 404 for a manifest outranks a later network error.
 
-    For blobs the network error counts, so that the download is repeated.
+    For blobs the network error counts, so that the download is retried.
     """
     if isinstance(earlier, NotFound) and path.startswith("manifests/"):
         return NotFound(f"{earlier.message} (a mirror's answer; {error.message})")

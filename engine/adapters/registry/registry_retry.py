@@ -1,4 +1,4 @@
-"""Repeat registry requests after temporary failures."""
+"""Retry registry requests after temporary failures."""
 
 from __future__ import annotations
 

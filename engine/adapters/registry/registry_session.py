@@ -21,12 +21,12 @@ from engine.core.images.proxies import proxy_for, read_proxies
 from engine.core.images.registry_endpoints import RegistryEndpoint
 from engine.core.images.registry_errors import RegistryRefused, RegistryUnreachable
 
-SILENCE_S = 60
+READ_TIMEOUT_S = 60
 
-_CONNECT_S = 15
-_LOOKUP_S = 10
-_ADDRESSES_LIFE_S = 60
-_NO_ADDRESS_LIFE_S = 5
+_CONNECT_TIMEOUT_S = 15
+_LOOKUP_TIMEOUT_S = 10
+_ADDRESSES_TTL_S = 60
+_NO_ADDRESS_TTL_S = 5
 _READ_BUFFER = 1 << 20
 
 
@@ -47,7 +47,7 @@ class RegistrySession:
         )
         self._certificates = RegistryCertificates(ROOTS)
         self._proxies = read_proxies(os.environ)
-        self._addresses: TtlCache[str, list[str]] = TtlCache(_ADDRESSES_LIFE_S)
+        self._addresses: TtlCache[str, list[str]] = TtlCache(_ADDRESSES_TTL_S)
 
     async def close(self) -> None:
         """Close all connections."""
@@ -60,17 +60,17 @@ class RegistrySession:
         url: str,
         headers: Mapping[str, str],
         content: bytes | AsyncIterator[bytes] | Mapping[str, str] | None = None,
-        silence_s: float | None = SILENCE_S,
+        read_timeout_s: float | None = READ_TIMEOUT_S,
     ) -> aiohttp.ClientResponse:
-        """Send one request and return its answer, whatever its status; the caller closes it.
+        """Send one request and return its response, whatever its status; the caller closes it.
 
         An invalid certificate is only accepted from the registry's own host, if the endpoint
         permits that. A mapping is sent as a form.
         Errors:  RegistryUnreachable.
         """
-        is_spared = not endpoint.verify and endpoint.is_same_host(url)
-        tls = await self._certificates.of(urlsplit(url).netloc, verify=not is_spared)
-        with translated(url):
+        skip_verify = not endpoint.verify and endpoint.is_same_host(url)
+        tls = await self._certificates.context_for(urlsplit(url).netloc, verify=not skip_verify)
+        with translate_errors(url):
             return await self._session.request(
                 method,
                 exact_url(url),
@@ -80,7 +80,7 @@ class RegistrySession:
                 ssl=tls,
                 proxy=self._proxy(url),
                 timeout=aiohttp.ClientTimeout(
-                    total=None, sock_connect=_CONNECT_S, sock_read=silence_s
+                    total=None, sock_connect=_CONNECT_TIMEOUT_S, sock_read=read_timeout_s
                 ),
             )
 
@@ -91,18 +91,20 @@ class RegistrySession:
         """
         if self._proxy(f"https://{host}"):
             return []
-        known = self._addresses.get(host)
-        if known is None:
+        addresses = self._addresses.get(host)
+        if addresses is None:
             loop = asyncio.get_running_loop()
             name = urlsplit(f"//{host}").hostname
             try:
-                async with asyncio.timeout(_LOOKUP_S):
-                    found = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+                async with asyncio.timeout(_LOOKUP_TIMEOUT_S):
+                    infos = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
             except (OSError, UnicodeError):
-                found = []
-            known = [str(where[0]) for *_, where in found]
-            self._addresses.put(host, known, _ADDRESSES_LIFE_S if known else _NO_ADDRESS_LIFE_S)
-        return known
+                infos = []
+            addresses = [str(sockaddr[0]) for *_, sockaddr in infos]
+            self._addresses.put(
+                host, addresses, _ADDRESSES_TTL_S if addresses else _NO_ADDRESS_TTL_S
+            )
+        return addresses
 
     def _proxy(self, url: str) -> str | None:
         try:
@@ -112,7 +114,7 @@ class RegistrySession:
 
 
 @contextmanager
-def translated(url: str) -> Iterator[None]:
+def translate_errors(url: str) -> Iterator[None]:
     """Convert network errors to RegistryUnreachable, with Docker's messages."""
     try:
         yield
@@ -144,29 +146,29 @@ def _connect_reason(error: aiohttp.ClientConnectorError) -> str:
         return "http: server gave HTTP response to HTTPS client"
     if isinstance(os_error, ssl.SSLError):
         return f"tls: {os_error.reason}"
-    words = os.strerror(os_error.errno).lower() if os_error.errno else str(os_error)
-    through = "proxyconnect tcp: " if isinstance(error, aiohttp.ClientProxyConnectionError) else ""
-    return f"{through}dial tcp {error.host}:{error.port}: connect: {words}"
+    reason = os.strerror(os_error.errno).lower() if os_error.errno else str(os_error)
+    prefix = "proxyconnect tcp: " if isinstance(error, aiohttp.ClientProxyConnectionError) else ""
+    return f"{prefix}dial tcp {error.host}:{error.port}: connect: {reason}"
 
 
-async def read_limited(response: aiohttp.ClientResponse, limit: int, what: str) -> bytes:
+async def read_limited(response: aiohttp.ClientResponse, limit: int, description: str) -> bytes:
     """Return a body of at most `limit` bytes. Errors: RegistryRefused if it is longer."""
-    pieces: list[bytes] = []
+    chunks: list[bytes] = []
     size = 0
-    async for piece in response.content.iter_any():
-        size += len(piece)
+    async for chunk in response.content.iter_any():
+        size += len(chunk)
         if size > limit:
-            raise RegistryRefused(f"the registry sent a {what} of more than {limit} bytes")
-        pieces.append(piece)
-    return b"".join(pieces)
+            raise RegistryRefused(f"the registry sent a {description} of more than {limit} bytes")
+        chunks.append(chunk)
+    return b"".join(chunks)
 
 
 async def read_head(response: aiohttp.ClientResponse, limit: int) -> bytes:
     """Return the beginning of a body: `limit` bytes or a little more."""
-    pieces: list[bytes] = []
-    while sum(map(len, pieces)) < limit:
-        piece = await response.content.readany()
-        if not piece:
+    chunks: list[bytes] = []
+    while sum(map(len, chunks)) < limit:
+        chunk = await response.content.readany()
+        if not chunk:
             break
-        pieces.append(piece)
-    return b"".join(pieces)
+        chunks.append(chunk)
+    return b"".join(chunks)

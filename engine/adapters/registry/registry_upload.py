@@ -30,8 +30,8 @@ from engine.ports.registry import BlobSource
 log = structlog.get_logger(__name__)
 
 _ATTEMPTS = 5
-_STALL_S = 60
-_FINISH_S = 300
+_STALL_TIMEOUT_S = 60
+_COMMIT_TIMEOUT_S = 300
 
 
 class Uploader:
@@ -47,10 +47,10 @@ class Uploader:
 
         A refusal also counts as None: a user may be allowed to push, but not to read.
         """
-        order = RegistryRequest("HEAD", f"blobs/{digest}", _scope(reference), {HTTPStatus.OK})
-        with _told_plainly():
+        request = RegistryRequest("HEAD", f"blobs/{digest}", _scope(reference), {HTTPStatus.OK})
+        with _push_error_messages():
             try:
-                async with self._requests.write(reference, order, auth) as response:
+                async with self._requests.write(reference, request, auth) as response:
                     return response.content_length or 0
             except TokenRefused:
                 raise
@@ -68,23 +68,25 @@ class Uploader:
         for origin in origins:
             scope = f"{_scope(reference)} repository:{origin}:pull"
             path = f"blobs/uploads/?mount={quote(digest)}&from={quote(origin, safe='')}"
-            order = RegistryRequest("POST", path, scope, {HTTPStatus.CREATED, HTTPStatus.ACCEPTED})
+            request = RegistryRequest(
+                "POST", path, scope, {HTTPStatus.CREATED, HTTPStatus.ACCEPTED}
+            )
             try:
-                async with self._requests.write(reference, order, auth) as response:
+                async with self._requests.write(reference, request, auth) as response:
                     if response.status == HTTPStatus.CREATED:
                         return origin
                     session = _location(response.headers.get("Location"), str(response.url))
             except SkepError as error:
                 log.debug("push.not_mounted", digest=digest, origin=origin, error=error.message)
                 continue
-            await self._abandon(reference, session, auth)
+            await self._cancel_upload(reference, session, auth)
         return ""
 
     async def upload(
         self, reference: Reference, content: BlobSource, auth: AuthConfig | None
     ) -> None:
         """Upload a blob; after a broken connection start again from its beginning."""
-        with _told_plainly():
+        with _push_error_messages():
             await with_retries(
                 lambda: self._upload(reference, content, auth), _ATTEMPTS, is_temporary
             )
@@ -93,7 +95,7 @@ class Uploader:
         self, reference: Reference, media_type: str, document: bytes, auth: AuthConfig | None
     ) -> None:
         """Upload a manifest under its digest, or under a tag."""
-        order = RegistryRequest(
+        request = RegistryRequest(
             "PUT",
             f"manifests/{reference.digest or reference.tag}",
             _scope(reference),
@@ -103,29 +105,31 @@ class Uploader:
         )
 
         async def put() -> None:
-            async with self._requests.write(reference, order, auth):
+            async with self._requests.write(reference, request, auth):
                 pass
 
-        with _told_plainly():
+        with _push_error_messages():
             await with_retries(put, _ATTEMPTS, is_temporary)
 
     async def _upload(
         self, reference: Reference, content: BlobSource, auth: AuthConfig | None
     ) -> None:
         scope = _scope(reference)
-        begin = RegistryRequest("POST", "blobs/uploads/", scope, {202})
-        async with self._requests.write(reference, begin, auth) as response:
+        start = RegistryRequest("POST", "blobs/uploads/", scope, {202})
+        async with self._requests.write(reference, start, auth) as response:
             session = _location(response.headers.get("Location"), str(response.url))
         try:
             session = await self._send(reference, session, content, auth)
             digest, _ = content.descriptor()
-            mark = "&" if "?" in session else "?"
-            url = f"{session}{mark}digest={quote(digest)}"
-            end = RegistryRequest("PUT", url, scope, {201, 204}, silence_s=_FINISH_S)
-            async with self._requests.write(reference, end, auth):
+            separator = "&" if "?" in session else "?"
+            url = f"{session}{separator}digest={quote(digest)}"
+            commit = RegistryRequest(
+                "PUT", url, scope, {201, 204}, read_timeout_s=_COMMIT_TIMEOUT_S
+            )
+            async with self._requests.write(reference, commit, auth):
                 pass
         except (SkepError, asyncio.CancelledError):
-            await self._abandon(reference, session, auth)
+            await self._cancel_upload(reference, session, auth)
             raise
 
     async def _send(
@@ -133,26 +137,30 @@ class Uploader:
     ) -> str:
         """Send the content; return the URL for the next step. Give up if the registry stalls."""
         try:
-            async with asyncio.timeout(_STALL_S) as watch:
-                order = RegistryRequest(
+            async with asyncio.timeout(_STALL_TIMEOUT_S) as timeout:
+                request = RegistryRequest(
                     "PATCH",
                     session,
                     _scope(reference),
                     {202, 204},
                     headers={"Content-Type": "application/octet-stream"},
-                    content=lambda: _watched(content.chunks(), watch),
-                    silence_s=None,
+                    content=lambda: _extend_timeout(content.chunks(), timeout),
+                    read_timeout_s=None,
                 )
-                async with self._requests.write(reference, order, auth) as response:
+                async with self._requests.write(reference, request, auth) as response:
                     return _location(response.headers.get("Location"), session)
         except TimeoutError as error:
             raise RegistryUnreachable(session, "context deadline exceeded") from error
 
-    async def _abandon(self, reference: Reference, session: str, auth: AuthConfig | None) -> None:
+    async def _cancel_upload(
+        self, reference: Reference, session: str, auth: AuthConfig | None
+    ) -> None:
         """Cancel an upload; the registry would otherwise keep it for some days."""
-        order = RegistryRequest("DELETE", session, _scope(reference), {200, 202, 204}, silence_s=5)
+        request = RegistryRequest(
+            "DELETE", session, _scope(reference), {200, 202, 204}, read_timeout_s=5
+        )
         try:
-            async with self._requests.write(reference, order, auth):
+            async with self._requests.write(reference, request, auth):
                 pass
         except SkepError as error:
             log.debug("push.abandoned_upload_stays", error=error.message)
@@ -168,17 +176,19 @@ def _location(header: str | None, url: str) -> str:
     return urljoin(url, header)
 
 
-async def _watched(pieces: AsyncIterator[bytes], watch: asyncio.Timeout) -> AsyncIterator[bytes]:
-    """Yield the pieces; each one sent extends the time limit."""
+async def _extend_timeout(
+    chunks: AsyncIterator[bytes], timeout: asyncio.Timeout
+) -> AsyncIterator[bytes]:
+    """Yield the chunks; each chunk that is sent extends the timeout."""
     loop = asyncio.get_running_loop()
-    async for piece in pieces:
-        watch.reschedule(loop.time() + _STALL_S)
-        yield piece
-    watch.reschedule(loop.time() + _FINISH_S)
+    async for chunk in chunks:
+        timeout.reschedule(loop.time() + _STALL_TIMEOUT_S)
+        yield chunk
+    timeout.reschedule(loop.time() + _COMMIT_TIMEOUT_S)
 
 
 @contextmanager
-def _told_plainly() -> Iterator[None]:
+def _push_error_messages() -> Iterator[None]:
     """Report missing credentials with the message of `docker push`, which has no address."""
     try:
         yield

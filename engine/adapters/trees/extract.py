@@ -40,7 +40,7 @@ def extract(
         raise tar.TarError("extraction point is not a directory") from None
     target = applier.LayerApplier(source, over_lower=False, ids=ids)
     for entry in tar.entries(source):
-        path = applier.clean(entry.name)
+        path = applier.clean_path(entry.name)
         if path == b".":
             continue
         if no_overwrite_dir_non_dir:

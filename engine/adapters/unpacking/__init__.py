@@ -1,1 +1,1 @@
-"""Unpack untrusted tars: the parser, its sources, and the process."""
+"""Unpack untrusted tars: the parser, its sources, the layer applier and the worker process."""

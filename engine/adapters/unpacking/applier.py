@@ -1,4 +1,4 @@
-"""Unpack a tar's entries into this process's root directory.
+"""Apply a layer's tar entries to this process's root directory, including whiteouts.
 
 The process was chrooted, so the kernel itself keeps every path, link and `..` inside; the checks
 here only give clear errors.
@@ -29,7 +29,7 @@ _OPAQUE = b".wh..wh..opq"
 _META = b".wh..wh."
 _OVERLAY_XATTRS = (b"trusted.overlay.", b"user.overlay.")
 _CAPABILITY = b"security.capability"
-_MADE = 0o755
+_PARENT_MODE = 0o755
 _NEW_FILE = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
@@ -55,21 +55,21 @@ class LayerApplier:
         self._ids = ids
         self._root = ids.root if ids else None
         self._directory_times: dict[bytes, int] = {}
-        self._made: set[bytes] = set()
+        self._implicit_parents: set[bytes] = set()
         self._opaque: set[bytes] = set()
         self._whiteouts: set[bytes] = set()
         self.size = 0
 
     def apply(self, entry: TarEntry) -> None:
         """Create one entry. Errors: TarError, OSError."""
-        path = clean(entry.name)
+        path = clean_path(entry.name)
         base = path.rpartition(b"/")[2]
         if base.startswith(_WHITEOUT):
-            self._whiteout(path, base)
+            self._apply_whiteout(path, base)
         elif path == b".":
             if entry.kind == tar.DIRECTORY:
-                self._map(entry)
-                self._directory(path, entry)
+                self._map_owner(entry)
+                self._create_directory(path, entry)
         else:
             self.place(path, entry)
 
@@ -79,60 +79,60 @@ class LayerApplier:
         Whiteouts in opaque directories are deleted, since overlayfs would list them.
         """
         for path in self._whiteouts if self._opaque else ():
-            if any(above in self._opaque for above in _above(path)):
+            if any(ancestor in self._opaque for ancestor in _ancestors(path)):
                 _remove_whiteout(path)
-        for path, moment_ns in self._directory_times.items():
+        for path, mtime_ns in self._directory_times.items():
             try:
-                os.utime(path, ns=(moment_ns, moment_ns), follow_symlinks=False)
+                os.utime(path, ns=(mtime_ns, mtime_ns), follow_symlinks=False)
             except (FileNotFoundError, NotADirectoryError):
                 continue
 
     def unlisted(self) -> Iterator[bytes]:
         """Yield directories that were created only for their content, and hide nothing below."""
-        for path in self._made - self._directory_times.keys():
-            if not any(above in self._opaque for above in _above(path)):
+        for path in self._implicit_parents - self._directory_times.keys():
+            if not any(ancestor in self._opaque for ancestor in _ancestors(path)):
                 yield path
 
     def place(self, path: bytes, entry: TarEntry) -> None:
         """Create one entry at a clean path, even if its name has a special meaning in layers."""
-        self._map(entry)
+        self._map_owner(entry)
         try:
-            self._make_once(path, entry)
+            self._create(path, entry)
         except (FileNotFoundError, NotADirectoryError):
-            self._make_parents(path)
-            self._make_once(path, entry)
+            self._create_parents(path)
+            self._create(path, entry)
 
-    def _map(self, entry: TarEntry) -> None:
+    def _map_owner(self, entry: TarEntry) -> None:
         """Convert an entry's owner to host ids."""
         if self._ids is None:
             return
         try:
             entry.uid, entry.gid = self._ids.to_host(entry.uid, entry.gid)
         except NotMapped as error:
-            raise TarError(f"{_shown(entry.name)}: {error}") from None
+            raise TarError(f"{_printable(entry.name)}: {error}") from None
         if _CAPABILITY in entry.xattrs:
-            held = capability_to_host(entry.xattrs[_CAPABILITY], self._ids.root[0])
-            entry.xattrs = {**entry.xattrs, _CAPABILITY: held}
+            capability = capability_to_host(entry.xattrs[_CAPABILITY], self._ids.root[0])
+            entry.xattrs = {**entry.xattrs, _CAPABILITY: capability}
 
-    def _make_once(self, path: bytes, entry: TarEntry) -> None:
+    def _create(self, path: bytes, entry: TarEntry) -> None:
         kind = entry.kind
         if kind == tar.REGULAR:
-            self._file(path, entry)
+            self._create_file(path, entry)
         elif kind == tar.DIRECTORY:
-            self._directory(path, entry)
+            self._create_directory(path, entry)
         elif kind == tar.SYMLINK:
             _replace(path, lambda: os.symlink(entry.link, path))
-            self._attributes(path, entry)
+            self._set_attributes(path, entry)
         elif kind == tar.HARD_LINK:
-            _hard_link(path, clean(entry.link))
+            _create_hard_link(path, clean_path(entry.link))
         elif kind in {tar.CHAR, tar.BLOCK_DEVICE, tar.FIFO}:
-            _replace(path, lambda: _node(path, entry))
+            _replace(path, lambda: _create_node(path, entry))
             os.chmod(path, entry.mode)
-            self._attributes(path, entry)
+            self._set_attributes(path, entry)
         else:
-            raise TarError(f"unknown kind of tar entry {kind!r}: {_shown(path)}")
+            raise TarError(f"unknown kind of tar entry {kind!r}: {_printable(path)}")
 
-    def _file(self, path: bytes, entry: TarEntry) -> None:
+    def _create_file(self, path: bytes, entry: TarEntry) -> None:
         try:
             fd = os.open(path, _NEW_FILE, 0o600)
         except FileExistsError:
@@ -156,23 +156,23 @@ class LayerApplier:
             os.close(fd)
         self.size += entry.size
 
-    def _directory(self, path: bytes, entry: TarEntry) -> None:
+    def _create_directory(self, path: bytes, entry: TarEntry) -> None:
         try:
             os.mkdir(path, 0o700)
         except FileExistsError:
             if not stat.S_ISDIR(os.lstat(path).st_mode):
                 remove(path)
                 os.mkdir(path, 0o700)
-                # The whiteout or file that stood here hid the lower directory, and so must this.
+                # The whiteout or file at this path hid the lower directory, and so must this.
                 if self._over_lower:
-                    self._hide_content(path)
+                    self._set_opaque(path)
         os.chown(path, entry.uid, entry.gid)
         os.chmod(path, entry.mode)
         if entry.xattrs:
             _set_xattrs(path, entry)
         self._directory_times[path] = entry.mtime_ns
 
-    def _attributes(self, path: bytes, entry: TarEntry) -> None:
+    def _set_attributes(self, path: bytes, entry: TarEntry) -> None:
         os.chown(path, entry.uid, entry.gid, follow_symlinks=False)
         if entry.kind != tar.SYMLINK:
             os.chmod(path, entry.mode)
@@ -180,56 +180,56 @@ class LayerApplier:
             _set_xattrs(path, entry)
         os.utime(path, ns=(entry.mtime_ns, entry.mtime_ns), follow_symlinks=False)
 
-    def _whiteout(self, path: bytes, base: bytes) -> None:
+    def _apply_whiteout(self, path: bytes, base: bytes) -> None:
         parent = path.rpartition(b"/")[0] or b"."
         if base == _OPAQUE:
             if self._over_lower:
-                self._make_parents(path)
-                self._hide_content(parent)
+                self._create_parents(path)
+                self._set_opaque(parent)
             return
         if base.startswith(_META):
             return
         name = base[len(_WHITEOUT) :]
         if name in {b"", b".", b".."}:
-            raise TarError(f"whiteout of nothing: {_shown(path)}")
+            raise TarError(f"whiteout of nothing: {_printable(path)}")
         if self._over_lower:
-            self._make_parents(path)
-            self._hide(parent + b"/" + name if parent != b"." else name)
+            self._create_parents(path)
+            self._create_whiteout(parent + b"/" + name if parent != b"." else name)
 
-    def _hide(self, path: bytes) -> None:
+    def _create_whiteout(self, path: bytes) -> None:
         """Hide the lower entry at a path, but not this layer's own."""
         self._whiteouts.add(path)
         try:
-            found = os.lstat(path)
+            info = os.lstat(path)
         except FileNotFoundError:
             os.mknod(path, stat.S_IFCHR, os.makedev(0, 0))
             return
-        if stat.S_ISDIR(found.st_mode):
-            self._made.discard(path)
-            self._hide_content(path)
+        if stat.S_ISDIR(info.st_mode):
+            self._implicit_parents.discard(path)
+            self._set_opaque(path)
 
-    def _hide_content(self, directory: bytes) -> None:
+    def _set_opaque(self, directory: bytes) -> None:
         os.setxattr(directory, b"trusted.overlay.opaque", b"y")
         self._opaque.add(directory)
 
-    def _make_parents(self, path: bytes) -> None:
+    def _create_parents(self, path: bytes) -> None:
         """Create missing parent directories of a path, owned by root, mode 0755."""
-        for above in _above(path):
+        for ancestor in _ancestors(path):
             try:
-                os.mkdir(above, _MADE)
-                self._made.add(above)
+                os.mkdir(ancestor, _PARENT_MODE)
+                self._implicit_parents.add(ancestor)
             except FileExistsError:
-                if above not in self._whiteouts or not _is_whiteout(os.lstat(above)):
+                if ancestor not in self._whiteouts or not _is_whiteout(os.lstat(ancestor)):
                     continue
-                os.unlink(above)
-                os.mkdir(above, _MADE)
-                self._hide_content(above)
+                os.unlink(ancestor)
+                os.mkdir(ancestor, _PARENT_MODE)
+                self._set_opaque(ancestor)
             # The parent may pass on its group, and the set-group-id bit.
-            os.chown(above, *(self._root or (0, 0)), follow_symlinks=False)
-            os.chmod(above, _MADE)
+            os.chown(ancestor, *(self._root or (0, 0)), follow_symlinks=False)
+            os.chmod(ancestor, _PARENT_MODE)
 
 
-def clean(name: bytes) -> bytes:
+def clean_path(name: bytes) -> bytes:
     """Return a path relative to the root; "." for the root itself.
 
     Errors:  TarError if `..` leads above the root.
@@ -238,19 +238,19 @@ def clean(name: bytes) -> bytes:
     for part in name.split(b"/"):
         if part == b"..":
             if not parts:
-                raise TarError(f"path outside of the layer: {_shown(name)}")
+                raise TarError(f"path outside of the layer: {_printable(name)}")
             parts.pop()
         elif part not in {b"", b"."}:
             parts.append(part)
     return b"/".join(parts) or b"."
 
 
-def _above(path: bytes) -> Iterator[bytes]:
+def _ancestors(path: bytes) -> Iterator[bytes]:
     """Yield the parent directories of a path, the uppermost first."""
-    at = path.find(b"/")
-    while at > 0:
-        yield path[:at]
-        at = path.find(b"/", at + 1)
+    position = path.find(b"/")
+    while position > 0:
+        yield path[:position]
+        position = path.find(b"/", position + 1)
 
 
 def remove(path: bytes) -> None:
@@ -273,15 +273,15 @@ def _remove_tree(path: bytes) -> None:
     while pending:
         directory = pending[-1]
         moved = False
-        with os.scandir(directory) as found:
-            for item in found:
+        with os.scandir(directory) as items:
+            for item in items:
                 if item.is_dir(follow_symlinks=False):
                     count += 1
-                    aside = b".skep-removed-%d" % count
-                    while os.path.lexists(aside):
+                    moved_path = b".skep-removed-%d" % count
+                    while os.path.lexists(moved_path):
                         count += 1
-                        aside = b".skep-removed-%d" % count
-                    pending.append(_move(item.path, aside))
+                        moved_path = b".skep-removed-%d" % count
+                    pending.append(_move(item.path, moved_path))
                     moved = True
                 else:
                     os.unlink(item.path)
@@ -290,19 +290,19 @@ def _remove_tree(path: bytes) -> None:
             pending.pop()
 
 
-def _move(directory: bytes, aside: bytes) -> bytes:
-    """Move a directory; return its path: overlayfs leaves those of lower layers in place."""
+def _move(directory: bytes, moved_path: bytes) -> bytes:
+    """Move a directory; return its path: overlayfs cannot rename lower directories."""
     try:
-        os.rename(directory, aside)
+        os.rename(directory, moved_path)
     except OSError as error:
         if error.errno == errno.EXDEV:
             return directory
         raise
-    return aside
+    return moved_path
 
 
-def _is_whiteout(found: os.stat_result) -> bool:
-    return stat.S_ISCHR(found.st_mode) and found.st_rdev == 0
+def _is_whiteout(info: os.stat_result) -> bool:
+    return stat.S_ISCHR(info.st_mode) and info.st_rdev == 0
 
 
 def _remove_whiteout(path: bytes) -> None:
@@ -313,56 +313,56 @@ def _remove_whiteout(path: bytes) -> None:
         return
 
 
-def _hard_link(path: bytes, target: bytes) -> None:
+def _create_hard_link(path: bytes, target: bytes) -> None:
     if path == target:
         return
     try:
         _replace(path, lambda: os.link(target, path, follow_symlinks=False))
     except FileNotFoundError:
         if not os.path.lexists(target):
-            raise TarError(f"hard link to {_shown(target)}, which the layer lacks") from None
+            raise TarError(f"hard link to {_printable(target)}, which the layer lacks") from None
         raise
     except PermissionError:
-        raise TarError(f"hard link to {_shown(target)}, which is a directory") from None
+        raise TarError(f"hard link to {_printable(target)}, which is a directory") from None
 
 
-def _replace(path: bytes, make: object) -> None:
-    """Call `make`, replacing an existing entry at the path."""
-    assert callable(make)
+def _replace(path: bytes, create: object) -> None:
+    """Call `create`, replacing an existing entry at the path."""
+    assert callable(create)
     try:
-        make()
+        create()
     except FileExistsError:
         remove(path)
-        make()
+        create()
 
 
-def _node(path: bytes, entry: TarEntry) -> None:
+def _create_node(path: bytes, entry: TarEntry) -> None:
     kinds = {tar.CHAR: stat.S_IFCHR, tar.BLOCK_DEVICE: stat.S_IFBLK, tar.FIFO: stat.S_IFIFO}
     major, minor = entry.device
     if not (0 <= major < 1 << 12 and 0 <= minor < 1 << 20):
-        raise TarError(f"device number out of range: {_shown(path)}")
+        raise TarError(f"device number out of range: {_printable(path)}")
     os.mknod(path, kinds[entry.kind] | 0o600, os.makedev(major, minor))
 
 
-def _set_xattrs(where: int | bytes, entry: TarEntry) -> None:
+def _set_xattrs(file: int | bytes, entry: TarEntry) -> None:
     for name, value in entry.xattrs.items():
         if name.startswith(_OVERLAY_XATTRS):
             continue  # these would control overlayfs itself
         try:
-            if isinstance(where, int):
-                os.setxattr(where, name, value)
+            if isinstance(file, int):
+                os.setxattr(file, name, value)
             else:
-                os.setxattr(where, name, value, follow_symlinks=False)
+                os.setxattr(file, name, value, follow_symlinks=False)
         except OSError as error:
             ignored = error.errno == errno.ENOTSUP or (
                 error.errno == errno.EPERM and name != _CAPABILITY
             )
             if error.errno in {errno.ENOSPC, errno.E2BIG, errno.ERANGE, errno.EINVAL}:
-                text = f"extended attribute {_shown(name)} of {_shown(entry.name)}: {error}"
+                text = f"extended attribute {_printable(name)} of {_printable(entry.name)}: {error}"
                 raise TarError(text) from error
             if not ignored:
                 raise
 
 
-def _shown(name: bytes) -> str:
+def _printable(name: bytes) -> str:
     return name[:200].decode(errors="replace")

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 CHUNK = 1 << 20
 _WINDOW_BYTES = 128 << 20
-_ENDED = "unexpected end of the tar"
+_UNEXPECTED_EOF = "unexpected end of the tar"
 
 
 class MappedFileSource:
@@ -33,41 +33,43 @@ class MappedFileSource:
         self._map = mmap.mmap(fd, 0, prot=mmap.PROT_READ)
         self._view = memoryview(self._map)
         self._size = len(self._view)
-        self._at = 0
+        self._position = 0
 
     def read(self, count: int) -> bytes:
         """Return exactly `count` bytes."""
-        if count > self._size - self._at:
-            raise TarError(_ENDED)
+        if count > self._size - self._position:
+            raise TarError(_UNEXPECTED_EOF)
         return self.read_some(count)
 
     def read_some(self, count: int) -> bytes:
         """Return `count` bytes, or fewer at the end."""
-        found = self._map[self._at : self._at + count]
-        self._at += len(found)
-        return found
+        data = self._map[self._position : self._position + count]
+        self._position += len(data)
+        return data
 
     def skip(self, count: int) -> None:
         """Skip `count` bytes."""
-        if count > self._size - self._at:
-            raise TarError(_ENDED)
-        self._at += count
+        if count > self._size - self._position:
+            raise TarError(_UNEXPECTED_EOF)
+        self._position += count
 
     def tell(self) -> int:
         """Return the position in the tar."""
-        return self._at
+        return self._position
 
     def copy_to(self, fd: int, count: int) -> None:
         """Write exactly `count` bytes to a file, at its position."""
-        if count > self._size - self._at:
-            raise TarError(_ENDED)
-        end = self._at + count
-        while self._at < end:
-            self._at += os.write(fd, self._view[self._at : min(end, self._at + CHUNK)])
+        if count > self._size - self._position:
+            raise TarError(_UNEXPECTED_EOF)
+        end = self._position + count
+        while self._position < end:
+            self._position += os.write(
+                fd, self._view[self._position : min(end, self._position + CHUNK)]
+            )
 
     def drain(self) -> None:
         """Skip the rest."""
-        self._at = self._size
+        self._position = self._size
 
 
 class StreamSource:
@@ -77,14 +79,14 @@ class StreamSource:
         self._chunks = chunks
         self._hash = digest
         self._chunk = memoryview(b"")
-        self._at = 0
+        self._position = 0
 
     def read(self, count: int) -> bytes:
         """Return exactly `count` bytes."""
-        found = self.read_some(count)
-        if len(found) < count:
-            raise TarError(_ENDED)
-        return found
+        data = self.read_some(count)
+        if len(data) < count:
+            raise TarError(_UNEXPECTED_EOF)
+        return data
 
     def read_some(self, count: int) -> bytes:
         """Return `count` bytes, or fewer at the end."""
@@ -95,23 +97,23 @@ class StreamSource:
     def skip(self, count: int) -> None:
         """Skip `count` bytes."""
         if sum(len(piece) for piece in self._pieces(count)) < count:
-            raise TarError(_ENDED)
+            raise TarError(_UNEXPECTED_EOF)
 
     def tell(self) -> int:
         """Return the position in the tar."""
-        return self._at
+        return self._position
 
     def copy_to(self, fd: int, count: int, digest: _Hash | None = None) -> None:
         """Write exactly `count` bytes to a file; `digest` gets them too."""
-        left = count
+        remaining = count
         for piece in self._pieces(count):
-            left -= len(piece)
+            remaining -= len(piece)
             if digest is not None:
                 digest.update(piece)
             while piece:
                 piece = piece[os.write(fd, piece) :]  # noqa: PLW2901 the rest of a short write
-        if left:
-            raise TarError(_ENDED)
+        if remaining:
+            raise TarError(_UNEXPECTED_EOF)
 
     def drain(self) -> None:
         """Read the rest, so that the hash includes everything."""
@@ -128,7 +130,7 @@ class StreamSource:
     def _take(self, count: int) -> memoryview:
         piece = self._chunk[:count]
         self._chunk = self._chunk[count:]
-        self._at += count
+        self._position += count
         return piece
 
     def _fill(self) -> bool:
@@ -178,34 +180,34 @@ def decompressed(read: Callable[[int], bytes], zstd_path: str = "") -> Iterator[
         while chunk := read(CHUNK):
             yield chunk
     elif kind == "zstd":
-        yield from _zstd(head, read, zstd_path)
+        yield from _decompress_zstd(head, read, zstd_path)
     else:
-        yield from _members(head, read, kind)
+        yield from _decompress_members(head, read, kind)
 
 
-def _members(head: bytes, read: Callable[[int], bytes], kind: str) -> Iterator[bytes]:
+def _decompress_members(head: bytes, read: Callable[[int], bytes], kind: str) -> Iterator[bytes]:
     """Decompress the members one after another; zeros after the last are padding."""
     data = head
     while data:
-        engine = _engine(kind)
-        while not engine.eof:
-            out = _step(engine, data, kind)
+        decompressor = _new_decompressor(kind)
+        while not decompressor.eof:
+            out = _decompress_chunk(decompressor, data, kind)
             if out:
                 yield out
-            data = getattr(engine, "unconsumed_tail", b"")
-            if not data and not engine.eof and getattr(engine, "needs_input", True):
+            data = getattr(decompressor, "unconsumed_tail", b"")
+            if not data and not decompressor.eof and getattr(decompressor, "needs_input", True):
                 data = read(CHUNK)
                 if not data and not out:
                     raise TarError(f"unexpected end of the {kind} data")
-        data = engine.unused_data.lstrip(b"\0")
+        data = decompressor.unused_data.lstrip(b"\0")
         while not data and (more := read(CHUNK)):
             data = more.lstrip(b"\0")
 
 
-def _step(engine: Any, data: bytes, kind: str) -> bytes:
-    """Decompress a piece; `engine` is of zlib, bz2 or lzma, whose errors differ."""
+def _decompress_chunk(decompressor: Any, data: bytes, kind: str) -> bytes:
+    """Decompress a piece; `decompressor` is from zlib, bz2 or lzma, whose errors differ."""
     try:
-        return bytes(engine.decompress(data, CHUNK))
+        return bytes(decompressor.decompress(data, CHUNK))
     except (zlib.error, OSError, EOFError) as error:
         raise TarError(f"damaged {kind} data: {error}") from error
     except Exception as error:
@@ -214,7 +216,7 @@ def _step(engine: Any, data: bytes, kind: str) -> bytes:
         raise TarError(f"damaged {kind} data: {error}") from error
 
 
-def _engine(kind: str) -> Any:
+def _new_decompressor(kind: str) -> Any:
     if kind == "gzip":
         return zlib.decompressobj(31)
     if kind == "bzip2":
@@ -226,7 +228,7 @@ def _engine(kind: str) -> Any:
     return lzma.LZMADecompressor(memlimit=2 * _WINDOW_BYTES)
 
 
-class _Joined:
+class _PrefixedReader:
     """A file-like object: the bytes that were already read, then the rest."""
 
     def __init__(self, head: bytes, read: Callable[[int], bytes]) -> None:
@@ -241,13 +243,13 @@ class _Joined:
         return self._read(count if count > 0 else CHUNK)
 
 
-def _zstd(head: bytes, read: Callable[[int], bytes], path: str) -> Iterator[bytes]:
+def _decompress_zstd(head: bytes, read: Callable[[int], bytes], path: str) -> Iterator[bytes]:
     if path and path not in sys.path:
         sys.path.append(path)
     import zstandard  # noqa: PLC0415 only where a layer needs it
 
-    engine = zstandard.ZstdDecompressor(max_window_size=_WINDOW_BYTES)
-    reader = engine.stream_reader(_Joined(head, read), read_across_frames=True)  # type: ignore[arg-type]  # only read() is called
+    decompressor = zstandard.ZstdDecompressor(max_window_size=_WINDOW_BYTES)
+    reader = decompressor.stream_reader(_PrefixedReader(head, read), read_across_frames=True)  # type: ignore[arg-type]  # only read() is called
     try:
         while chunk := reader.read(CHUNK):
             yield chunk

@@ -102,15 +102,15 @@ def entries(source: TarSource) -> Iterator[TarEntry]:
             return
         if len(header) < BLOCK:
             raise TarError("unexpected end of the tar")
-        entry = _parse(header)
+        entry = _parse_header(header)
         if entry.kind in {_LONG_NAME, _LONG_LINK, _PAX, _PAX_OLD, _PAX_GLOBAL}:
-            _extend(extensions, entry.kind, _payload(source, entry.size))
+            _add_extension(extensions, entry.kind, _read_extension(source, entry.size))
             continue
         if entry.kind == _VOLUME:
             extensions = {}
             source.skip(_padded(entry.size))
             continue
-        _finish(entry, extensions, header, source)
+        _complete_entry(entry, extensions, header, source)
         extensions = {}
         end = source.tell() + entry.size  # the map of a sparse file was read
         padding = _padded(entry.size) - entry.size
@@ -119,11 +119,11 @@ def entries(source: TarSource) -> Iterator[TarEntry]:
         source.read_some(padding)  # which the docker command omits after the last file
 
 
-def _parse(header: bytes) -> TarEntry:
+def _parse_header(header: bytes) -> TarEntry:
     (name, mode, uid, gid, size, mtime, checksum, kind, link, magic, _version, _user, _group,
      major, minor, prefix) = _HEADER.unpack(header)  # fmt: skip
     total = sum(header) - sum(checksum) + 8 * 0x20
-    if _number(checksum) != total:
+    if _parse_number(checksum) != total:
         raise TarError("invalid tar header")
     name = name.partition(b"\0")[0]
     if magic == b"ustar\0" and prefix[0]:
@@ -134,17 +134,17 @@ def _parse(header: bytes) -> TarEntry:
     return TarEntry(
         name=name,
         kind=kind,
-        mode=_number(mode) & 0o7777,
-        uid=_number(uid),
-        gid=_number(gid),
-        size=0 if kind in _DATALESS else _number(size),
-        mtime_ns=_number(mtime) * 1_000_000_000,
+        mode=_parse_number(mode) & 0o7777,
+        uid=_parse_number(uid),
+        gid=_parse_number(gid),
+        size=0 if kind in _DATALESS else _parse_number(size),
+        mtime_ns=_parse_number(mtime) * 1_000_000_000,
         link=link.partition(b"\0")[0],
-        device=(_number(major), _number(minor)) if is_device else (0, 0),
+        device=(_parse_number(major), _parse_number(minor)) if is_device else (0, 0),
     )
 
 
-def _number(text: bytes) -> int:
+def _parse_number(text: bytes) -> int:
     if text and text[0] & 0x80:
         if text[0] & 0x40:
             return int.from_bytes(text, "big", signed=True)
@@ -155,12 +155,12 @@ def _number(text: bytes) -> int:
     if not digits.isdigit():
         digits = digits.partition(b"\0")[0].strip(b" ")
     try:
-        return int(digits, 8) if digits.isdigit() else _no_number(digits)
+        return int(digits, 8) if digits.isdigit() else _raise_not_a_number(digits)
     except ValueError:
-        return _no_number(digits)
+        return _raise_not_a_number(digits)
 
 
-def _no_number(text: bytes) -> int:
+def _raise_not_a_number(text: bytes) -> int:
     raise TarError(f"invalid tar header: {text[:24]!r} is not a number")
 
 
@@ -168,62 +168,62 @@ def _padded(size: int) -> int:
     return (size + BLOCK - 1) // BLOCK * BLOCK
 
 
-def _payload(source: TarSource, size: int) -> bytes:
+def _read_extension(source: TarSource, size: int) -> bytes:
     if not 0 <= size <= MAX_EXTENSION_BYTES:
         raise TarError(f"tar extension header of {size} bytes: at most {MAX_EXTENSION_BYTES}")
     return source.read(_padded(size))[:size]
 
 
-def _extend(extensions: dict[bytes, bytes], kind: bytes, payload: bytes) -> None:
+def _add_extension(extensions: dict[bytes, bytes], kind: bytes, payload: bytes) -> None:
     if kind == _LONG_NAME:
         extensions[b"path"] = payload.partition(b"\0")[0]
     elif kind == _LONG_LINK:
         extensions[b"linkpath"] = payload.partition(b"\0")[0]
     elif kind != _PAX_GLOBAL:
-        extensions.update(_records(payload))
+        extensions.update(_parse_pax_records(payload))
 
 
-def _records(payload: bytes) -> dict[bytes, bytes]:
+def _parse_pax_records(payload: bytes) -> dict[bytes, bytes]:
     """Return PAX records; the repeated sparse ones of format 0.0 become a map as in 0.1."""
-    found: dict[bytes, bytes] = {}
+    records: dict[bytes, bytes] = {}
     regions: list[bytes] = []
-    at = 0
-    while at < len(payload):
-        space = payload.find(b" ", at, at + 10)
-        digits = payload[at:space] if space > 0 else b""
+    position = 0
+    while position < len(payload):
+        space = payload.find(b" ", position, position + 10)
+        digits = payload[position:space] if space > 0 else b""
         length = int(digits) if digits.isdigit() else 0
-        end = at + length
+        end = position + length
         key, equals, value = payload[space + 1 : end - 1].partition(b"=")
         if length < 5 or end > len(payload) or payload[end - 1 : end] != b"\n" or not equals:
             raise TarError("invalid PAX record in the tar")
         if key in {b"GNU.sparse.offset", b"GNU.sparse.numbytes"}:
             regions.append(value)
         else:
-            found[key] = value
-        at = end
+            records[key] = value
+        position = end
     if regions:
-        found[b"GNU.sparse.map"] = b",".join(regions)
-    return found
+        records[b"GNU.sparse.map"] = b",".join(regions)
+    return records
 
 
-def _finish(
+def _complete_entry(
     entry: TarEntry, extensions: dict[bytes, bytes], header: bytes, source: TarSource
 ) -> None:
     """Apply extensions, read a sparse map, and check every range."""
     if extensions:
-        _override(entry, extensions)
+        _apply_extensions(entry, extensions)
     entry.real_size = entry.size
     if entry.kind == _SPARSE:
         entry.kind = REGULAR
-        _old_sparse(entry, header, source)
+        _read_gnu_sparse(entry, header, source)
     elif extensions and entry.kind == REGULAR and _is_sparse(extensions):
-        _pax_sparse(entry, extensions, source)
+        _read_pax_sparse(entry, extensions, source)
     if entry.kind == REGULAR and entry.name.endswith(b"/"):
         entry.kind = DIRECTORY  # the oldest tars mark directories by a slash at the end of the name
     if entry.size < 0 or entry.real_size < 0:
-        raise TarError(f"negative size of {_shown(entry.name)}")
+        raise TarError(f"negative size of {_printable(entry.name)}")
     if not (0 <= entry.uid <= _MAX_ID and 0 <= entry.gid <= _MAX_ID):
-        raise TarError(f"owner of {_shown(entry.name)} is out of range")
+        raise TarError(f"owner of {_printable(entry.name)} is out of range")
     limit_ns = _MAX_SECONDS * 1_000_000_000
     entry.mtime_ns = max(-limit_ns, min(entry.mtime_ns, limit_ns))
     if b"\0" in entry.name or b"\0" in entry.link:
@@ -232,110 +232,115 @@ def _finish(
         _check_regions(entry)
 
 
-def _override(entry: TarEntry, extensions: dict[bytes, bytes]) -> None:
+def _apply_extensions(entry: TarEntry, extensions: dict[bytes, bytes]) -> None:
     """Override the header by PAX records and GNU long names, unless these are empty."""
     for key, value in extensions.items():
         if key.startswith(_XATTR):
             entry.xattrs[key[len(_XATTR) :]] = value
-    given = {key: value for key, value in extensions.items() if value}
-    entry.link = given.get(b"linkpath", entry.link)
-    if b"size" in given and entry.kind not in _DATALESS:
-        entry.size = _decimal(given[b"size"])
-    if b"uid" in given:
-        entry.uid = _decimal(given[b"uid"])
-    if b"gid" in given:
-        entry.gid = _decimal(given[b"gid"])
-    if b"mtime" in given:
-        entry.mtime_ns = _time(given[b"mtime"])
-    name = given.get(b"GNU.sparse.name") or given.get(b"path")
+    overrides = {key: value for key, value in extensions.items() if value}
+    entry.link = overrides.get(b"linkpath", entry.link)
+    if b"size" in overrides and entry.kind not in _DATALESS:
+        entry.size = _parse_decimal(overrides[b"size"])
+    if b"uid" in overrides:
+        entry.uid = _parse_decimal(overrides[b"uid"])
+    if b"gid" in overrides:
+        entry.gid = _parse_decimal(overrides[b"gid"])
+    if b"mtime" in overrides:
+        entry.mtime_ns = _parse_time(overrides[b"mtime"])
+    name = overrides.get(b"GNU.sparse.name") or overrides.get(b"path")
     if name is not None:
         entry.name = name
 
 
-def _decimal(text: bytes) -> int:
+def _parse_decimal(text: bytes) -> int:
     if len(text) > 20 or not text.removeprefix(b"-").isdigit():
         raise TarError(f"invalid PAX record in the tar: {text[:24]!r} is not a number")
     return int(text)
 
 
-def _time(text: bytes) -> int:
-    whole, _, fraction = text.partition(b".")
+def _parse_time(text: bytes) -> int:
+    seconds_text, _, fraction = text.partition(b".")
     if fraction and not fraction.isdigit():
         raise TarError(f"invalid PAX record in the tar: {text[:24]!r} is not a time")
     part = int(fraction[:9].ljust(9, b"0") or b"0")
-    seconds = _decimal(whole)
-    return seconds * 1_000_000_000 + (-part if whole.startswith(b"-") else part)
+    seconds = _parse_decimal(seconds_text)
+    return seconds * 1_000_000_000 + (-part if seconds_text.startswith(b"-") else part)
 
 
 def _is_sparse(extensions: dict[bytes, bytes]) -> bool:
     return b"GNU.sparse.map" in extensions or b"GNU.sparse.major" in extensions
 
 
-def _old_sparse(entry: TarEntry, header: bytes, source: TarSource) -> None:
+def _read_gnu_sparse(entry: TarEntry, header: bytes, source: TarSource) -> None:
     """Read the regions of type S: four in the header, 21 in each block that follows."""
     regions: list[tuple[int, int]] = []
-    entry.real_size = _number(header[483:495])
-    more = _take_regions(regions, header[386:482]) and header[482] != 0
+    entry.real_size = _parse_number(header[483:495])
+    more = _parse_regions(regions, header[386:482]) and header[482] != 0
     while more:
         block = source.read(BLOCK)
-        more = _take_regions(regions, block[:504]) and block[504] != 0
+        more = _parse_regions(regions, block[:504]) and block[504] != 0
         if len(regions) > MAX_SPARSE_REGIONS:
             raise TarError("sparse file with too many regions")
     entry.regions = regions
 
 
-def _take_regions(regions: list[tuple[int, int]], table: bytes) -> bool:
-    for at in range(0, len(table), 24):
-        if not table[at]:
+def _parse_regions(regions: list[tuple[int, int]], table: bytes) -> bool:
+    for position in range(0, len(table), 24):
+        if not table[position]:
             return False
-        regions.append((_number(table[at : at + 12]), _number(table[at + 12 : at + 24])))
+        regions.append(
+            (
+                _parse_number(table[position : position + 12]),
+                _parse_number(table[position + 12 : position + 24]),
+            )
+        )
     return True
 
 
-def _pax_sparse(entry: TarEntry, extensions: dict[bytes, bytes], source: TarSource) -> None:
+def _read_pax_sparse(entry: TarEntry, extensions: dict[bytes, bytes], source: TarSource) -> None:
     """Read the regions of the formats 0.0 and 0.1 (in records) and 1.0 (before the data)."""
     real = extensions.get(b"GNU.sparse.realsize") or extensions.get(b"GNU.sparse.size")
     if real is None:
         raise TarError("sparse file without a size")
-    entry.real_size = _decimal(real)
+    entry.real_size = _parse_decimal(real)
     if b"GNU.sparse.major" in extensions and extensions[b"GNU.sparse.major"] != b"0":
-        begin = source.tell()
-        numbers = _sparse_numbers(source)
-        entry.size -= source.tell() - begin
+        start = source.tell()
+        numbers = _read_sparse_map(source)
+        entry.size -= source.tell() - start
     else:
         text = extensions.get(b"GNU.sparse.map", b"")
-        numbers = [_decimal(number) for number in text.split(b",")] if text else []
+        numbers = [_parse_decimal(number) for number in text.split(b",")] if text else []
     if len(numbers) % 2 or len(numbers) > 2 * MAX_SPARSE_REGIONS:
         raise TarError("invalid map of a sparse file")
     entry.regions = list(zip(numbers[::2], numbers[1::2], strict=True))
 
 
-def _sparse_numbers(source: TarSource) -> list[int]:
+def _read_sparse_map(source: TarSource) -> list[int]:
     """Read decimal lines: a count, then offset and length of each region, in whole blocks."""
     text = b""
-    wanted = 1
-    while (lines := text.count(b"\n")) < wanted:
+    expected_lines = 1
+    while (lines := text.count(b"\n")) < expected_lines:
         text += source.read(BLOCK)
         if len(text) > MAX_EXTENSION_BYTES:
             raise TarError("sparse file with too many regions")
         if lines == 0 and b"\n" in text:
-            count = _decimal(text.partition(b"\n")[0])
+            count = _parse_decimal(text.partition(b"\n")[0])
             if not 0 <= count <= MAX_SPARSE_REGIONS:
                 raise TarError("sparse file with too many regions")
-            wanted = 1 + 2 * count
-    return [_decimal(line) for line in text.split(b"\n")[1:wanted]]
+            expected_lines = 1 + 2 * count
+    return [_parse_decimal(line) for line in text.split(b"\n")[1:expected_lines]]
 
 
 def _check_regions(entry: TarEntry) -> None:
-    at = total = 0
+    position = total = 0
     for offset, length in entry.regions or ():
-        if offset < at or length < 0:
+        if offset < position or length < 0:
             raise TarError("regions of a sparse file overlap")
-        at = offset + length
+        position = offset + length
         total += length
-    if at > entry.real_size or total != entry.size:
+    if position > entry.real_size or total != entry.size:
         raise TarError("regions of a sparse file do not fit its size")
 
 
-def _shown(name: bytes) -> str:
+def _printable(name: bytes) -> str:
     return name[:200].decode(errors="replace")

@@ -33,10 +33,10 @@ _INVALID = frozenset((
 _SPACE = frozenset((errno.ENOSPC, errno.EDQUOT))
 
 
-def say(**words: object) -> None:
-    """Write one line to the daemon; exit if the daemon has ended."""
+def send(**fields: object) -> None:
+    """Write one line to the daemon; exit if the daemon has exited."""
     try:
-        os.write(1, json.dumps(words).encode() + b"\n")
+        os.write(1, json.dumps(fields).encode() + b"\n")
     except BrokenPipeError:
         os._exit(1)
 
@@ -67,21 +67,21 @@ def main(arguments: list[str]) -> str | None:
         if digest is None and head:
             source = sources.MappedFileSource(0)
         else:
-            source = sources.StreamSource(sources.decompressed(_Blob().read), digest)
-        target = applier.LayerApplier(
+            source = sources.StreamSource(sources.decompressed(_ProgressReader().read), digest)
+        layer = applier.LayerApplier(
             source, over_lower=over_lower == "1", ids=IdMaps.from_text(ids)
         )
-        _unpack(source, target, tells=digest is None)
+        _unpack(source, layer, report_progress=digest is None)
         if over_lower == "1":
             with open(unlisted, "wb") as file:
-                file.writelines(name + b"\0" for name in target.unlisted())
+                file.writelines(name + b"\0" for name in layer.unlisted())
     except TarError as error:
         return _format_error("invalid", str(error))
     except MemoryError:
         return _format_error("invalid", "the layer needs too much memory to unpack")
     except OSError as error:
-        return _format_error(_kind(error), _words(error))
-    say(diff_id=digest.hexdigest() if digest else "", size=target.size)
+        return _format_error(_error_kind(error), _error_text(error))
+    send(diff_id=digest.hexdigest() if digest else "", size=layer.size)
     return None
 
 
@@ -89,36 +89,38 @@ def _format_error(kind: str, text: str) -> str:
     return f"{kind} {text}".encode(errors="replace").decode()
 
 
-class _Blob:
-    """Stdin, with reports of the position."""
+class _ProgressReader:
+    """Reads stdin, and reports the position."""
 
     def __init__(self) -> None:
-        self._told = 0
+        self._position = 0
 
     def read(self, count: int) -> bytes:
         """Return some bytes, b"" at the end."""
         chunk = os.read(0, count)
-        self._told += len(chunk)
-        if self._told % _PROGRESS_BYTES < len(chunk):
-            say(read=self._told)
+        self._position += len(chunk)
+        if self._position % _PROGRESS_BYTES < len(chunk):
+            send(read=self._position)
         return chunk
 
 
-def _unpack(source: MappedFileSource | StreamSource, target: LayerApplier, *, tells: bool) -> None:
-    """Apply all entries. `tells` reports progress here."""
+def _unpack(
+    source: MappedFileSource | StreamSource, layer: LayerApplier, *, report_progress: bool
+) -> None:
+    """Apply all entries, with progress reports if the source sends none itself."""
     from engine.adapters.unpacking import tar  # noqa: PLC0415 loaded by main before chroot
 
-    told_at = _PROGRESS_BYTES
+    next_report = _PROGRESS_BYTES
     for entry in tar.entries(source):
-        target.apply(entry)
-        if tells and source.tell() >= told_at:
-            told_at = source.tell() + _PROGRESS_BYTES
-            say(read=source.tell())
-    target.finish()
+        layer.apply(entry)
+        if report_progress and source.tell() >= next_report:
+            next_report = source.tell() + _PROGRESS_BYTES
+            send(read=source.tell())
+    layer.finish()
     source.drain()
 
 
-def _kind(error: OSError) -> str:
+def _error_kind(error: OSError) -> str:
     if error.errno in _SPACE:
         return "space"
     if error.errno in {errno.EPERM, errno.ENOSYS, errno.ENOTSUP}:
@@ -126,7 +128,7 @@ def _kind(error: OSError) -> str:
     return "invalid" if error.errno in _INVALID else "io"
 
 
-def _words(error: OSError) -> str:
+def _error_text(error: OSError) -> str:
     name = error.filename
     if isinstance(name, bytes):
         name = name[:200].decode(errors="replace")
@@ -138,4 +140,4 @@ if __name__ == "__main__":
     # Compatibility entry point for a running 0.2.0 daemon; see docs/formats.md.
     sys.path.insert(0, __file__.removesuffix("/engine/adapters/unpacking/worker.py"))
     if failure := main(sys.argv[1:]):
-        say(kind=failure.partition(" ")[0], error=failure.partition(" ")[2])
+        send(kind=failure.partition(" ")[0], error=failure.partition(" ")[2])

@@ -118,7 +118,7 @@ async def _compress_layers(
         existing = compressed.get(diff_id)
         digests = [existing] if existing else await convert_blob(env, digest, GZIP, leases)
         leases.enter_context(images.store.holding(digests))
-        images.store.indexes.loose.update(digests)
+        images.store.indexes.gc_candidates.update(digests)
         layers.append(digests[-1])
     return replace(image, layer_digests=layers, manifest_digest="")
 

@@ -23,7 +23,7 @@ from api.references import is_digest
 from api.trust import trust_as_named
 from api.url_credentials import redact_credentials
 from engine.adapters.registry.registry_download import BlobFile
-from engine.adapters.registry.registry_session import translated
+from engine.adapters.registry.registry_session import translate_errors
 from engine.builder.plan.git_url import url_cache_key
 from engine.builder.plan.steps import RemoteFile
 from engine.builder.sources.provider import DownloadProgress, SourceLease
@@ -90,7 +90,7 @@ class HttpDownloader:
             timeout=timeout, auto_decompress=False, trust_env=False,
             headers={"User-Agent": "skep", "Accept-Encoding": "identity"},
         )  # fmt: skip
-        with translated(redact_credentials(source.url)):
+        with translate_errors(redact_credentials(source.url)):
             async with (
                 session,
                 await self._get(

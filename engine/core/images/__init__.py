@@ -1,1 +1,1 @@
-"""Manifests and configurations of images, and the rules of registries."""
+"""Pure logic of images: manifests, configurations, platforms and the registry protocol."""

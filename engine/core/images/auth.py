@@ -1,4 +1,4 @@
-"""Challenges of registries, and our answers to them.
+"""Registry authentication: credential headers, challenges and bearer tokens.
 
 Source:  RFC 9110 section 11 (challenges), the distribution project's token specification.
 """
@@ -21,11 +21,11 @@ from api.types.registry import AuthConfig
 
 _HEADER_LIMIT = 64 << 10
 _HUB_HOSTS = frozenset({"", "index.docker.io", "registry-1.docker.io", "auth.docker.io"})
-_DEFAULT_LIFE_S = 60
-_MAX_LIFE_S = 86_400
-_WORD = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
-_SCHEME = re.compile(rf"\s*({_WORD})(?:\s+|$)")
-_PARAMETER = re.compile(rf'\s*,?\s*({_WORD})\s*=\s*(?:"((?:[^"\\]|\\.)*)"|({_WORD}))\s*')
+_DEFAULT_TTL_S = 60
+_MAX_TTL_S = 86_400
+_TCHARS = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
+_SCHEME = re.compile(rf"\s*({_TCHARS})(?:\s+|$)")
+_PARAMETER = re.compile(rf'\s*,?\s*({_TCHARS})\s*=\s*(?:"((?:[^"\\]|\\.)*)"|({_TCHARS}))\s*')
 
 
 class MalformedAuth(InvalidArgument):
@@ -37,7 +37,7 @@ class MalformedAuth(InvalidArgument):
 
 @dataclass(frozen=True, slots=True)
 class Challenge:
-    """One way in that a registry offers; `scheme` in lower case."""
+    """An authentication scheme that a registry offers; `scheme` is in lower case."""
 
     scheme: str
     parameters: Mapping[str, str] = field(default_factory=dict)
@@ -45,14 +45,14 @@ class Challenge:
 
 @dataclass(frozen=True, slots=True)
 class BearerToken:
-    """A bearer token, valid for `life_s` seconds from now; `refresh` is for the next one."""
+    """A bearer token, valid for `life_s` seconds from now; `refresh` is a refresh token."""
 
     value: str
     life_s: float
     refresh: str = ""
 
 
-class _TokenAnswer(msgspec.Struct):
+class _TokenResponse(msgspec.Struct):
     token: str | None = None
     access_token: str | None = None
     expires_in: float | None = None
@@ -62,10 +62,11 @@ class _TokenAnswer(msgspec.Struct):
 def auth_from_header(text: str) -> AuthConfig | None:
     """Return the credentials of an X-Registry-Auth header; None if there are none.
 
-    Clients differ: base64 may be of either alphabet, padded or not, keys in any case, null nothing.
+    Clients differ: base64 may be of either alphabet, padded or not, keys may have any case, and
+    null counts as absent.
     Errors:  MalformedAuth.
     """
-    return _auth(_values(text))
+    return _parse_auth(_decode_header(text))
 
 
 def auths_from_header(text: str) -> dict[str, AuthConfig]:
@@ -74,11 +75,11 @@ def auths_from_header(text: str) -> dict[str, AuthConfig]:
     Its keys are addresses of registries in any form: `https://index.docker.io/v1/`, `host:5000`.
     Errors:  MalformedAuth.
     """
-    found: dict[str, AuthConfig] = {}
-    for address, values in _values(text).items():
-        if isinstance(values, dict) and (auth := _auth(values)) is not None:
-            found[registry_domain(address)] = auth
-    return found
+    auths: dict[str, AuthConfig] = {}
+    for address, values in _decode_header(text).items():
+        if isinstance(values, dict) and (auth := _parse_auth(values)) is not None:
+            auths[registry_domain(address)] = auth
+    return auths
 
 
 def registry_domain(address: str) -> str:
@@ -87,7 +88,7 @@ def registry_domain(address: str) -> str:
     return DEFAULT_DOMAIN if host in _HUB_HOSTS else host
 
 
-def _values(text: str) -> dict[str, Any]:
+def _decode_header(text: str) -> dict[str, Any]:
     """Return the JSON object of a header, {} for an empty one. Errors: MalformedAuth."""
     text = text.strip()
     if len(text) > _HEADER_LIMIT:
@@ -98,18 +99,18 @@ def _values(text: str) -> dict[str, Any]:
         raise MalformedAuth(str(error)) from error
 
 
-def _auth(values: Mapping[str, Any]) -> AuthConfig | None:
-    """Return credentials, None if the values say nothing. Errors: MalformedAuth."""
-    given = {key.lower(): value for key, value in values.items() if value is not None}
+def _parse_auth(values: Mapping[str, Any]) -> AuthConfig | None:
+    """Return credentials, None if the values are empty. Errors: MalformedAuth."""
+    fields = {key.lower(): value for key, value in values.items() if value is not None}
     try:
-        auth = msgspec.convert(given, AuthConfig)
+        auth = msgspec.convert(fields, AuthConfig)
     except msgspec.MsgspecError as error:
         raise MalformedAuth(str(error)) from error
     return expand_auth_field(auth) if auth != AuthConfig() else None
 
 
 def expand_auth_field(auth: AuthConfig) -> AuthConfig:
-    """Fill in name and password from the `auth` field, where only that is given."""
+    """Fill in username and password from the `auth` field, where only that is given."""
     if not auth.auth or auth.username:
         return auth
     try:
@@ -128,8 +129,8 @@ def _from_base64(text: str) -> bytes:
 
 
 def parse_challenges(headers: Sequence[str]) -> list[Challenge]:
-    """Return what WWW-Authenticate headers offer, in order; what cannot be read is left out."""
-    found: list[Challenge] = []
+    """Parse WWW-Authenticate headers, in order. Malformed parts are skipped."""
+    challenges: list[Challenge] = []
     for header in headers:
         rest = header[:_HEADER_LIMIT]
         while match := _SCHEME.match(rest):
@@ -140,9 +141,9 @@ def parse_challenges(headers: Sequence[str]) -> list[Challenge]:
                 quoted, bare = parameter[2], parameter[3]
                 value = bare if quoted is None else re.sub(r"\\(.)", r"\1", quoted)
                 parameters.setdefault(parameter[1].lower(), value)
-            found.append(Challenge(match[1].lower(), parameters))
+            challenges.append(Challenge(match[1].lower(), parameters))
             rest = rest.lstrip(" ,\t")
-    return found
+    return challenges
 
 
 def basic_auth_header(auth: AuthConfig) -> str:
@@ -152,10 +153,10 @@ def basic_auth_header(auth: AuthConfig) -> str:
 
 
 def check_realm(realm: str, registry_url: str, *, may_be_plain: bool) -> None:
-    """Refuse a registry's token server if its address is suspicious.
+    """Reject a token server URL that is unsafe to contact.
 
-    That is: not an http(s) URL, a user in it, plain http after https, and this machine or a
-    link-local address (where clouds serve machine credentials), unless the registry is there too.
+    Unsafe are: a scheme other than http(s), userinfo, plain http after https, and a loopback or
+    link-local address (where clouds serve instance credentials) unless the registry has one too.
     Errors:  Forbidden.
     """
     try:
@@ -172,7 +173,7 @@ def check_realm(realm: str, registry_url: str, *, may_be_plain: bool) -> None:
 
 
 def is_local_host(host: str) -> bool:
-    """Return whether a host is this machine or link-local, judged by its name alone."""
+    """Return whether a host is loopback or link-local, without resolving its name."""
     if host == "localhost" or host.endswith(".localhost"):
         return True
     try:
@@ -204,22 +205,22 @@ def refresh_form(challenge: Challenge, scope: str, refresh_token: str) -> dict[s
 
 
 def scopes_of(challenge: Challenge, scope: str) -> list[str]:
-    """Return the scopes asked for; in a challenge and in a form, blanks are between them."""
+    """Return the scopes to request; challenges and forms separate them by spaces."""
     return (scope or challenge.parameters.get("scope", "")).split()
 
 
 def read_token(document: bytes) -> BearerToken:
-    """Return the token of a token server's answer. Errors: InvalidArgument."""
+    """Return the token of a token server's response. Errors: InvalidArgument."""
     try:
-        answer = msgspec.json.decode(document, type=_TokenAnswer)
+        response = msgspec.json.decode(document, type=_TokenResponse)
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"the token server's answer is malformed: {error}") from error
-    value = answer.token or answer.access_token or ""
-    return new_token(value, answer.expires_in or 0, answer.refresh_token or "")
+    value = response.token or response.access_token or ""
+    return new_token(value, response.expires_in or 0, response.refresh_token or "")
 
 
 def new_token(value: str, life_s: float, refresh: str = "") -> BearerToken:
-    """Return a token with a sensible life, 0 if it is not told. Errors: InvalidArgument."""
+    """Return a token with a clamped lifetime; pass 0 if it is unknown. Errors: InvalidArgument."""
     if not value or not value.isascii() or not value.isprintable():
         raise InvalidArgument("the token server's answer has no usable token")
-    return BearerToken(value, min(max(life_s or _DEFAULT_LIFE_S, 0), _MAX_LIFE_S), refresh)
+    return BearerToken(value, min(max(life_s or _DEFAULT_TTL_S, 0), _MAX_TTL_S), refresh)

@@ -1,4 +1,4 @@
-"""Programs as files: the platform that one is for, and the kernel's handlers that run it.
+"""Detect the platform of ELF binaries, and parse the binfmt_misc handlers that emulate them.
 
 Source:  elf(5), and the kernel's documentation of binfmt_misc.
 """
@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from engine.core.images.manifest import Platform
 
 HEADER_BYTES = 128
-"""What the kernel looks at of a program."""
+"""The bytes of a binary that the kernel compares with a handler's magic."""
 
 _ELF = b"\x7fELF"
 _LITTLE = 1
@@ -35,7 +35,7 @@ _FIELD = re.compile(r"^(interpreter|flags:|offset|magic|mask) ?(.*)$", re.MULTIL
 
 @dataclass(frozen=True, slots=True)
 class BinfmtHandler:
-    """An interpreter for programs that begin so; `mask` says which bits of `magic` count.
+    """An interpreter for binaries with this `magic`; `mask` selects the bits that must match.
 
     `is_fixed`: it was opened when it was registered, and works in any root directory.
     """
@@ -46,23 +46,23 @@ class BinfmtHandler:
     offset: int = 0
     is_fixed: bool = False
 
-    def matches(self, program: bytes) -> bool:
-        """Return whether the kernel gives a program with this beginning to the interpreter."""
-        part = program[self.offset : self.offset + len(self.magic)]
+    def matches(self, header: bytes) -> bool:
+        """Return whether the kernel passes a binary with this header to the interpreter."""
+        part = header[self.offset : self.offset + len(self.magic)]
         return len(part) == len(self.magic) and all(
             (a ^ b) & bits == 0 for a, b, bits in zip(part, self.magic, self.mask, strict=True)
         )
 
 
 def read_handlers(files: Iterable[str]) -> list[BinfmtHandler]:
-    """Return the enabled handlers of files in binfmt_misc, but those for names of files."""
-    found = []
+    """Parse the files of binfmt_misc; skip disabled handlers, and handlers by file extension."""
+    handlers = []
     for text in files:
         fields = dict(_FIELD.findall(text))
         if not text.startswith("enabled") or "magic" not in fields:
             continue
         magic = bytes.fromhex(fields["magic"])
-        found.append(
+        handlers.append(
             BinfmtHandler(
                 interpreter=fields.get("interpreter", ""),
                 magic=magic,
@@ -71,23 +71,23 @@ def read_handlers(files: Iterable[str]) -> list[BinfmtHandler]:
                 is_fixed="F" in fields.get("flags:", ""),
             )
         )
-    return found
+    return handlers
 
 
-def platform_of(program: bytes) -> Platform | None:
-    """Return the platform of a program by its first bytes, None for a script or what is unknown."""
-    if len(program) < 20 or not program.startswith(_ELF):
+def platform_of(header: bytes) -> Platform | None:
+    """Return a binary's platform from its header; None for scripts and unknown formats."""
+    if len(header) < 20 or not header.startswith(_ELF):
         return None
-    order = "<" if program[5] == _LITTLE else ">"
-    (machine,) = struct.unpack_from(f"{order}H", program, 18)
-    architecture, variants = _MACHINES.get((program[4], program[5], machine), ("", ("",)))
+    order = "<" if header[5] == _LITTLE else ">"
+    (machine,) = struct.unpack_from(f"{order}H", header, 18)
+    architecture, variants = _MACHINES.get((header[4], header[5], machine), ("", ("",)))
     if not architecture:
         return None
     return Platform(os="linux", architecture=architecture, variant=variants[0])
 
 
 def emulated_platforms(handlers: Sequence[BinfmtHandler]) -> list[Platform]:
-    """Return the platforms whose programs handlers run in a container."""
+    """Return the platforms that the handlers can emulate inside a container."""
     return [
         Platform(os="linux", architecture=architecture, variant=variant)
         for key, (architecture, variants) in _MACHINES.items()
@@ -97,7 +97,7 @@ def emulated_platforms(handlers: Sequence[BinfmtHandler]) -> list[Platform]:
 
 
 def _header(bits: int, order: int, machine: int) -> bytes:
-    """Return how an executable of an architecture begins."""
+    """Return the ELF header of an executable of an architecture."""
     ident = _ELF + bytes([bits, order, 1]) + bytes(9)
     rest = struct.pack(f"{'<' if order == _LITTLE else '>'}HHI", 2, machine, 1)
     return (ident + rest).ljust(HEADER_BYTES, b"\0")

@@ -1,4 +1,4 @@
-"""Chain ids: the name of a layer together with all below it."""
+"""Chain ids: the digest of a layer together with all layers below it."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ def chain_id(parent: str | None, diff_id: str) -> str:
 
 def chain_ids(diff_ids: Sequence[str]) -> list[str]:
     """Return the chain ids of a stack of layers, base first."""
-    found: list[str] = []
+    chains: list[str] = []
     parent: str | None = None
     for diff_id in diff_ids:
         parent = chain_id(parent, diff_id)
-        found.append(parent)
-    return found
+        chains.append(parent)
+    return chains

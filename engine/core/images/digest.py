@@ -1,7 +1,7 @@
-"""Digests of content: `algorithm:hex`, by the algorithms that images are named with.
+"""Content digests: `algorithm:hex`.
 
-Everything that the engine names by itself is canonical: sha256. What came from others keeps the
-name that it came with.
+Digests that the engine computes are canonical (sha256). Pulled or loaded content keeps the digest
+that it came with.
 Source:  OCI image spec, descriptor.md, "Digests".
 """
 
@@ -25,22 +25,22 @@ def is_canonical(text: str) -> bool:
 
 
 def algorithm_of(digest: str | None) -> str:
-    """Return the algorithm of a digest; without one, the canonical."""
+    """Return the algorithm of a digest; the canonical algorithm for None."""
     return digest.partition(":")[0] if digest else CANONICAL
 
 
 def hex_of(digest: str) -> str:
-    """Return the digits of a digest."""
+    """Return the hex part of a digest."""
     return digest.partition(":")[2]
 
 
 def blob_member(digest: str) -> str:
-    """Return where an OCI image layout keeps a blob."""
+    """Return a blob's path in an OCI image layout."""
     return f"blobs/{algorithm_of(digest)}/{hex_of(digest)}"
 
 
 def member_algorithm(name: str) -> str:
-    """Return the algorithm that a member of an image layout is named by, if it is a blob's name."""
+    """Return the digest algorithm in a blob's path; the canonical algorithm for other paths."""
     algorithm, _, digits = name.removeprefix("blobs/").partition("/")
     is_blob = name.startswith("blobs/") and is_digest(f"{algorithm}:{digits}")
     return algorithm if is_blob else CANONICAL

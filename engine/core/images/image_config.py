@@ -26,7 +26,7 @@ class ConfigRootFS(Struct, frozen=True):
 
 
 class History(Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """One step of making the image; a step with `empty_layer` made no layer."""
+    """One step of the image's history; a step with `empty_layer` created no layer."""
 
     created: str = ""
     created_by: str = ""
@@ -52,24 +52,24 @@ class ImageConfigFile(Struct, frozen=True, omit_defaults=True, kw_only=True):
 
 
 def read_config(document: bytes) -> ImageConfigFile:
-    """Parse a configuration blob; names in any case, null counts as absent.
+    """Parse a configuration blob; keys are case-insensitive, and null counts as absent.
 
-    Errors:  InvalidArgument: malformed, too large, for another system, digests of another kind.
+    Errors:  InvalidArgument: malformed, too large, for another OS, or diff ids that are not sha256.
     """
     if len(document) > MAX_CONFIG_BYTES:
         raise InvalidArgument(f"image configuration is larger than {MAX_CONFIG_BYTES} bytes")
     try:
-        found = msgspec.convert(_cleaner()(msgspec.json.decode(document)), ImageConfigFile)
+        config = msgspec.convert(_cleaner()(msgspec.json.decode(document)), ImageConfigFile)
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"malformed image configuration: {error}") from error
-    if found.os not in {"", "linux"}:
+    if config.os not in {"", "linux"}:
         raise InvalidArgument(
-            f'cannot load {found.os} image on linux: image operating system "{found.os}" cannot '
+            f'cannot load {config.os} image on linux: image operating system "{config.os}" cannot '
             "be used on this platform"
         )
-    if found.rootfs.type != "layers" or not all(map(is_canonical, found.rootfs.diff_ids)):
+    if config.rootfs.type != "layers" or not all(map(is_canonical, config.rootfs.diff_ids)):
         raise InvalidArgument("malformed image configuration: rootfs is not a list of layers")
-    return found
+    return config
 
 
 def encode_config(config: ImageConfigFile) -> bytes:

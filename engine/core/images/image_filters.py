@@ -34,34 +34,34 @@ class ImageFacts:
 
 
 def check_keys(
-    wanted: Mapping[str, Collection[str]], known: Collection[str] = LIST_FILTERS
+    filters: Mapping[str, Collection[str]], known: Collection[str] = LIST_FILTERS
 ) -> None:
-    """Refuse a filter that there is not. Errors: InvalidArgument."""
-    unknown = sorted(set(wanted).difference(known))
+    """Reject unknown filters. Errors: InvalidArgument."""
+    unknown = sorted(set(filters).difference(known))
     if unknown:
         raise InvalidArgument(f"invalid filter '{unknown[0]}'")
 
 
-def wants_dangling(wanted: Mapping[str, Collection[str]]) -> bool | None:
+def wants_dangling(filters: Mapping[str, Collection[str]]) -> bool | None:
     """Return the value of the filter `dangling`, None without it. Errors: InvalidArgument."""
-    return (wanted if isinstance(wanted, Filters) else Filters(wanted)).flag("dangling")
+    return (filters if isinstance(filters, Filters) else Filters(filters)).flag("dangling")
 
 
-def matches_labels(facts: ImageFacts, wanted: Mapping[str, Collection[str]]) -> bool:
+def matches_labels(facts: ImageFacts, filters: Mapping[str, Collection[str]]) -> bool:
     """Return whether an image passes the filters `label` and `label!`."""
-    return passes_label_filters(facts.labels, wanted)
+    return passes_label_filters(facts.labels, filters)
 
 
-def read_until(wanted: Mapping[str, Collection[str]], now_ns: int) -> int | None:
-    """Return the moment before which images must be made, None for any. Errors: InvalidArgument."""
-    moments = list(wanted.get("until", ()))
-    if len(moments) > 1:
+def read_until(filters: Mapping[str, Collection[str]], now_ns: int) -> int | None:
+    """Return the `until` filter in nanoseconds, None without it. Errors: InvalidArgument."""
+    values = list(filters.get("until", ()))
+    if len(values) > 1:
         raise InvalidArgument("more than one until filter specified")
-    return parse_until(moments[0], now_ns) if moments else None
+    return parse_until(values[0], now_ns) if values else None
 
 
 def matches_reference(reference: Reference, patterns: Collection[str]) -> bool:
-    """Return whether a name fits one of the patterns: `busy*`, `*:latest`, `registry/*/x`.
+    """Return whether a name matches one of the patterns: `busy*`, `*:latest`, `registry/*/x`.
 
     `*` and `?` stop at a slash, as in a shell.
     """
@@ -73,30 +73,30 @@ def matches_reference(reference: Reference, patterns: Collection[str]) -> bool:
 
 def _glob(pattern: str) -> re.Pattern[str]:
     """Translate a shell pattern. Errors: InvalidArgument."""
-    out = []
-    at = 0
-    while at < len(pattern):
-        letter = pattern[at]
-        at += 1
-        if letter == "*":
-            out.append("[^/]*")
-            while pattern[at : at + 1] == "*":
-                at += 1
-        elif letter == "?":
-            out.append("[^/]")
-        elif letter == "[":
-            end = pattern.find("]", at + 1)
+    parts = []
+    position = 0
+    while position < len(pattern):
+        char = pattern[position]
+        position += 1
+        if char == "*":
+            parts.append("[^/]*")
+            while pattern[position : position + 1] == "*":
+                position += 1
+        elif char == "?":
+            parts.append("[^/]")
+        elif char == "[":
+            end = pattern.find("]", position + 1)
             if end < 0:
                 raise InvalidArgument(f"syntax error in pattern: {pattern}")
-            inside = pattern[at:end].replace("\\", "\\\\").replace("[", "\\[")
-            out.append(f"[{inside}]")
-            at = end + 1
-        elif letter == "\\" and at < len(pattern):
-            out.append(re.escape(pattern[at]))
-            at += 1
+            inside = pattern[position:end].replace("\\", "\\\\").replace("[", "\\[")
+            parts.append(f"[{inside}]")
+            position = end + 1
+        elif char == "\\" and position < len(pattern):
+            parts.append(re.escape(pattern[position]))
+            position += 1
         else:
-            out.append(re.escape(letter))
+            parts.append(re.escape(char))
     try:
-        return re.compile("".join(out))
+        return re.compile("".join(parts))
     except re.error as error:
         raise InvalidArgument(f"syntax error in pattern: {pattern}") from error

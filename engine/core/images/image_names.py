@@ -1,4 +1,4 @@
-"""Names that images are given here."""
+"""Validate the names of new tags."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def new_name(repository: str, tag: str) -> Reference:
 
 
 def check_new(reference: Reference) -> Reference:
-    """Return the name, unless it would read as an image's id. Errors: InvalidArgument."""
+    """Return the name, unless it is ambiguous with an image id. Errors: InvalidArgument."""
     if reference.familiar_name == _ALGORITHM:
         raise InvalidArgument("refusing to create an ambiguous tag using digest algorithm as name")
     return reference

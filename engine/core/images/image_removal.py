@@ -1,6 +1,6 @@
-"""Effects of removing an image by a name or id: names lost, conflicts, or the whole image.
+"""Plan the removal of an image by name or id: untag, delete, or conflict.
 
-Source:  the rules that `docker rmi` documents, with the words that its users match on.
+Source:  the rules that `docker rmi` documents, with the messages that clients match.
 """
 
 from __future__ import annotations
@@ -39,29 +39,29 @@ def plan_removal(
     by_id: bool,
     named: Reference | None = None,
 ) -> RemovalPlan:
-    """Return what a removal does; `named` is the reference that `ref` means, if by name.
+    """Plan a removal; `named` is the reference that `ref` resolves to, unless it is an id.
 
     Errors:  Conflict.
     """
     if by_id or named is None:
         if is_single_reference(references):
-            _check(image_id, references, uses, force=force, count_names=False)
+            _check_conflicts(image_id, references, uses, force=force, count_names=False)
         else:
-            _check(image_id, references, uses, force=force, count_names=True)
+            _check_conflicts(image_id, references, uses, force=force, count_names=True)
         return RemovalPlan(references, delete=True)
     if not force and uses and is_single_reference(references):
         raise Conflict(
             f'conflict: unable to remove repository reference "{ref}" (must force) - container '
             f"{short_id(uses[0].container_id)} is using its referenced image {short_id(image_id)}"
         )
-    gone = [named]
-    left = [reference for reference in references if reference != named]
-    if not named.digest and not any(other.tag and other.name == named.name for other in left):
-        gone += [other for other in left if other.name == named.name]
-        left = [other for other in left if other.name != named.name]
-    if left or any(use.running for use in uses) or (uses and not force):
-        return RemovalPlan(gone, delete=False)
-    return RemovalPlan(gone, delete=True)
+    untagged = [named]
+    remaining = [reference for reference in references if reference != named]
+    if not named.digest and not any(other.tag and other.name == named.name for other in remaining):
+        untagged += [other for other in remaining if other.name == named.name]
+        remaining = [other for other in remaining if other.name != named.name]
+    if remaining or any(use.running for use in uses) or (uses and not force):
+        return RemovalPlan(untagged, delete=False)
+    return RemovalPlan(untagged, delete=True)
 
 
 def is_single_reference(references: Sequence[Reference]) -> bool:
@@ -75,7 +75,7 @@ def is_single_reference(references: Sequence[Reference]) -> bool:
     return {reference.name for reference in references if reference.digest} == {repository}
 
 
-def _check(
+def _check_conflicts(
     image_id: str,
     references: Sequence[Reference],
     uses: Sequence[ContainerUse],
@@ -102,5 +102,5 @@ def _check(
         )
 
 
-def _conflict(image_id: str, how: str, why: str) -> Conflict:
-    return Conflict(f"conflict: unable to delete {short_id(image_id)} ({how}) - {why}")
+def _conflict(image_id: str, force_hint: str, reason: str) -> Conflict:
+    return Conflict(f"conflict: unable to delete {short_id(image_id)} ({force_hint}) - {reason}")

@@ -1,4 +1,4 @@
-"""Image indexes as documents: what lists the images for several platforms under one name.
+"""Encode and filter OCI image indexes, and link attestations to their images.
 
 Source:  OCI image spec 1.1, image-index.md; "Image attestation storage" of BuildKit.
 """
@@ -32,8 +32,8 @@ def encode_index(entries: Sequence[Descriptor], annotations: Mapping[str, str]) 
 def filter_index(document: bytes, digests: Collection[str]) -> bytes:
     """Return an index with only the entries of these digests."""
     index = msgspec.json.decode(document)
-    kept = [entry for entry in index["manifests"] if entry["digest"] in digests]
-    return msgspec.json.encode({**index, "manifests": kept})
+    entries = [entry for entry in index["manifests"] if entry["digest"] in digests]
+    return msgspec.json.encode({**index, "manifests": entries})
 
 
 def describe(document: bytes, media_type: str) -> Descriptor:
@@ -42,7 +42,7 @@ def describe(document: bytes, media_type: str) -> Descriptor:
 
 
 def as_attestation(manifest: Descriptor, image: Descriptor) -> Descriptor:
-    """Return an entry that says: this manifest holds attestations of that image."""
+    """Return the index entry that marks `manifest` as the attestation manifest of `image`."""
     return replace(
         manifest,
         platform=Platform(architecture="unknown", os="unknown"),
@@ -51,7 +51,7 @@ def as_attestation(manifest: Descriptor, image: Descriptor) -> Descriptor:
 
 
 def attested_digest(entry: Descriptor) -> str:
-    """Return the digest of the image that an entry attests, "" if it is no attestation."""
+    """Return the digest of the image that an entry attests, "" for other entries."""
     if entry.annotations.get(REFERENCE_TYPE) != ATTESTATION:
         return ""
     return entry.annotations.get(REFERENCE_DIGEST, "")

@@ -1,4 +1,4 @@
-"""Lists that come in pages.
+"""Parse the Link header of paginated responses.
 
 Source:  RFC 8288 (Link), OCI distribution specification, "Listing Tags".
 """
@@ -15,7 +15,7 @@ _NEXT = re.compile(r";\s*rel\s*=\s*(?:\"(?:[^\"]*\s)?next(?:\s[^\"]*)?\"|next\b)
 
 
 def next_query(headers: Iterable[str]) -> str:
-    """Return the query string of the next page by an answer's Link headers, "" for the last one.
+    """Return the query string of the next page from Link headers, "" on the last page.
 
     The rest of the link is ignored: the next page is requested from the same address.
     """

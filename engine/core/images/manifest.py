@@ -1,4 +1,4 @@
-"""Manifests and indexes of images, read with suspicion.
+"""Parse and validate untrusted image manifests and indexes.
 
 Source:  OCI image spec 1.1 (manifest.md, image-index.md), Docker image manifest 2 schema 2.
 """
@@ -27,11 +27,11 @@ MAX_LAYERS = 125
 MAX_MANIFEST_BYTES = 4 << 20
 
 _SIZE_LIMIT = 1 << 63
-_VERSIONS = frozenset({0, 2})  # some tools leave it out, and all readers but ours pass over it
+_VERSIONS = frozenset({0, 2})  # some tools omit schemaVersion, and other readers ignore it
 
 
 class Platform(Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """Where an image runs, in Go's names."""
+    """The platform of an image, with GOOS and GOARCH values."""
 
     architecture: str = ""
     os: str = ""
@@ -41,7 +41,7 @@ class Platform(Struct, frozen=True, omit_defaults=True, kw_only=True):
 
 
 class Descriptor(Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """A blob that another blob speaks of; `size` in bytes."""
+    """An OCI descriptor: a reference to a blob; `size` is in bytes."""
 
     mediaType: str = ""  # noqa: N815 the spec's spelling
     digest: str
@@ -80,7 +80,7 @@ def read_manifest(document: bytes) -> Manifest | ImageIndex:
     be read in two ways by two programs and is refused (CVE-2021-41190).
     Errors:  InvalidArgument.
     """
-    raw = {key: value for key, value in _decoded(document).items() if value is not None}
+    raw = {key: value for key, value in _decode(document).items() if value is not None}
     keys = set(map(folded, raw))
     is_index = "manifests" in keys
     if is_index and ("layers" in keys or "config" in keys):
@@ -94,17 +94,21 @@ def read_manifest(document: bytes) -> Manifest | ImageIndex:
         raw["layers"] = []
     kind: type[ImageIndex | Manifest] = ImageIndex if is_index else Manifest
     try:
-        found: Manifest | ImageIndex = msgspec.convert(_cleaner(kind)(raw), kind)
+        manifest: Manifest | ImageIndex = msgspec.convert(_cleaner(kind)(raw), kind)
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"malformed image manifest: {error}") from error
     expected = (OCI_INDEX, DOCKER_LIST, "") if is_index else (OCI_MANIFEST, DOCKER_MANIFEST, "")
-    if found.mediaType not in expected or found.schemaVersion not in _VERSIONS:
-        raise InvalidArgument(f"unsupported image manifest: {found.mediaType or 'schema 1'}")
-    _check(found.manifests if isinstance(found, ImageIndex) else [found.config, *found.layers])
-    return found
+    if manifest.mediaType not in expected or manifest.schemaVersion not in _VERSIONS:
+        raise InvalidArgument(f"unsupported image manifest: {manifest.mediaType or 'schema 1'}")
+    _check_descriptors(
+        manifest.manifests
+        if isinstance(manifest, ImageIndex)
+        else [manifest.config, *manifest.layers]
+    )
+    return manifest
 
 
-def _decoded(document: bytes) -> dict[str, Any]:
+def _decode(document: bytes) -> dict[str, Any]:
     if len(document) > MAX_MANIFEST_BYTES:
         raise InvalidArgument(f"image manifest is larger than {MAX_MANIFEST_BYTES} bytes")
     try:
@@ -118,7 +122,7 @@ def _cleaner(kind: type) -> Clean:
     return go_cleaner(kind)
 
 
-def _check(descriptors: list[Descriptor]) -> None:
+def _check_descriptors(descriptors: list[Descriptor]) -> None:
     for descriptor in descriptors:
         if not is_digest(descriptor.digest):
             raise InvalidArgument(f"unsupported digest: {descriptor.digest[:100]}")

@@ -21,7 +21,7 @@ SCHEMA_1 = frozenset(
 )
 _DOCKER_CONFIG = "application/vnd.docker.container.image.v1+json"
 _DOCKER_LAYER = "application/vnd.docker.image.rootfs.diff.tar"
-# The last four are what registries and tools of the first years wrote.
+# The last four were written by early registries and tools.
 _CONFIGS = frozenset({
     _DOCKER_CONFIG, OCI_CONFIG, "application/octet-stream", "application/json", "text/html", "",
 })  # fmt: skip

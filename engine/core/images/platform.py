@@ -1,4 +1,4 @@
-"""Platforms: how they are written, and which of an index's images fits one.
+"""Parse, normalize and match platforms.
 
 Source: the tables and the order of choice that containerd's `platforms` package documents.
 """
@@ -27,7 +27,7 @@ _ARCHITECTURES = {
     "ppc64el": ("ppc64le", ""),
     "mips64el": ("mips64le", ""),
 }
-# What Go builds for.
+# GOOS values.
 _SYSTEMS = frozenset({
     "aix", "android", "darwin", "dragonfly", "freebsd", "illumos", "ios", "js", "linux", "netbsd",
     "openbsd", "plan9", "solaris", "wasip1", "windows",
@@ -40,7 +40,7 @@ _ARM_VARIANTS = ("v8", "v7", "v6", "v5")
 
 
 def normalized(platform: Platform) -> Platform:
-    """Return the platform with its architecture and variant spelled in one way."""
+    """Return the platform with the canonical spelling of its architecture and variant."""
     architecture = platform.architecture.lower()
     architecture, implied = _ARCHITECTURES.get(architecture, (architecture, ""))
     variant = platform.variant.lower() or implied
@@ -56,7 +56,7 @@ def normalized(platform: Platform) -> Platform:
 
 
 def parse_platform(text: str, default: Platform) -> Platform:
-    """Return what `os[/architecture[/variant]]` or an architecture alone names; "" the default.
+    """Parse `os[/architecture[/variant]]` or a bare architecture; "" is the default platform.
 
     Errors:  InvalidArgument.
     """
@@ -70,45 +70,45 @@ def parse_platform(text: str, default: Platform) -> Platform:
     if len(parts) == 1:
         if parts[0].lower() in _SYSTEMS:
             return normalized(replace(default, os=parts[0]))
-        found = normalized(Platform(os=default.os, architecture=parts[0]))
-        if found.architecture not in _KNOWN_ARCHITECTURES:
+        platform = normalized(Platform(os=default.os, architecture=parts[0]))
+        if platform.architecture not in _KNOWN_ARCHITECTURES:
             raise InvalidArgument(f'"{text}": unknown operating system or architecture')
-        return found
+        return platform
     variant = parts[2] if len(parts) == 3 else ""
     return normalized(Platform(os=parts[0], architecture=parts[1], variant=variant))
 
 
 def format_platform(platform: Platform) -> str:
-    """Return `linux/arm/v7`."""
+    """Format a platform, for example as `linux/arm/v7`."""
     return "/".join(part for part in (platform.os, platform.architecture, platform.variant) if part)
 
 
-def compatible_platforms(wanted: Platform) -> list[tuple[str, str, str]]:
-    """Return (os, architecture, variant) of all that runs on a platform, the best first."""
-    wanted = normalized(wanted)
-    system, architecture, variant = wanted.os, wanted.architecture, wanted.variant
-    found = [(system, architecture, variant)]
+def compatible_platforms(requested: Platform) -> list[tuple[str, str, str]]:
+    """Return (os, architecture, variant) of the images that a platform can run, best first."""
+    requested = normalized(requested)
+    system, architecture, variant = requested.os, requested.architecture, requested.variant
+    candidates = [(system, architecture, variant)]
     if architecture == "arm" and variant in _ARM_VARIANTS:
         lower = _ARM_VARIANTS[_ARM_VARIANTS.index(variant) + 1 :]
-        found += [(system, "arm", older) for older in lower]
+        candidates += [(system, "arm", older) for older in lower]
     elif architecture == "arm64" and not variant:
-        found += [(system, "arm", older) for older in _ARM_VARIANTS]
+        candidates += [(system, "arm", older) for older in _ARM_VARIANTS]
     elif architecture in {"amd64", "arm64"} and variant:
-        found.append((system, architecture, ""))
-    return found
+        candidates.append((system, architecture, ""))
+    return candidates
 
 
-def best_match(manifests: Sequence[Descriptor], wanted: Platform) -> Descriptor | None:
-    """Return the entry of an index that fits best, the first of equals; None if none fits.
+def best_match(manifests: Sequence[Descriptor], requested: Platform) -> Descriptor | None:
+    """Return the index entry that matches a platform best, the first on a tie; None if none does.
 
-    An entry without a platform fits any, but ranks after those with one.
+    An entry without a platform matches any, but ranks last.
     """
     by_platform: dict[tuple[str, str, str], Descriptor] = {}
     for entry in manifests:
         if entry.platform is not None:
-            has = normalized(entry.platform)
-            by_platform.setdefault((has.os, has.architecture, has.variant), entry)
-    for candidate in compatible_platforms(wanted):
+            actual = normalized(entry.platform)
+            by_platform.setdefault((actual.os, actual.architecture, actual.variant), entry)
+    for candidate in compatible_platforms(requested):
         if candidate in by_platform:
             return by_platform[candidate]
     return next((entry for entry in manifests if _may_be_any(entry)), None)
@@ -119,9 +119,9 @@ def _may_be_any(entry: Descriptor) -> bool:
     return entry.platform is None and "vnd.docker.reference.type" not in entry.annotations
 
 
-def matches_platform(image: Platform, wanted: Platform) -> bool:
-    """Return whether an image runs on a platform; an image without one fits any."""
+def matches_platform(image: Platform, requested: Platform) -> bool:
+    """Return whether an image runs on a platform; an image without one matches any."""
     if not image.architecture:
         return True
-    has = normalized(image)
-    return (has.os, has.architecture, has.variant) in compatible_platforms(wanted)
+    actual = normalized(image)
+    return (actual.os, actual.architecture, actual.variant) in compatible_platforms(requested)

@@ -1,4 +1,4 @@
-"""Choose the proxy of a request, by the rules of programs written in Go.
+"""Choose the HTTP proxy of a request, by the same rules as Go.
 
 Source:  documentation of Go's package golang.org/x/net/http/httpproxy, type Config.
 """
@@ -52,19 +52,19 @@ def proxy_for(proxies: Proxies, url: str) -> str:
     proxy = proxies.https if parts.scheme == "https" else proxies.http
     host = (parts.hostname or "").lower()
     port = parts.port or _PORTS.get(parts.scheme, 0)
-    address = _address(host)
+    address = _parse_address(host)
     if not proxy or host == "localhost" or (address is not None and address.is_loopback):
         return ""
-    if any(_is_meant(entry, host, port, address) for entry in proxies.direct):
+    if any(_matches_no_proxy(entry, host, port, address) for entry in proxies.direct):
         return ""
-    scheme, mark, _ = proxy.partition("://")
-    if mark and scheme.lower() not in _PORTS:
+    scheme, separator, _ = proxy.partition("://")
+    if separator and scheme.lower() not in _PORTS:
         raise InvalidArgument(f"{scheme} proxies are not supported: name an HTTP proxy")
-    return proxy if mark else f"http://{proxy}"
+    return proxy if separator else f"http://{proxy}"
 
 
-def _is_meant(entry: str, host: str, port: int, address: _Address | None) -> bool:
-    """Return whether an entry of NO_PROXY means a host: by range, address, name or domain."""
+def _matches_no_proxy(entry: str, host: str, port: int, address: _Address | None) -> bool:
+    """Return whether a NO_PROXY entry matches a host: by CIDR range, address, name or domain."""
     if entry == "*":
         return True
     if "/" in entry:
@@ -72,17 +72,17 @@ def _is_meant(entry: str, host: str, port: int, address: _Address | None) -> boo
             return address is not None and address in ipaddress.ip_network(entry, strict=False)
         except ValueError:
             return False
-    name, its_port = _split(entry)
-    if not name or its_port not in {"", str(port)}:
+    name, entry_port = _split_host_port(entry)
+    if not name or entry_port not in {"", str(port)}:
         return False
-    its_address = _address(name)
-    if its_address is not None:
-        return its_address == address
+    entry_address = _parse_address(name)
+    if entry_address is not None:
+        return entry_address == address
     name = name.removeprefix("*")
     return host.endswith(name) if name.startswith(".") else f".{host}".endswith(f".{name}")
 
 
-def _split(entry: str) -> tuple[str, str]:
+def _split_host_port(entry: str) -> tuple[str, str]:
     """Return host and port of `host`, `host:port`, an IPv6 address or `[address]:port`."""
     if entry.startswith("["):
         name, _, rest = entry[1:].partition("]")
@@ -91,7 +91,7 @@ def _split(entry: str) -> tuple[str, str]:
     return (entry, "") if ":" in port or not colon else (name, port)
 
 
-def _address(text: str) -> _Address | None:
+def _parse_address(text: str) -> _Address | None:
     try:
         return ipaddress.ip_address(text)
     except ValueError:

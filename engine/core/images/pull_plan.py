@@ -16,8 +16,8 @@ class NoMatchingManifest(NotFound):
     """An index has no image for this platform."""
 
     def __init__(self, platform: Platform) -> None:
-        wanted = format_platform(platform)
-        super().__init__(f"no matching manifest for {wanted} in the manifest list entries")
+        name = format_platform(platform)
+        super().__init__(f"no matching manifest for {name} in the manifest list entries")
 
 
 class SchemaOneRefused(InvalidArgument):
@@ -32,7 +32,7 @@ class SchemaOneRefused(InvalidArgument):
 
 @dataclass(frozen=True, slots=True)
 class LayerPlan:
-    """One layer: its blob, its unpacked digest, and which of these exist here.
+    """One layer: its blob, its unpacked digest, and whether each exists locally.
 
     `parent` is the chain id below, None at the base.
     """
@@ -55,26 +55,26 @@ def check_type(name: str, content_type: str, manifest: Manifest | ImageIndex) ->
         raise SchemaOneRefused(name)
     if not content_type.startswith("application/vnd."):
         return
-    said_index = content_type in INDEXES
-    if said_index != isinstance(manifest, ImageIndex) or (
+    is_announced_index = content_type in INDEXES
+    if is_announced_index != isinstance(manifest, ImageIndex) or (
         manifest.mediaType and manifest.mediaType != content_type
     ):
+        kind = "index" if isinstance(manifest, ImageIndex) else "manifest"
         raise InvalidArgument(
-            f"{name}: the registry announced {content_type} but sent "
-            f"{manifest.mediaType or type(manifest).__name__.lower()}"
+            f"{name}: the registry announced {content_type} but sent {manifest.mediaType or kind}"
         )
 
 
 def choose_manifest(index: ImageIndex, platform: Platform) -> Descriptor:
     """Return the entry for a platform. Errors: NoMatchingManifest."""
-    found = best_match(index.manifests, platform)
-    if found is None:
+    entry = best_match(index.manifests, platform)
+    if entry is None:
         raise NoMatchingManifest(platform)
-    return found
+    return entry
 
 
 def check_image(manifest: Manifest) -> None:
-    """Refuse artifacts that are no container image, such as charts, and too many layers.
+    """Reject artifacts that are not container images, such as charts, and too many layers.
 
     Errors:  InvalidArgument.
     """
@@ -95,9 +95,9 @@ def plan_layers(
     has_layer: Callable[[str], bool],
     has_blob: Callable[[str], bool],
 ) -> list[LayerPlan]:
-    """Return what to do for each layer, base first.
+    """Return the plan for each layer, base first.
 
-    Errors:  InvalidArgument when the configuration speaks of other layers than the manifest.
+    Errors:  InvalidArgument when the configuration lists other layers than the manifest.
     """
     if len(diff_ids) != len(manifest.layers):
         raise InvalidArgument(

@@ -1,4 +1,4 @@
-"""Plan a push: the manifest, in the form in which the image came.
+"""Plan a push: build the manifest in the image's original format.
 
 Source:  OCI image spec 1.1 (manifest.md), Docker image manifest 2 schema 2.
 """
@@ -28,7 +28,7 @@ Blob = tuple[str, int]
 
 
 def compression(head: bytes) -> str:
-    """Return what a blob that begins so is compressed with: gzip, zstd, or "" for nothing."""
+    """Detect a blob's compression from its first bytes: "gzip", "zstd" or ""."""
     if head.startswith(_GZIP):
         return "gzip"
     return "zstd" if head.startswith(_ZSTD) else ""
@@ -39,7 +39,7 @@ def build_manifest(
 ) -> Manifest:
     """Return the manifest of an image; blobs are (digest, size), `kinds` their compressions.
 
-    Docker's own form knows no zstd, so an image with such a layer gets OCI's.
+    Docker's schema 2 has no zstd media type, so an image with such a layer gets an OCI manifest.
     """
     as_oci = is_oci or "zstd" in kinds
     return Manifest(
@@ -63,20 +63,20 @@ def encode_manifest(manifest: Manifest) -> bytes:
 
 
 def mount_sources(target: Reference, names: Iterable[str]) -> list[str]:
-    """Return the repositories of the target's registry that digests among full names speak of.
+    """Return the repositories from which a cross-repository mount may succeed.
 
-    A digest of ours in another repository means that it was pulled from there or pushed to it, so
-    its layers can be mounted from there. Sorted, without the target itself.
+    A digest reference in another repository of the target's registry means that the image was
+    pulled from there or pushed there. The result is sorted, and excludes the target.
     """
-    found = {
+    paths = {
         name.path
         for name in map(parse_normalized, names)
         if name.digest and name.domain == target.domain and name.path != target.path
     }
-    return sorted(found)
+    return sorted(paths)
 
 
 def names_of(repository: Reference, references: Iterable[str]) -> list[Reference]:
-    """Return every tag and digest that a repository has here, sorted."""
+    """Return every tag and digest that a repository has locally, sorted."""
     names = [parse_normalized(name) for name in references if name.startswith(repository.name)]
     return sorted(name for name in names if name.name == repository.name)

@@ -16,7 +16,7 @@ _LOOPBACK = ("127.0.0.0/8", "::1/128")
 
 @dataclass(frozen=True, slots=True)
 class RegistryEndpoint:
-    """One base URL to try, without a trailing slash; `verify` asks for a valid certificate.
+    """One base URL to try, without a trailing slash; `verify` requires a valid certificate.
 
     Credentials are for the registry only: a mirror is another host.
     """
@@ -26,7 +26,7 @@ class RegistryEndpoint:
     is_mirror: bool = False
 
     def is_same_origin(self, url: str) -> bool:
-        """Return whether a URL is at the same scheme, host and port, however it is spelled."""
+        """Return whether a URL is at the same scheme, host and port, after normalization."""
         return _origin(url) == _origin(self.url)
 
     def is_same_host(self, url: str) -> bool:
@@ -37,18 +37,18 @@ class RegistryEndpoint:
 def endpoints(
     domain: str, insecure: Collection[str], mirrors: Sequence[str]
 ) -> list[RegistryEndpoint]:
-    """Return what to try, in order; `insecure` has those of `hosts` that are.
+    """Return the endpoints to try, in order; `insecure` is the insecure subset of `hosts`.
 
-    An insecure registry is asked with TLS first, whatever its certificate, and then without.
+    An insecure registry is tried with TLS first, without verification, and then with plain HTTP.
     """
     if domain == DEFAULT_DOMAIN:
-        found = [
+        mirror_endpoints = [
             RegistryEndpoint(
                 url.rstrip("/"), verify=urlsplit(url).netloc not in insecure, is_mirror=True
             )
             for url in mirrors
         ]
-        return [*found, RegistryEndpoint(f"https://{_HUB}")]
+        return [*mirror_endpoints, RegistryEndpoint(f"https://{_HUB}")]
     if domain in insecure:
         return [
             RegistryEndpoint(f"https://{domain}", verify=False),
@@ -58,18 +58,18 @@ def endpoints(
 
 
 def hosts(domain: str, mirrors: Sequence[str]) -> list[str]:
-    """Return `host[:port]` of all that may be insecure among what `endpoints` gives."""
+    """Return `host[:port]` of the endpoints that can be configured as insecure."""
     return [urlsplit(url).netloc for url in mirrors] if domain == DEFAULT_DOMAIN else [domain]
 
 
 def is_insecure(
     host: str, listed: Collection[str], addresses: Collection[str], *, is_any_port: bool = False
 ) -> bool:
-    """Return whether a registry may be asked without TLS.
+    """Return whether a registry may be contacted without TLS.
 
-    It may where it is listed to the letter, its port included, or where one of its addresses is in
-    a range that is listed, or of the loopback. With `is_any_port`, a listed host without a port
-    stands for all its ports.
+    It may if it is listed exactly, including its port, or if one of its addresses is a loopback
+    address or in a listed range. With `is_any_port`, a listed host without a port matches all
+    ports.
     """
     if host in listed or urlsplit(f"//{host}").hostname == "localhost":
         return True

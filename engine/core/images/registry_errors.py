@@ -1,4 +1,4 @@
-"""Refusals of registries, in Docker's words.
+"""Translate registry error responses into Docker's error messages.
 
 Source:  OCI distribution spec, "Error Codes".
 """
@@ -17,10 +17,10 @@ _TEXT_LIMIT = 1000
 
 
 class RegistryUnreachable(Internal):
-    """No answer from the registry: refused, unknown host, TLS, time out."""
+    """The registry did not respond: connection refused, unknown host, TLS failure or timeout."""
 
     def __init__(self, url: str, reason: str) -> None:
-        super().__init__(f'Get "{_shown(url)}": {reason}')
+        super().__init__(f'Get "{_redact_url(url)}": {reason}')
 
 
 class RegistryRefused(Internal):
@@ -28,7 +28,7 @@ class RegistryRefused(Internal):
 
 
 class NotLoggedIn(RegistryRefused):
-    """The registry wants other credentials: 401, on which the docker command offers a login."""
+    """The registry requires other credentials: 401, on which the Docker CLI offers a login."""
 
     http = 401
     grpc = "UNAUTHENTICATED"
@@ -47,17 +47,17 @@ class TooManyRequests(RegistryBusy):
 
 
 class TokenRefused(NotLoggedIn):
-    """The registry's token server takes no such name and password, or grants nothing."""
+    """The token server rejects the username and password, or grants no access."""
 
     def __init__(self) -> None:
         super().__init__("unauthorized: incorrect username or password")
 
 
 class NoCredentials(Internal):
-    """The registry wants a name and a password, and there are none."""
+    """The registry requires a username and password, and none were given."""
 
     def __init__(self, url: str) -> None:
-        super().__init__(f'Get "{_shown(url)}": no basic auth credentials')
+        super().__init__(f'Get "{_redact_url(url)}": no basic auth credentials')
 
 
 class ManifestUnknown(NotFound):
@@ -84,31 +84,31 @@ class PullDenied(NotFound):
         )
 
 
-_REFUSALS: Mapping[str, type[RegistryRefused]] = {
+_ERRORS_BY_CODE: Mapping[str, type[RegistryRefused]] = {
     "UNAUTHORIZED": NotLoggedIn,
     "TOOMANYREQUESTS": TooManyRequests,
 }
 
 
 class LoginFailed(Unauthenticated):
-    """The registry does not take these credentials."""
+    """The registry rejects these credentials."""
 
     def __init__(self, url: str, status: str) -> None:
         super().__init__(f"login attempt to {url} failed with status: {status}")
 
 
-class _Item(Struct):
+class _ErrorItem(Struct):
     code: str = "UNKNOWN"
     message: str | None = None
 
 
-class _Body(Struct):
-    errors: list[_Item] | None = None
+class _ErrorBody(Struct):
+    errors: list[_ErrorItem] | None = None
 
 
 def registry_error(reference: Reference, status: int, url: str, body: bytes) -> SkepError:
-    """Return the exception for an error answer; `body` may be truncated."""
-    code, cause = _first(body)
+    """Return the exception for an error response; `body` may be truncated."""
+    code, cause = _first_error(body)
     if code and (status >= 500 or status == 429):
         return TooManyRequests(cause) if status == 429 else RegistryBusy(cause)
     match code:
@@ -119,16 +119,18 @@ def registry_error(reference: Reference, status: int, url: str, body: bytes) -> 
         case "DENIED":
             return PullDenied(reference, cause)
         case "":
-            return _by_status(reference, status, url, body)
+            return _error_for_status(reference, status, url, body)
         case _:
-            return _REFUSALS.get(code, RegistryRefused)(cause)
+            return _ERRORS_BY_CODE.get(code, RegistryRefused)(cause)
 
 
 def push_error(status: int, url: str, body: bytes) -> SkepError:
-    """Return the exception for an error answer to a push; `body` may be truncated."""
-    code, cause = _first(body)
+    """Return the exception for an error response to a push; `body` may be truncated."""
+    code, cause = _first_error(body)
     if status >= 500 or status == 429:
-        return RegistryBusy(cause or f'received unexpected HTTP status {status} of "{_shown(url)}"')
+        return RegistryBusy(
+            cause or f'received unexpected HTTP status {status} of "{_redact_url(url)}"'
+        )
     if code:
         return RegistryRefused(cause)
     match status:
@@ -139,11 +141,11 @@ def push_error(status: int, url: str, body: bytes) -> SkepError:
         case _:
             text = body[:_TEXT_LIMIT].decode(errors="replace").strip()
             return RegistryRefused(
-                f'received unexpected HTTP status {status} of "{_shown(url)}": {text}'
+                f'received unexpected HTTP status {status} of "{_redact_url(url)}": {text}'
             )
 
 
-def _by_status(reference: Reference, status: int, url: str, body: bytes) -> SkepError:
+def _error_for_status(reference: Reference, status: int, url: str, body: bytes) -> SkepError:
     match status:
         case 401:
             return NotLoggedIn("unauthorized: authentication required")
@@ -156,22 +158,22 @@ def _by_status(reference: Reference, status: int, url: str, body: bytes) -> Skep
         case _:
             kind = RegistryBusy if status >= 500 else RegistryRefused
             text = body[:_TEXT_LIMIT].decode(errors="replace").strip()
-            return kind(f'received unexpected HTTP status {status} of "{_shown(url)}": {text}')
+            return kind(f'received unexpected HTTP status {status} of "{_redact_url(url)}": {text}')
 
 
-def _shown(url: str) -> str:
-    """Return a URL without its query, which may hold a signature that opens a storage."""
+def _redact_url(url: str) -> str:
+    """Return a URL without its query, which may hold a signature that grants access to storage."""
     return url.partition("?")[0]
 
 
-def _first(body: bytes) -> tuple[str, str]:
-    """Return (code, "words of the code: message") of the first error; ("", "") without one."""
+def _first_error(body: bytes) -> tuple[str, str]:
+    """Return (code, "code in lower case: message") of the first error; ("", "") without one."""
     try:
-        items = msgspec.json.decode(body, type=_Body).errors or []
+        items = msgspec.json.decode(body, type=_ErrorBody).errors or []
     except (msgspec.MsgspecError, RecursionError):
         return "", ""
     if not items:
         return "", ""
-    words = items[0].code.lower().replace("_", " ")
-    message = items[0].message or words
-    return items[0].code, f"{words}: {message}"[:_TEXT_LIMIT]
+    label = items[0].code.lower().replace("_", " ")
+    message = items[0].message or label
+    return items[0].code, f"{label}: {message}"[:_TEXT_LIMIT]

@@ -1,4 +1,4 @@
-"""Decide whether and when to repeat a failed registry request.
+"""Decide whether and when to retry a failed registry request.
 
 Source:  RFC 9110, section 10.2.3 (Retry-After).
 """
@@ -21,9 +21,9 @@ def is_temporary(error: SkepError) -> bool:
 
 
 def is_temporary_for_manifest(error: SkepError) -> bool:
-    """Return whether to repeat the first request of a pull.
+    """Return whether to retry the first request of a pull.
 
-    A wrong host name fails at once, and so does a pull quota, which lasts for hours.
+    A wrong host name fails immediately, and so does a pull quota, which lasts for hours.
     """
     if isinstance(error, TooManyRequests):
         return error.retry_after_s is not None
@@ -31,7 +31,7 @@ def is_temporary_for_manifest(error: SkepError) -> bool:
 
 
 def retry_delay_s(error: SkepError, attempt: int) -> float | None:
-    """Return the delay after a failed attempt (from 1); None if the registry asks for too long."""
+    """Return the delay after a failed attempt (from 1); None if the registry demands too long."""
     requested_s = (error.retry_after_s or 0) if isinstance(error, RegistryBusy) else 0
     if requested_s > _MAX_DELAY_S:
         return None
@@ -43,7 +43,7 @@ def parse_retry_after(header: str, now_s: float) -> float | None:
     if header.isascii() and header.isdecimal():
         return float(header)
     try:
-        moment = datetime.strptime(header, _HTTP_DATE).replace(tzinfo=UTC)
+        retry_at = datetime.strptime(header, _HTTP_DATE).replace(tzinfo=UTC)
     except ValueError:
         return None
-    return max(0.0, moment.timestamp() - now_s)
+    return max(0.0, retry_at.timestamp() - now_s)

@@ -1,7 +1,7 @@
-"""Search a registry: build the request, and parse the answer.
+"""Search a registry: build the request, and parse the response.
 
 Source:  the registry API's version 1, `GET /v1/search`, which Docker Hub and a few others have;
-version 2 knows no search.
+version 2 has no search.
 """
 
 from __future__ import annotations
@@ -40,12 +40,12 @@ class SearchResult(Struct, frozen=True):
     description: str = ""
 
 
-class _Answer(Struct):
+class _SearchResponse(Struct):
     results: list[SearchResult] | None = field(default=None)
 
 
 def split_term(term: str) -> tuple[str, str]:
-    """Return (domain, term) of what a user searches for: `host:5000/words` or `words`.
+    """Return (domain, term) of a search: `host:5000/term` or `term`.
 
     Errors:  InvalidArgument.
     """
@@ -69,38 +69,38 @@ def search_query(term: str, limit: int) -> str:
 
 
 def read_results(document: bytes) -> list[SearchResult]:
-    """Return what a registry found. Errors: InvalidArgument."""
+    """Parse a search response. Errors: InvalidArgument."""
     try:
-        return msgspec.json.decode(document, type=_Answer).results or []
+        return msgspec.json.decode(document, type=_SearchResponse).results or []
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"the registry's answer is malformed: {error}") from error
 
 
-def check_filters(wanted: Mapping[str, Collection[str]]) -> None:
-    """Refuse filters that there are not, and values that they do not take.
+def check_filters(filters: Mapping[str, Collection[str]]) -> None:
+    """Reject unknown filters and invalid values.
 
     Errors:  InvalidArgument.
     """
-    unknown = sorted(set(wanted) - _FILTERS)
+    unknown = sorted(set(filters) - _FILTERS)
     if unknown:
         raise InvalidArgument(f"invalid filter '{unknown[0]}'")
     for key in ("is-automated", "is-official"):
-        for value in wanted.get(key, ()):
+        for value in filters.get(key, ()):
             if value.lower() not in {"true", "false", "1", "0"}:
                 raise InvalidArgument(f"invalid filter '{key}={[value]}'")
-    for value in wanted.get("stars", ()):
+    for value in filters.get("stars", ()):
         if not value.isdecimal():
             raise InvalidArgument(f"invalid filter 'stars={[value]}'")
 
 
-def passes(result: SearchResult, wanted: Mapping[str, Collection[str]]) -> bool:
-    """Return whether a result is one of those wanted; filters are checked before."""
+def matches_filters(result: SearchResult, filters: Mapping[str, Collection[str]]) -> bool:
+    """Return whether a result passes the filters, which `check_filters` has validated."""
 
-    def agrees(key: str, *, fact: bool) -> bool:
-        return all(fact is (value.lower() in {"true", "1"}) for value in wanted.get(key, ()))
+    def matches_flag(key: str, *, actual: bool) -> bool:
+        return all(actual is (value.lower() in {"true", "1"}) for value in filters.get(key, ()))
 
     return (
-        agrees("is-automated", fact=result.is_automated)
-        and agrees("is-official", fact=result.is_official)
-        and all(result.star_count >= int(value) for value in wanted.get("stars", ()))
+        matches_flag("is-automated", actual=result.is_automated)
+        and matches_flag("is-official", actual=result.is_official)
+        and all(result.star_count >= int(value) for value in filters.get("stars", ()))
     )

@@ -1,4 +1,4 @@
-"""Settings of registries in daemon.json, checked before use."""
+"""Validate the registry settings of daemon.json."""
 
 from __future__ import annotations
 
@@ -14,30 +14,30 @@ _SCHEMES = ("http", "https")
 
 
 class InvalidMirror(InvalidArgument):
-    """A mirror of Docker Hub that no image could come from."""
+    """The URL of a Docker Hub mirror is invalid."""
 
-    def __init__(self, shown: str, reason: str) -> None:
-        super().__init__(f"registry-mirrors: invalid mirror {shown!r}: {reason}")
+    def __init__(self, redacted: str, reason: str) -> None:
+        super().__init__(f"registry-mirrors: invalid mirror {redacted!r}: {reason}")
 
 
 class InvalidRegistry(InvalidArgument):
     """An entry that names neither a registry nor a range of addresses."""
 
     def __init__(self, entry: str) -> None:
-        shown = entry.rpartition("@")[2]
+        redacted = entry.rpartition("@")[2]
         super().__init__(
-            f"insecure-registries: {shown!r} is no host, host:port or range of addresses"
+            f"insecure-registries: {redacted!r} is no host, host:port or range of addresses"
         )
 
 
 def read_mirrors(urls: Iterable[str]) -> tuple[str, ...]:
     """Return the valid mirrors, each once."""
-    return _valid(_mirror, urls)
+    return _parse_valid(_parse_mirror, urls)
 
 
 def read_insecure(entries: Iterable[str]) -> tuple[str, ...]:
     """Return the valid insecure registries and ranges, each once and without a scheme."""
-    return _valid(_insecure, entries)
+    return _parse_valid(_parse_insecure, entries)
 
 
 def registry_warnings(
@@ -46,7 +46,7 @@ def registry_warnings(
     """Yield a warning for each entry that is ignored or unwise; passwords are left out."""
     for entry in insecure:
         try:
-            name = _insecure(entry)
+            name = _parse_insecure(entry)
         except InvalidRegistry as error:
             yield f"{error.message}; it is ignored"
             continue
@@ -56,41 +56,41 @@ def registry_warnings(
             yield f"insecure-registries: {name!r} has no port, so all its ports are insecure"
     for url in mirrors:
         try:
-            _mirror(url)
+            _parse_mirror(url)
         except InvalidMirror as error:
             yield f"{error.message}; it is ignored"
 
 
-def _valid(read: Callable[[str], str], entries: Iterable[str]) -> tuple[str, ...]:
+def _parse_valid(parse: Callable[[str], str], entries: Iterable[str]) -> tuple[str, ...]:
     names: dict[str, None] = {}
     for entry in entries:
         with suppress(InvalidMirror, InvalidRegistry):
-            names[read(entry)] = None
+            names[parse(entry)] = None
     return tuple(names)
 
 
-def _mirror(url: str) -> str:
-    scheme, mark, rest = url.partition("://")
-    shown = f"{scheme}://{rest.rpartition('@')[2]}" if mark else url.rpartition("@")[2]
-    if scheme not in _SCHEMES or not mark:
-        raise InvalidMirror(shown, "it must begin with https:// or http://")
+def _parse_mirror(url: str) -> str:
+    scheme, separator, rest = url.partition("://")
+    redacted = f"{scheme}://{rest.rpartition('@')[2]}" if separator else url.rpartition("@")[2]
+    if scheme not in _SCHEMES or not separator:
+        raise InvalidMirror(redacted, "it must begin with https:// or http://")
     try:
         parts = urlsplit(url)
-        is_named = is_domain(parts.netloc.rpartition("@")[2]) and parts.port != 0
+        has_host = is_domain(parts.netloc.rpartition("@")[2]) and parts.port != 0
     except ValueError:
-        is_named = False
-    if not is_named:
-        raise InvalidMirror(shown, "it names no host")
+        has_host = False
+    if not has_host:
+        raise InvalidMirror(redacted, "it names no host")
     if parts.query or parts.fragment:
-        raise InvalidMirror(shown, "it has a query or a fragment")
+        raise InvalidMirror(redacted, "it has a query or a fragment")
     if "@" in parts.netloc:
-        raise InvalidMirror(shown, "it must not have a user name or a password")
+        raise InvalidMirror(redacted, "it must not have a user name or a password")
     return url
 
 
-def _insecure(entry: str) -> str:
-    scheme, mark, rest = entry.partition("://")
-    name = rest.rstrip("/") if mark and scheme.lower() in _SCHEMES else entry
+def _parse_insecure(entry: str) -> str:
+    scheme, separator, rest = entry.partition("://")
+    name = rest.rstrip("/") if separator and scheme.lower() in _SCHEMES else entry
     if is_range(name):
         return name
     host = f"[{name}]" if name.count(":") > 1 and not name.startswith("[") else name

@@ -1,4 +1,4 @@
-"""Derive the proxy's routes, and the ways to them, from the services of overlay networks."""
+"""Derive the proxy's routes, and the addresses that lead to them, from overlay services."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ Addresses = Mapping[str, tuple[str, ...]]
 
 
 class GatewayEndpoint(Struct, frozen=True, kw_only=True):
-    """The gateway on one network: its `addresses` there, and those on the link to the `outside`."""
+    """The gateway on one network: its `addresses` there, and on `docker_gwbridge`."""
 
     network_id: str
     node_id: str
     is_ingress: bool
     addresses: tuple[str, ...]
-    outside: tuple[str, ...]
+    gwbridge_ips: tuple[str, ...]
 
 
 class RoutePlan(Struct, frozen=True, kw_only=True):
@@ -76,13 +76,13 @@ def plans_of(
     )
     if not ports:
         return {key: plan, local_key: None}
-    route = replace(route, addresses=attachment.outside)
+    route = replace(route, addresses=attachment.gwbridge_ips)
     if not service.is_local_only:
         return {key: replace(plan, route=route, published_ports=ports), local_key: None}
-    own = {id_: tasks[id_] for id_ in tasks if members[id_].node_id == attachment.node_id}
+    local_tasks = {id_: tasks[id_] for id_ in tasks if members[id_].node_id == attachment.node_id}
     # A load balancer must find the port closed while no task here has a share.
-    is_open = any(service.targets[id_] for id_ in own)
-    route = replace(route, http=_local_part(service.http, own), tasks=own)
+    is_open = any(service.targets[id_] for id_ in local_tasks)
+    route = replace(route, http=_local_part(service.http, local_tasks), tasks=local_tasks)
     return {
         key: plan if service.http.hosts else None,
         local_key: replace(plan, route=route, published_ports=ports if is_open else ()),
@@ -94,12 +94,12 @@ def _task_addresses(
 ) -> dict[str, str]:
     """Return an address of each target in a family that the gateway has, IPv4 if possible."""
     families = set(map(version_of, attachment.addresses))
-    found = {}
+    by_task = {}
     for task_id in targets:
         addresses = members[task_id].addresses if task_id in members else ()
         if usable := [address for address in addresses if version_of(address) in families]:
-            found[task_id] = min(usable, key=version_of)
-    return found
+            by_task[task_id] = min(usable, key=version_of)
+    return by_task
 
 
 def _local_part(http: HttpRoute, tasks: Collection[str]) -> HttpRoute:

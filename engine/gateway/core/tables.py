@@ -1,4 +1,4 @@
-"""The nftables tables that lead connections to the gateway, and keep its networks apart.
+"""The nftables tables that redirect connections to the gateway, and isolate its networks.
 
 For each family (here 4):
 
@@ -7,7 +7,7 @@ For each family (here 4):
     on the host     routes4   published port, 80 or 443 -> the gateway's address . port
     in the gateway  open4     address . port that accepts connections
 
-A connection is translated only once, and these tables come before those that balance by
+A connection is translated only once, and these tables come before the tables that balance by
 connection. So without its element here, a service falls back to them.
 """
 
@@ -27,7 +27,7 @@ Elements = Mapping[tuple[str, str], str]
 
 HOLD_S: Final = 10
 # The sandbox starts with this link alone.
-_OUTSIDE_LINK: Final = "eth0"
+_GWBRIDGE_LINK: Final = "eth0"
 
 
 class GatewayTable(Struct, frozen=True):
@@ -65,7 +65,7 @@ chain output {
 }
 """,
 )
-# The client repeats a dropped first packet. The kernel ends a hold even if the daemon has died.
+# The client retransmits a dropped SYN. The kernel ends a hold even if the daemon has died.
 HOLD: Final = GatewayTable(
     "skep-gateway-hold",
     f"""
@@ -116,8 +116,8 @@ chain input {
 }
 """,
 )
-# A packet must be for an address of its link, so nothing is forwarded. Only clients from the
-# outside may have any address: others could direct answers into another network.
+# A packet must be for an address of its link, so nothing is forwarded. Only external clients
+# may have any address: others could direct replies into another network.
 ISOLATION: Final = GatewayTable(
     "skep-gateway-isolation",
     f"""
@@ -126,7 +126,7 @@ chain prerouting {{
     iif lo accept
     icmpv6 type {{ nd-neighbor-solicit, nd-neighbor-advert }} accept
     fib daddr . iif type != local counter drop
-    iifname != "{_OUTSIDE_LINK}" fib saddr . iif oif missing counter drop
+    iifname != "{_GWBRIDGE_LINK}" fib saddr . iif oif missing counter drop
 }}
 """,
 )
@@ -165,9 +165,9 @@ def rules_of(plan: RoutePlan, port: int) -> RouteRules:
     )
 
 
-def host_name_rules(outside: Iterable[str], ports: Iterable[int]) -> RouteRules:
+def host_name_rules(gwbridge_ips: Iterable[str], ports: Iterable[int]) -> RouteRules:
     """Return the elements that lead ports of the host to the same ports of the gateway."""
-    targets = [(version_of(ip), port, f"{ip} . {port}") for port in ports for ip in outside]
+    targets = [(version_of(ip), port, f"{ip} . {port}") for port in ports for ip in gwbridge_ips]
     return RouteRules(
         host={(f"routes{family}", str(port)): target for family, port, target in targets},
         gateway={(f"open{family}", target): "" for family, _, target in targets},

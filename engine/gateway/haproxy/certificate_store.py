@@ -34,7 +34,7 @@ class ProxyCertificates:
         self._loaded: set[str] = set()
 
     async def load(self, certificates: Iterable[HostCertificate]) -> tuple[frozenset[str], str]:
-        """Put certificates into use; return the ids of the good ones, and the others' faults."""
+        """Load certificates; return the ids of the accepted ones, and the errors of the rest."""
         accepted, problems = set(), []
         for certificate in certificates:
             try:
@@ -54,26 +54,28 @@ class ProxyCertificates:
             self._loaded -= unused
 
     async def synchronize(self, slots: Iterable[Slot]) -> None:
-        """Read what a worker has, discard half-loaded certificates, and load the missing ones."""
-        known, listed = await self._api.run(
+        """Read a worker's certificates, discard half-loaded ones, and load missing ones."""
+        loaded_response, list_response = await self._api.run(
             ["show ssl cert", f"show ssl crt-list {CERTIFICATE_LIST}"]
         )
         stored = await finish_in_thread(files.stored_certificates, self._directory)
-        self._loaded = parse_ids(listed) & stored
-        broken = parse_ids(known) - self._loaded
+        self._loaded = parse_ids(list_response) & stored
+        broken = parse_ids(loaded_response) - self._loaded
         await self._api.run([line for name in broken for line in unload_commands(name)])
         for slot in slots:
             if slot.route is not None:
                 await self.load(slot.route.http.certificates)
         await finish_in_thread(files.remove_certificates, self._directory, stored - self._loaded)
 
-    async def _load(self, given: HostCertificate) -> None:
-        certificate = normalize(given)
-        _, *answers = await self._api.run(load_commands(certificate))
-        for answer, sign in zip(answers, ("Transaction", "Success!", "Success!"), strict=True):
-            if sign not in answer:
+    async def _load(self, host_certificate: HostCertificate) -> None:
+        certificate = normalize(host_certificate)
+        _, *responses = await self._api.run(load_commands(certificate))
+        for response, marker in zip(
+            responses, ("Transaction", "Success!", "Success!"), strict=True
+        ):
+            if marker not in response:
                 await self._api.run(unload_commands(certificate.id))
-                reason = answer.replace(file_of(certificate.id), "PEM").strip()
+                reason = response.replace(file_of(certificate.id), "PEM").strip()
                 raise ValueError(" ".join(reason.split())[:200])
         text = {file_of(certificate.id): certificate.pem}
         await finish_in_thread(files.write, self._directory, text)

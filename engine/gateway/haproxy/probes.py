@@ -45,7 +45,7 @@ class Prober:
     ) -> None:
         self._clock = clock
         self._on_result = on_result
-        self._places = asyncio.Semaphore(_MAX_PARALLEL)
+        self._limit = asyncio.Semaphore(_MAX_PARALLEL)
         self._probes: dict[int, dict[tuple[str, str, int], asyncio.Task[None]]] = {}
         self._running: set[asyncio.Task[None]] = set()
 
@@ -73,7 +73,7 @@ class Prober:
         failures = 0
         while True:
             try:
-                async with self._places:
+                async with self._limit:
                     result = await _speaks_http1(namespace, address, port)
                 await self._on_result(number, task, result)
             except (OSError, SkepError) as error:
@@ -87,13 +87,13 @@ class Prober:
 async def _speaks_http1(namespace: Path, address: str, port: int) -> bool:
     """Return False if a task speaks only HTTP/2. Errors: OSError if it does not react."""
     with contextlib.suppress(TimeoutError):
-        if (await _ask(namespace, address, port, _HTTP1)).startswith(b"HTTP/"):
+        if (await _send_request(namespace, address, port, _HTTP1)).startswith(b"HTTP/"):
             return True
-    return (await _ask(namespace, address, port, _HTTP2))[3:4] != _SETTINGS_FRAME
+    return (await _send_request(namespace, address, port, _HTTP2))[3:4] != _SETTINGS_FRAME
 
 
-async def _ask(namespace: Path, address: str, port: int, request: bytes) -> bytes:
-    """Return the beginning of the answer; nothing if the task closes the connection."""
+async def _send_request(namespace: Path, address: str, port: int, request: bytes) -> bytes:
+    """Return the beginning of the response; b"" if the task closes the connection."""
 
     def open_socket() -> socket.socket:
         enter_network(namespace)

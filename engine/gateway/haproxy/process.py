@@ -33,23 +33,23 @@ _SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/
 _NAMESPACE_FILE: Final = "namespace"
 
 
-def find_program() -> str:
+def find_binary() -> str:
     """Return the path of HAProxy. Errors: Unsupported if it is missing or too old."""
     needed = "the HTTP gateway needs HAProxy {}.{} or newer".format(*_OLDEST_VERSION)
-    program = shutil.which("haproxy") or shutil.which("haproxy", path=_SYSTEM_PATH)
-    if program is None:
+    binary = shutil.which("haproxy") or shutil.which("haproxy", path=_SYSTEM_PATH)
+    if binary is None:
         raise Unsupported(f"{needed}: install the package haproxy")
-    answer = subprocess.run(
-        [program, "-v"], capture_output=True, text=True, check=False, timeout=_TIMEOUT_S
+    response = subprocess.run(
+        [binary, "-v"], capture_output=True, text=True, check=False, timeout=_TIMEOUT_S
     )
-    found = re.search(r"version (\d+)\.(\d+)", answer.stdout)
-    if found is None or (int(found[1]), int(found[2])) < _OLDEST_VERSION:
-        raise Unsupported(f"{needed}, but {program} has {found[0] if found else 'no version'}")
-    return os.path.abspath(program)
+    version = re.search(r"version (\d+)\.(\d+)", response.stdout)
+    if version is None or (int(version[1]), int(version[2])) < _OLDEST_VERSION:
+        raise Unsupported(f"{needed}, but {binary} has {version[0] if version else 'no version'}")
+    return os.path.abspath(binary)
 
 
-def inspect_machine() -> HostCapabilities:
-    """Return the facts for the configuration."""
+def inspect_host() -> HostCapabilities:
+    """Return the host's capabilities, for the configuration."""
     threads = min(len(os.sched_getaffinity(0)), _MAX_THREADS)
     return HostCapabilities(threads=threads, has_ipv6=os.path.exists("/proc/net/if_inet6"))
 
@@ -68,7 +68,7 @@ def is_in_namespace(directory: Path, namespace: Path) -> bool:
     return path.exists() and path.read_text() == str(namespace.stat().st_ino)
 
 
-def ensure_running(directory: Path, program: str, namespace: Path, cgroup: str) -> None:
+def ensure_running(directory: Path, binary: str, namespace: Path, cgroup: str) -> None:
     """Start the processes unless one is left. The calling thread stays in the namespace."""
     with _lock(directory) as lock:
         if lock is None:
@@ -78,7 +78,7 @@ def ensure_running(directory: Path, program: str, namespace: Path, cgroup: str) 
         enter_network(namespace)
         # The shell waits for the end of its input, so that its children start in the cgroup.
         with subprocess.Popen(
-            ["/bin/sh", "-c", 'read _; exec /bin/sh "$@"', "sh", directory / SCRIPT, program],
+            ["/bin/sh", "-c", 'read _; exec /bin/sh "$@"', "sh", directory / SCRIPT, binary],
             cwd=directory,
             env={"PATH": _SYSTEM_PATH},
             pass_fds=[lock],

@@ -1,7 +1,7 @@
 """The proxy of a node's gateway, on HAProxy.
 
 Each change is written to its slot's file, and then sent to the worker. So a restarted HAProxy has
-all routes, and whenever the worker's state is in doubt, it is read and compared with the slots.
+all routes, and whenever the worker's state is unknown, it is read and compared with the slots.
 """
 
 from __future__ import annotations
@@ -52,20 +52,20 @@ class HaProxy:
         self._cgroup = cgroup
         self._api = RuntimeApi(directory)
         self._lock = asyncio.Lock()
-        self._machine = process.inspect_machine()
-        self._program = ""
+        self._host = process.inspect_host()
+        self._binary = ""
         self._namespace = Path()
         self._watcher: asyncio.Task[None] | None = None
         self._prober = Prober(clock, self._set_protocol)
-        self._forget()
+        self._reset()
 
-    def _forget(self) -> None:
+    def _reset(self) -> None:
         self._pool = SlotPool()
-        self._wanted = DesiredState()
+        self._desired = DesiredState()
         self._certificates = ProxyCertificates(self._directory, self._api)
         self._unwritten: set[int] = set()
         self._worker: HaProxyWorker | None = None
-        """None while the worker's state is in doubt."""
+        """None while the worker's state is unknown."""
         self._loaded_slots = 0
         self._probed: dict[int, dict[str, bool]] = {}
         self._problems: dict[str, str] = {}
@@ -76,15 +76,15 @@ class HaProxy:
         await self.detach()
         async with self._lock:
             with _as_internal("start"):
-                self._program = await asyncio.to_thread(process.find_program)
+                self._binary = await asyncio.to_thread(process.find_binary)
                 self._namespace = Path(namespace_path)
                 await finish_in_thread(files.prepare, self._directory)
                 if not process.is_in_namespace(self._directory, self._namespace):
                     await self._kill()
-                self._forget()
+                self._reset()
                 self._pool = SlotPool(await finish_in_thread(files.read_slots, self._directory))
                 for slot in self._pool:
-                    self._wanted.replace(Slot(number=slot.number), slot, ChangeScope())
+                    self._desired.replace(Slot(number=slot.number), slot, ChangeScope())
                 is_adopted = process.is_running(self._directory)
                 try:
                     await self._synchronize()
@@ -99,7 +99,7 @@ class HaProxy:
     async def apply(
         self, changes: Mapping[str, ProxyRoute | None], *, is_complete: bool = False
     ) -> None:
-        """Set routes by key, and remove those given as None; a complete change replaces all."""
+        """Set routes by key, and remove keys that map to None; a complete change replaces all."""
         async with self._lock:
             if self._watcher is None:
                 raise Internal("cannot configure the HTTP gateway: it is not started")
@@ -121,9 +121,9 @@ class HaProxy:
             with _as_internal("reach"):
                 worker = self._worker or await self._synchronize()
                 try:
-                    return await worker.draining(self._wanted)
+                    return await worker.draining(self._desired)
                 except (ConnectionError, FileNotFoundError):
-                    return await (await self._synchronize()).draining(self._wanted)
+                    return await (await self._synchronize()).draining(self._desired)
 
     async def report(self) -> GatewayReport:
         """Return the counts of the routes with a split, for all periods of that rollout."""
@@ -139,7 +139,7 @@ class HaProxy:
             problems[_MAX_PROBLEMS:] = [f"and {len(problems) - _MAX_PROBLEMS} more"]
         return GatewayReport(
             instance=f"{pid}-{pidfd.start_time(pid)}",
-            counts=parse_counts(requests, answers, self._wanted.split_services),
+            counts=parse_counts(requests, answers, self._desired.split_services),
             problem="; ".join(problems),
         )
 
@@ -151,13 +151,13 @@ class HaProxy:
         await self._prober.stop()
 
     async def stop(self) -> None:
-        """End the proxy and remove its files, also those that an earlier daemon left."""
+        """Stop the proxy and remove its files, including files that an earlier daemon left."""
         await self.detach()
         async with self._lock:
             with _as_internal("stop"):
                 await self._kill()
                 await finish_in_thread(files.remove, self._directory)
-            self._forget()
+            self._reset()
 
     async def _apply(self, changes: Mapping[str, ProxyRoute | None]) -> None:
         numbers = {slot.number for key in changes if (slot := self._pool.find(key))}
@@ -173,10 +173,10 @@ class HaProxy:
                 self._prober.probe(self._namespace, self._pool[number])
 
     async def _change(self, changes: Mapping[str, ProxyRoute | None]) -> None:
-        with self._doubting_on_failure():
+        with self._invalidate_on_failure():
             if self._worker is None:
                 await self._synchronize()
-            scope, splits = ChangeScope(), set(self._wanted.split_services)
+            scope, splits = ChangeScope(), set(self._desired.split_services)
             # Removals come first, since they may spare the pool from growing.
             for key, route in sorted(changes.items(), key=lambda change: change[1] is not None):
                 slot = await self._slot_for(key, route)
@@ -185,7 +185,7 @@ class HaProxy:
                     await asyncio.sleep(0)  # a complete change may have thousands of routes
             if scope.backends:
                 await self._load(scope)
-            if not splits.issubset(self._wanted.split_services):
+            if not splits.issubset(self._desired.split_services):
                 await self._clear_counts()
 
     async def _slot_for(self, key: str, route: ProxyRoute | None) -> Slot | None:
@@ -197,23 +197,23 @@ class HaProxy:
             try:
                 check_route(route)
             except ValueError as error:
-                self._note_problem(key, route, f"its route is not served: {error}")
+                self._record_problem(key, route, f"its route is not served: {error}")
                 route = None
         if route is None:
             return slot and self._pool.emptied(slot)
         if (slot := slot or self._pool.next_free(key)) is None:
-            self._note_problem(key, route, f"a node serves at most {MAX_POOL_SIZE} routes")
+            self._record_problem(key, route, f"a node serves at most {MAX_POOL_SIZE} routes")
             return None
         accepted, problem = await self._certificates.load(route.http.certificates)
         if problem:
-            self._note_problem(key, route, problem)
+            self._record_problem(key, route, problem)
         return slot.with_route(route, accepted)
 
-    def _note_problem(self, key: str, route: ProxyRoute, problem: str) -> None:
+    def _record_problem(self, key: str, route: ProxyRoute, problem: str) -> None:
         self._problems[key] = f"service {route.service_id[:80]}: {problem}"
 
     def _put(self, slot: Slot, scope: ChangeScope) -> None:
-        self._wanted.replace(self._pool[slot.number], slot, scope)
+        self._desired.replace(self._pool[slot.number], slot, scope)
         self._pool.put(slot)
         self._unwritten.add(slot.number)
 
@@ -225,7 +225,7 @@ class HaProxy:
             for probed_number, results in probed.items():
                 self._put(self._pool[probed_number].with_probes(results), scope)
             if probed:
-                with _as_internal("configure"), self._doubting_on_failure():
+                with _as_internal("configure"), self._invalidate_on_failure():
                     await run_to_completion(self._load(scope))
 
     async def _load(self, scope: ChangeScope) -> None:
@@ -234,8 +234,8 @@ class HaProxy:
             await self._synchronize()
             return
         await self._write_slots()
-        await self._worker.update(self._wanted, scope, self._clock.now_s())
-        await self._certificates.keep_only(self._wanted.certificates.keys())
+        await self._worker.update(self._desired, scope, self._clock.now_s())
+        await self._certificates.keep_only(self._desired.certificates.keys())
 
     async def _write_slots(self) -> None:
         slots = [self._pool[number] for number in self._unwritten]
@@ -244,12 +244,12 @@ class HaProxy:
 
     async def _clear_counts(self) -> None:
         requests, answers = await self._api.run(SHOW_TABLES)
-        await self._api.run(clear_commands(requests, answers, self._wanted.split_services))
+        await self._api.run(clear_commands(requests, answers, self._desired.split_services))
 
     async def _synchronize(self) -> HaProxyWorker:
         """Start or reload HAProxy as needed, read the state of its worker, and correct it."""
         self._worker = None
-        static, description = static_files(self._machine, len(self._pool))
+        static, description = static_files(self._host, len(self._pool))
         self._unwritten.update(range(self._loaded_slots, len(self._pool)))
         await self._write_slots()
         await finish_in_thread(files.write, self._directory, static)
@@ -262,8 +262,8 @@ class HaProxy:
             await self._wait_for_worker(description)
         worker = await HaProxyWorker.inspect(self._api, self._clock.now_s())
         await self._certificates.synchronize(self._pool)
-        await worker.update(self._wanted, None, self._clock.now_s())
-        await self._certificates.keep_only(self._wanted.certificates.keys())
+        await worker.update(self._desired, None, self._clock.now_s())
+        await self._certificates.keep_only(self._desired.certificates.keys())
         await self._clear_counts()
         self._worker, self._loaded_slots, self._failure = worker, len(self._pool), ""
         return worker
@@ -271,15 +271,15 @@ class HaProxy:
     async def _wait_for_worker(self, description: str = "") -> None:
         """Wait until the master and a worker answer; if given, one with this description."""
         start = partial(
-            process.ensure_running, self._directory, self._program, self._namespace, self._cgroup
+            process.ensure_running, self._directory, self._binary, self._namespace, self._cgroup
         )
         deadline_s = self._clock.now_s() + _START_TIMEOUT_S
         while self._clock.now_s() < deadline_s:
             if not process.is_running(self._directory):
                 await in_own_thread(start)
             with contextlib.suppress(ConnectionError, FileNotFoundError):
-                pid, found = parse_info((await self._api.run(["show info"]))[0])
-                if description in ("", found) and pid in await self._api.workers():
+                pid, actual = parse_info((await self._api.run(["show info"]))[0])
+                if description in ("", actual) and pid in await self._api.workers():
                     return
             await self._clock.sleep(_POLL_S)
         alert = await asyncio.to_thread(files.last_alert, self._directory)
@@ -290,7 +290,7 @@ class HaProxy:
         while True:
             worker = self._worker
             try:
-                if worker is not None and not await _has_ended(worker.pid):
+                if worker is not None and not await _has_exited(worker.pid):
                     continue
                 async with self._lock:
                     if self._worker is None or self._worker is worker:
@@ -308,7 +308,7 @@ class HaProxy:
                 await self._clock.sleep(_POLL_S)
 
     @contextlib.contextmanager
-    def _doubting_on_failure(self) -> Iterator[None]:
+    def _invalidate_on_failure(self) -> Iterator[None]:
         try:
             yield
         except BaseException:
@@ -316,8 +316,8 @@ class HaProxy:
             raise
 
 
-async def _has_ended(pid: int) -> bool:
-    """Return True once a process has ended, or False after a while: a reload may replace it."""
+async def _has_exited(pid: int) -> bool:
+    """Return True once a process has exited, or False after a while: a reload may replace it."""
     try:
         descriptor = os.pidfd_open(pid)
     except ProcessLookupError:

@@ -15,9 +15,9 @@ _TIMEOUT_S: Final = 30
 _PROMPT: Final = "\n> "
 
 
-def parse_info(answer: str) -> tuple[int, str]:
-    """Return a worker's pid and description from its answer to `show info`."""
-    info = dict(line.partition(": ")[::2] for line in answer.splitlines())
+def parse_info(response: str) -> tuple[int, str]:
+    """Return a worker's pid and description from its response to `show info`."""
+    info = dict(line.partition(": ")[::2] for line in response.splitlines())
     return int(info["Pid"]), info.get("description", "")
 
 
@@ -28,26 +28,26 @@ class RuntimeApi:
         self._directory = directory
 
     async def run(self, commands: Sequence[str]) -> list[str]:
-        """Return the current worker's answer to each command."""
+        """Return the current worker's response to each command."""
         if not commands:
             return []
         output = await self._exchange(ADMIN_SOCKET, "\n".join(["prompt", *commands, "quit"]))
-        answers = output.split(_PROMPT)[1:-1]
-        if len(answers) != len(commands):
+        responses = output.split(_PROMPT)[1:-1]
+        if len(responses) != len(commands):
             raise ConnectionError("HAProxy closed the connection")
         # Each line of a payload is answered with a prompt of its own.
-        return [re.sub(r"^(\s*\+ )+", "", answer).strip() for answer in answers]
+        return [re.sub(r"^(\s*\+ )+", "", response).strip() for response in responses]
 
     async def run_in(self, pid: int, command: str) -> str:
-        """Return the answer of a worker from before a reload, which only the master reaches."""
+        """Return the response of a worker from before a reload, which only the master reaches."""
         return await self._exchange(MASTER_SOCKET, f"@!{pid} {command}")
 
     async def workers(self) -> set[int]:
         """Return the pids of all workers."""
-        answer = await self._exchange(MASTER_SOCKET, "show proc")
-        if "master" not in answer:
+        response = await self._exchange(MASTER_SOCKET, "show proc")
+        if "master" not in response:
             raise ConnectionError("HAProxy closed the connection")
-        return set(map(int, re.findall(r"^(\d+) +worker", answer, re.MULTILINE)))
+        return set(map(int, re.findall(r"^(\d+) +worker", response, re.MULTILINE)))
 
     async def reload(self) -> None:
         """Ask the master to start a new worker, which takes over the listening sockets."""

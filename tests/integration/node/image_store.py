@@ -12,7 +12,7 @@ import msgspec
 
 from engine.adapters.images.blobs import FileBlobStore
 from engine.adapters.images.overlayfs import OverlaySnapshotter
-from engine.adapters.registry.registry import DeferredRegistry
+from engine.adapters.registry.registry import LazyRegistry
 from engine.core.images.manifest import Platform
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv, ImageUse
@@ -46,7 +46,7 @@ class Images:
             events=self.events,
             clock=clock,
             uses=lambda: self.uses,
-            registry=DeferredRegistry(settings),
+            registry=LazyRegistry(settings),
             transfers=Transfers(settings),
             uploads=Transfers(settings, concurrent_uploads),
             platform=Platform(os="linux", architecture="amd64"),

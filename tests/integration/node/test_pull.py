@@ -21,7 +21,7 @@ from api.errors import Internal, NotFound, SkepError
 from api.types.registry import AuthConfig
 from engine.adapters.images.blobs import FileBlobStore
 from engine.adapters.images.overlayfs import OverlaySnapshotter
-from engine.adapters.registry.registry import DeferredRegistry
+from engine.adapters.registry.registry import LazyRegistry
 from engine.core.images.manifest import Platform
 from engine.core.images.registry_errors import RegistryUnreachable
 from engine.events.bus import EventBus
@@ -71,7 +71,7 @@ async def env(tmp_path: Path) -> AsyncIterator[ImagesEnv]:
         events=EventBus(clock),
         clock=clock,
         uses=list,
-        registry=DeferredRegistry(settings),
+        registry=LazyRegistry(settings),
         transfers=Transfers(settings),
         uploads=Transfers(settings, concurrent_uploads),
         platform=AMD64,

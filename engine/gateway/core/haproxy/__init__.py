@@ -1,1 +1,1 @@
-"""Routes in HAProxy's terms: configuration, map entries, commands, and their answers."""
+"""Routes in HAProxy's terms: configuration, map entries, commands, and their responses."""

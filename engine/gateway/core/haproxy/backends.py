@@ -19,7 +19,7 @@ _SERVER_OPTIONS: Final = (
     # healthy task sees almost no checks.
     "check inter 24h fastinter 250ms downinter 250ms rise 1 fall 3 "
     "observe layer4 error-limit 1 on-error fail-check "
-    # HAProxy 2.6 reuses no connections to an added server unless told. It closes idle ones before
+    # HAProxy 2.6 reuses no connections to an added server by default. It closes idle ones before
     # the usual servers do (2 s and more), so that no request enters a connection that is closing.
     "pool-max-conn -1 pool-purge-delay 500ms"
 )
@@ -67,7 +67,7 @@ def servers_of(slot: Slot) -> dict[str, dict[str, str]]:
     servers: dict[str, dict[str, str]] = {backend: {} for backend in backends_of(slot.number)}
     if (route := slot.route) is None:
         return servers
-    # Until its probe has answered, a task is taken to be like the others.
+    # Until its probe has answered, a task is assumed to be like the others.
     default = any(slot.speaks_http1.values()) or not slot.speaks_http1
     for side in Side:
         plain, grpc = backends_for(slot, side)

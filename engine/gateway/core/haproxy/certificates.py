@@ -88,6 +88,6 @@ def unload_commands(certificate_id: str) -> list[str]:
     ]
 
 
-def parse_ids(answer: str) -> set[str]:
-    """Return the certificates that an answer to `show ssl …` names."""
-    return set(re.findall(r"certificates/([0-9a-f]+)\.pem", answer))
+def parse_ids(response: str) -> set[str]:
+    """Return the certificates that a response to `show ssl …` names."""
+    return set(re.findall(r"certificates/([0-9a-f]+)\.pem", response))

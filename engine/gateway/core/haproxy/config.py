@@ -1,4 +1,4 @@
-"""The files from which HAProxy starts. They always hold the present routes."""
+"""The files from which HAProxy starts. They always hold the current routes."""
 
 from __future__ import annotations
 
@@ -56,13 +56,13 @@ class HostCapabilities(Struct, frozen=True, kw_only=True):
     has_ipv6: bool
 
 
-def static_files(machine: HostCapabilities, pool_size: int) -> tuple[dict[str, str], str]:
+def static_files(host: HostCapabilities, pool_size: int) -> tuple[dict[str, str], str]:
     """Return the files that no route changes, by name, and the description of a worker on them."""
     files = {
         SCRIPT: _SCRIPT,
         LATENCIES: _latencies(),
         trailers.FILE: trailers.SOURCE,
-        CONFIG: _config(machine, pool_size),
+        CONFIG: _config(host, pool_size),
     }
     description = hashlib.sha256(repr(files).encode()).hexdigest()[:16]
     files[CONFIG] = f"global\ndescription {description}\n{files[CONFIG]}"
@@ -96,12 +96,12 @@ def _latencies() -> str:
     )
 
 
-def _binds(machine: HostCapabilities, name: str, ports: object, options: str = "") -> str:
+def _binds(host: HostCapabilities, name: str, ports: object, options: str = "") -> str:
     lines = [
         f"bind ipv4@0.0.0.0:{ports} {options}",
         f"bind abns@skep-{name} accept-proxy",
     ]
-    if machine.has_ipv6:
+    if host.has_ipv6:
         lines.append(f"bind ipv6@:::{ports} v6only {options}")
     return "\n".join(lines)
 
@@ -115,7 +115,7 @@ def _successors() -> str:
     )
 
 
-def _config(machine: HostCapabilities, pool_size: int) -> str:
+def _config(host: HostCapabilities, pool_size: int) -> str:
     tls = f"ssl crt-list {CERTIFICATE_LIST} strict-sni alpn h2,http/1.1"
     text = f"""\
 stats socket unix@{ADMIN_SOCKET} mode 600 level admin
@@ -124,7 +124,7 @@ stats maxconn 100
 chroot empty
 uid {_NOBODY}
 gid {_NOBODY}
-nbthread {machine.threads}
+nbthread {host.threads}
 fd-hard-limit 131072
 hard-stop-after 24h
 mworker-max-reloads 10
@@ -179,13 +179,13 @@ use-server %[fe_name]%[fc_http_major] if TRUE
 {_successors()}
 
 frontend routes
-{_binds(machine, "routes", f"{FIRST_PORT}-{FIRST_PORT + pool_size - 1}")}
+{_binds(host, "routes", f"{FIRST_PORT}-{FIRST_PORT + pool_size - 1}")}
 {route_port_rules()}
 frontend http
-{_binds(machine, "http", HTTP_PORT)}
+{_binds(host, "http", HTTP_PORT)}
 {host_rules("http")}
 frontend https
-{_binds(machine, "https", HTTPS_PORT, tls)}
+{_binds(host, "https", HTTPS_PORT, tls)}
 {host_rules("https")}
 """
     # HAProxy has no continuation lines.

@@ -54,15 +54,15 @@ def clear_commands(requests: str, answers: str, services: Container[str]) -> lis
     """Return the commands that delete the counts of all other services."""
     return [
         f"clear table {table} key {key}"
-        for table, answer in zip(TABLES, (requests, answers), strict=True)
-        for key, _ in _ROW.findall(answer)
+        for table, response in zip(TABLES, (requests, answers), strict=True)
+        for key, _ in _ROW.findall(response)
         if key.split("/")[-3] not in services
     ]
 
 
 def _rows(
-    answer: str, services: Container[str]
+    response: str, services: Container[str]
 ) -> Iterator[tuple[tuple[str, ...], dict[str, int]]]:
-    for key, data in _ROW.findall(answer):
+    for key, data in _ROW.findall(response):
         if (parts := tuple(key.split("/")))[-3] in services:
             yield parts, {name: int(value) for name, value in re.findall(r"(\w+)=(\d+)", data)}

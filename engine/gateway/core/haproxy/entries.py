@@ -5,8 +5,8 @@ routes   ADDRESS:PORT        the serial of the route that accepts connections th
 routes   SERIAL              the plan for requests to the route's port
 routes   acme/NAME           the thumbprint for the name's challenges
 routes   https/NAME          1: the name has a certificate
-hosts    NAME/PATH/          the plan for requests that begin so
-proxies  SERIAL/DIGITS/HEX   1: addresses that begin so are trusted proxies
+hosts    NAME/PATH/          the plan for requests with this prefix
+proxies  SERIAL/DIGITS/HEX   1: addresses with this prefix are trusted proxies
 
 A plan has all that the rules need for a request, so that one lookup is enough and a change takes
 effect in one step. It consists of the fields of `PlanField` and then its `Mode`, separated by `|`.
@@ -75,7 +75,7 @@ class Mode(StrEnum):
 
 
 def entries_of(slot: Slot) -> dict[EntryKey, str]:
-    """Return a slot's entries, each after those that it refers to."""
+    """Return a slot's entries, each after the entries that it refers to."""
     if (route := slot.route) is None:
         return {}
     serial, http = str(slot.serial), route.http
@@ -96,7 +96,11 @@ def entries_of(slot: Slot) -> dict[EntryKey, str]:
 
 def _secure_names(slot: Slot, route: ProxyRoute) -> list[str]:
     """Return the names of a route's certificates, and its host names that their wildcards cover."""
-    accepted = (given for given in route.http.certificates if id_of(given) in slot.certificates)
+    accepted = (
+        certificate
+        for certificate in route.http.certificates
+        if id_of(certificate) in slot.certificates
+    )
     names = [name for certificate in accepted for name in certificate.names]
     hosts = (rule.name for rule in route.http.hosts)
     return names + [name for name in hosts if f"*.{name.partition('.')[2]}" in names]

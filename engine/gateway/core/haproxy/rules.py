@@ -38,8 +38,8 @@ def route_port_rules() -> str:
     return f"""
 tcp-request session set-var(sess.port) dst_port
 tcp-request session set-var(sess.route) dst,concat(:,sess.port),map({ROUTES})
-tcp-request session reject unless {_found("sess.route")}
-{_begin("http")}
+tcp-request session reject unless {_is_set("sess.route")}
+{_session_rules("http")}
 http-request set-var(txn.plan) var(sess.route),map({ROUTES})
 {_drop_forged_headers()}
 {_forward("http", "reject")}
@@ -50,13 +50,13 @@ def host_rules(scheme: str) -> str:
     """Return the rules of port 80 or 443, where each request names its route."""
     lookup = f"concat(,txn.path,/),map_beg({HOSTS})"
     return rf"""
-{_begin(scheme)}
+{_session_rules(scheme)}
 http-request set-var(txn.host) req.fhdr(host),lower,field(1,:/*),rtrim(.)
 http-request set-var(txn.path) path
 http-request set-var(txn.plan) var(txn.host),{lookup}
 http-request set-var(txn.plan) \
     'var(txn.host),regsub("^[a-z0-9_-]+\.","*."),set-var(txn.wildcard),{lookup}' \
-    unless {_found("txn.plan")}
+    unless {_is_set("txn.plan")}
 http-request return status 400 {_TEXT} string "the path has a .. segment\n" \
     if {{ path_reg -- '{_DOT_SEGMENT}' }} {{ {_plan(PlanField.HAS_PREFIX)} -m str 1 }}
 {_drop_forged_headers()}
@@ -65,7 +65,7 @@ http-request return status 400 {_TEXT} string "the path has a .. segment\n" \
 """
 
 
-def _begin(scheme: str) -> str:
+def _session_rules(scheme: str) -> str:
     return rf"""
 tcp-request session set-var-fmt(sess.client) %[src]
 tcp-request session set-var-fmt(sess.address) %[src,hex,length]/%[src,hex]
@@ -88,7 +88,7 @@ acl has_certificate str(https/),concat(,txn.host),map({ROUTES}) -m found
 acl has_certificate var(txn.wildcard),regsub(^,https/),map({ROUTES}) -m found
 # Only a trusted proxy can still have this header.
 http-request redirect code 308 location https://%[var(txn.host)]%[pathq] \
-    if has_certificate {_found("txn.plan")} !{{ req.hdr(x-forwarded-proto) -i https }}
+    if has_certificate {_is_set("txn.plan")} !{{ req.hdr(x-forwarded-proto) -i https }}
 """
 
 
@@ -105,9 +105,9 @@ http-request del-header '(?i)^(forwarded$|x[-_]forwarded[-_]|x[-_]real[-_]ip$)' 
 def _forward(scheme: str, refusal: str) -> str:
     """Return the rules from the plan to the backend; `refusal` is the action without a plan."""
     return rf"""
-http-request set-header x-forwarded-for '{_earlier("x-forwarded-for")}%[var(sess.client)]'
+http-request set-header x-forwarded-for '{_previous_values("x-forwarded-for")}%[var(sess.client)]'
 http-request set-header forwarded \
-    '{_earlier("forwarded")}%[var(sess.forwarded)];host="%[req.fhdr(host),json]"'
+    '{_previous_values("forwarded")}%[var(sess.forwarded)];host="%[req.fhdr(host),json]"'
 http-request add-header x-forwarded-proto {scheme} unless {{ req.fhdr(x-forwarded-proto) -m found }}
 http-request add-header x-forwarded-host %[req.fhdr(host)] \
     unless {{ req.fhdr(x-forwarded-host) -m found }}
@@ -115,26 +115,26 @@ http-request add-header x-forwarded-host %[req.fhdr(host)] \
 http-request del-header upgrade if {{ req.hdr(upgrade) -i h2c }}
 http-request set-log-level silent
 http-request allow if {_has_mode(Mode.STEADY)}
-http-request {refusal} unless {_found("txn.plan")}
+http-request {refusal} unless {_is_set("txn.plan")}
 http-request set-log-level info
 http-request set-var(txn.start) date(0,us)
 http-request set-var(txn.limit) {_plan(PlanField.LIMIT)}
-{_divide_by_share()}
-{_divide_by_fields()}
-{_count_answers()}
-use_backend successor unless {_found("txn.plan")}
+{_split_by_share()}
+{_split_by_fields()}
+{_count_responses()}
+use_backend successor unless {_is_set("txn.plan")}
 use_backend %[var(txn.plan),field(3,~)] \
     if {{ req.fhdr(content-type) -m reg '^application/grpc($|[+;])' }}
 use_backend %[var(txn.plan),field(2,~)]
 """
 
 
-def _earlier(header: str) -> str:
+def _previous_values(header: str) -> str:
     """Return a header's last lines as the start of a list: many programs read only one line."""
     return "".join(f'%[req.fhdr({header},{line}),concat(", ")]' for line in (-3, -2, -1))
 
 
-def _divide_by_share() -> str:
+def _split_by_share() -> str:
     """Return rules that leave in `txn.plan` a text whose first destination is the request's."""
     return rf"""
 http-request track-sc0 {_plan(PlanField.SEQUENCE)} table sequences if {_has_mode(Mode.SHARE)}
@@ -145,17 +145,17 @@ http-request allow if {{ sc0_tracked }}
 """
 
 
-def _divide_by_fields() -> str:
-    """Return rules like `_divide_by_share`, for plans with matches or sticky users."""
+def _split_by_fields() -> str:
+    """Return rules like `_split_by_share`, for plans with matches or sticky users."""
     matches = ""
     for index in range(MAX_MATCHES):
-        position, found = PlanField.MATCHES + 2 * index, f"txn.match{index}"
+        position, variable = PlanField.MATCHES + 2 * index, f"txn.match{index}"
         matches += rf"""
-{_find_field(position, found)}
-http-request set-var(txn.wanted) {_plan(position + 1)} if {_found(found)}
+{_find_field(position, variable)}
+http-request set-var(txn.wanted) {_plan(position + 1)} if {_is_set(variable)}
 http-request set-var(txn.chosen) {_plan(PlanField.CHOSEN)} \
-    if {_found(found)} {{ var(txn.wanted) -m str any }} \
-    || {{ var({found}),hex,strcmp(txn.wanted) eq 0 }}
+    if {_is_set(variable)} {{ var(txn.wanted) -m str any }} \
+    || {{ var({variable}),hex,strcmp(txn.wanted) eq 0 }}
 """
     sets_cookie = f"{{ {_plan(PlanField.SETS_COOKIE)} -m str 1 }}"
     return rf"""
@@ -169,7 +169,7 @@ http-request set-var(txn.place) var(txn.user),ltrim(=) \
 http-request set-var(txn.draw) var(txn.user),concat(/,txn.salt),xxh32,{_WRAP} \
     if {{ var(txn.user),length gt 1 }}
 http-request track-sc0 {_plan(PlanField.SEQUENCE)} table sequences \
-    if !{_found("txn.chosen")} !{_found("txn.draw")}
+    if !{_is_set("txn.chosen")} !{_is_set("txn.draw")}
 http-request set-var(txn.place) sc0_inc_gpc0,add(proc.first_place),{_WRAP}
 http-request set-var-fmt(txn.cookie) \
     '%[{_plan(PlanField.STICKY)},ltrim(c),url_dec]=%[var(txn.place)]' \
@@ -179,7 +179,7 @@ http-request set-var(txn.plan) {_plan(PlanField.CANARY)} if {{ var(txn.draw),sub
 http-request set-var(txn.plan) var(txn.chosen)
 {_COUNT_REQUEST}
 http-after-response add-header set-cookie '%[var(txn.cookie)]; Path=/; HttpOnly; SameSite=Lax' \
-    if {_found("txn.cookie")}
+    if {_is_set("txn.cookie")}
 """
 
 
@@ -191,7 +191,7 @@ http-request set-var({variable},ifnotempty) \
 """
 
 
-def _count_answers() -> str:
+def _count_responses() -> str:
     """Return the rules that fill the tables which `counts` reads."""
     faults = " ".join(map(str, GRPC_SERVER_FAULTS))
     return rf"""
@@ -216,5 +216,5 @@ def _has_mode(mode: Mode) -> str:
     return f"{{ var(txn.plan) -m end {mode} }}"
 
 
-def _found(variable: str) -> str:
+def _is_set(variable: str) -> str:
     return f"{{ var({variable}) -m found }}"

@@ -38,16 +38,18 @@ class Slot(Struct, frozen=True, kw_only=True):
 
     def with_route(self, route: ProxyRoute, certificates: frozenset[str]) -> Slot:
         """Return the slot with a new version of its route, and the probes that still hold."""
-        known = self.speaks_http1 if self.route and self.route.http.port == route.http.port else {}
-        # The results of tasks that have left stay as a guide until a present task has one.
-        probed = {task: known[task] for task in known.keys() & route.tasks.keys()} or known
+        previous = (
+            self.speaks_http1 if self.route and self.route.http.port == route.http.port else {}
+        )
+        # The results of tasks that have left stay as a guide until a current task has one.
+        probed = {task: previous[task] for task in previous.keys() & route.tasks.keys()} or previous
         return replace(self, route=route, certificates=certificates, speaks_http1=probed)
 
     def with_probes(self, results: dict[str, bool]) -> Slot:
         """Return the slot with these results of probes, and none of tasks that have left."""
-        known = self.speaks_http1 | results
-        tasks = known.keys() & self.route.tasks.keys() if self.route else ()
-        return replace(self, speaks_http1={task: known[task] for task in tasks})
+        previous = self.speaks_http1 | results
+        tasks = previous.keys() & self.route.tasks.keys() if self.route else ()
+        return replace(self, speaks_http1={task: previous[task] for task in tasks})
 
 
 class SlotPool:

@@ -1,4 +1,4 @@
-"""The state that routes want, the state that a worker has, and the commands between the two."""
+"""The desired state of routes, a worker's loaded state, and the commands that reconcile them."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class DesiredState:
         _recount(self.split_services, _split_service(old), _split_service(new))
 
     def value(self, key: EntryKey) -> str | None:
-        """Return an entry's value: of several, the one that a sorted map file has first."""
+        """Return an entry's value: if several slots differ, the first in sort order."""
         return min(self._entries.get(key, {}).values(), default=None)
 
     def has_task(self, backend: str, server: str) -> bool:
@@ -61,7 +61,7 @@ class DesiredState:
         return task_of(server) in map(task_of, names)
 
     def whole_scope(self, loaded: LoadedState) -> ChangeScope:
-        """Return the scope of everything that is wanted or loaded."""
+        """Return the scope of everything that is desired or loaded."""
         return ChangeScope(
             dict.fromkeys([*self._entries, *loaded.entries]), {*self.servers, *loaded.enabled}
         )
@@ -79,8 +79,8 @@ class LoadedState:
     enabled: dict[str, set[str]] = field(default_factory=dict)
     retired: dict[tuple[str, str], float] = field(default_factory=dict)
 
-    def advance(self, wanted: DesiredState, scope: ChangeScope, now_s: float) -> list[str]:
-        """Return the commands that lead to the wanted state, and take them as done.
+    def advance(self, desired: DesiredState, scope: ChangeScope, now_s: float) -> list[str]:
+        """Return the commands that reach the desired state, and assume that they succeed.
 
         No request meets an empty backend: new servers come first, and a backend loses its last
         server only after the entries have stopped leading to it.
@@ -88,10 +88,10 @@ class LoadedState:
         first: list[str] = []
         last: list[str] = []
         for backend in sorted(scope.backends):
-            servers = wanted.servers.get(backend, {})
+            servers = desired.servers.get(backend, {})
             first += self._enable(backend, servers)
             (first if servers else last).extend(self._disable(backend, servers, now_s))
-        entries = self._set_entries(wanted, scope.entries)
+        entries = self._set_entries(desired, scope.entries)
         return [*first, *entries, *([BARRIER, *last] if last else [])]
 
     def _enable(self, backend: str, servers: dict[str, str]) -> Iterator[str]:
@@ -111,10 +111,10 @@ class LoadedState:
             self.retired[backend, name] = now_s
             yield f"disable server {backend}/{name}"
 
-    def _set_entries(self, wanted: DesiredState, keys: Iterable[EntryKey]) -> list[str]:
+    def _set_entries(self, desired: DesiredState, keys: Iterable[EntryKey]) -> list[str]:
         puts, deletions = [], []
         for key in keys:
-            old, new = self.entries.get(key), wanted.value(key)
+            old, new = self.entries.get(key), desired.value(key)
             if new is None and old is not None:
                 del self.entries[key]
                 deletions.append(f"del map {key.map} {key.key}")
@@ -124,15 +124,15 @@ class LoadedState:
         return [*puts, *reversed(deletions)]
 
 
-def parse_state(answers: list[str], now_s: float) -> LoadedState:
-    """Return a worker's state from its answers to `SHOW_STATE`."""
+def parse_state(responses: list[str], now_s: float) -> LoadedState:
+    """Return a worker's state from its responses to `SHOW_STATE`."""
     state = LoadedState()
-    for name, answer in zip(MAPS, answers, strict=False):
-        for _, key, value in _rows(answer, 3):
-            # A key with two values gets one that is never wanted, so that both are set anew.
+    for name, response in zip(MAPS, responses, strict=False):
+        for _, key, value in _rows(response, 3):
+            # A key with two values gets one that is never desired, so that both are set again.
             is_first = EntryKey(name, key) not in state.entries
             state.entries[EntryKey(name, key)] = value if is_first else ""
-    for _, backend, _, server, _, _, admin_state in _rows(answers[-1], 7):
+    for _, backend, _, server, _, _, admin_state in _rows(responses[-1], 7):
         if not backend[0].isdigit():
             continue
         if int(admin_state) & _MAINTENANCE:
@@ -142,14 +142,14 @@ def parse_state(answers: list[str], now_s: float) -> LoadedState:
     return state
 
 
-def parse_connections(answer: str) -> dict[tuple[str, str], int]:
+def parse_connections(response: str) -> dict[tuple[str, str], int]:
     """Return the connections in use by backend and server, from `show servers conn`."""
-    rows = (row for row in _rows(answer, 7) if row[0][0].isdigit())
+    rows = (row for row in _rows(response, 7) if row[0][0].isdigit())
     return {row[0].partition("/")[::2]: int(row[6]) for row in rows}
 
 
-def _rows(answer: str, columns: int) -> Iterator[list[str]]:
-    for line in answer.splitlines():
+def _rows(response: str, columns: int) -> Iterator[list[str]]:
+    for line in response.splitlines():
         if len(row := line.split()) >= columns and not line.startswith("#"):
             yield row[:columns]
 

@@ -108,8 +108,8 @@ class Node:
 
     async def on_host(self):
         elements = await self.tables.elements(HOST, "skep-gateway")
-        outside = "".join(gwbridge_addresses(self.env)[:1]) or "none"
-        return {e.replace(outside, "gateway") for e in elements if e.startswith("routes4")}
+        gwbridge_ips = "".join(gwbridge_addresses(self.env)[:1]) or "none"
+        return {e.replace(gwbridge_ips, "gateway") for e in elements if e.startswith("routes4")}
 
     async def problem(self):
         return (await self.plane.gateway_report()).problem

@@ -19,12 +19,12 @@ class Ear:
     heard: list[str | int] = field(default_factory=list)
     was_queued: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def queued(self) -> None:
+    def on_queued(self) -> None:
         """Remember."""
         self.was_queued.set()
         self.heard.append("queued")
 
-    def moved(self, current: int) -> None:
+    def on_progress(self, current: int) -> None:
         """Remember."""
         self.heard.append(current)
 

@@ -34,7 +34,7 @@ async def test_a_mirror_that_failed_is_left_out_for_a_while() -> None:
     found = hosts(registry_mirrors=("https://a.lan/", "https://b.lan"))
     first, *_ = await found.of("docker.io")
 
-    found.note_failure("docker.io", first, "no answer")
+    found.record_failure("docker.io", first, "no answer")
 
     assert "https://a.lan" == first.url
     assert ["https://b.lan", "https://registry-1.docker.io"] == [
@@ -47,8 +47,8 @@ async def test_an_endpoint_that_answered_is_asked_first_until_it_fails() -> None
     found = hosts()
     _, plain = await found.of("localhost:5000")
 
-    found.note_answer("localhost:5000", plain)
+    found.record_success("localhost:5000", plain)
 
     assert [plain] == await found.of("localhost:5000")
-    found.note_failure("localhost:5000", plain, "no answer")
+    found.record_failure("localhost:5000", plain, "no answer")
     assert 2 == len(await found.of("localhost:5000"))

@@ -8,7 +8,7 @@ from api.errors import InvalidArgument
 from engine.core.images.registry_search import (
     SearchResult,
     check_filters,
-    passes,
+    matches_filters,
     read_results,
     search_query,
     split_term,
@@ -50,7 +50,7 @@ def test_filters_choose() -> None:
     def names(**wanted: list[str]) -> list[str]:
         chosen = {key.replace("_", "-"): values for key, values in wanted.items()}
         check_filters(chosen)
-        return [result.name for result in found if passes(result, chosen)]
+        return [result.name for result in found if matches_filters(result, chosen)]
 
     assert ["a", "b"] == names()
     assert ["a"] == names(stars=["3"]) == names(is_official=["true"])

@@ -12,7 +12,7 @@ INGRESS = GatewayEndpoint(
     node_id="n1",
     is_ingress=True,
     addresses=("10.0.0.2",),
-    outside=("172.18.0.3",),
+    gwbridge_ips=("172.18.0.3",),
 )
 MEMBERS = {
     "here": Member(id="here", addresses=("fd00::3", "10.0.0.3"), node_id="n1", node_address=""),

@@ -13,7 +13,7 @@ class Bench:
     """Slots, and a worker that takes every command."""
 
     def __init__(self) -> None:
-        self.wanted, self.loaded = DesiredState(), LoadedState()
+        self.desired, self.loaded = DesiredState(), LoadedState()
         self._slots: dict[int, Slot] = {}
 
     def put(self, number: int, *tasks: str, **http: object) -> list[str]:
@@ -23,9 +23,9 @@ class Bench:
             tasks=dict.fromkeys(tasks, "10.0.0.1"),
         )
         slot, scope = Slot(number=number, serial=number + 1, route=route), ChangeScope()
-        self.wanted.replace(self._slots.get(number, Slot(number=number)), slot, scope)
+        self.desired.replace(self._slots.get(number, Slot(number=number)), slot, scope)
         self._slots[number] = slot
-        return self.loaded.advance(self.wanted, scope, 0)
+        return self.loaded.advance(self.desired, scope, 0)
 
 
 def verbs(commands: list[str]) -> list[str]:
@@ -43,7 +43,7 @@ def test_change_of_share_is_one_command_among_a_thousand_routes() -> None:
 
     assert verbs(bench.put(7, "old", "new", split=canary(50))) == ["set map"]
     assert bench.put(7, "old", "new", split=canary(50)) == []
-    assert bench.loaded.advance(bench.wanted, bench.wanted.whole_scope(bench.loaded), 0) == []
+    assert bench.loaded.advance(bench.desired, bench.desired.whole_scope(bench.loaded), 0) == []
 
 
 def test_promotion_leaves_no_backend_empty_while_a_plan_leads_to_it() -> None:
