@@ -1,1 +1,1 @@
-"""The manager's decisions, as pure code."""
+"""The manager's decision logic, free of I/O."""

@@ -12,16 +12,16 @@ VERSION_OF: Final = "skep.version-of"
 ROTATE: Final = "skep.rotate"
 """If this label is `auto`, an update with new content creates a version."""
 
-_LONGEST: Final = 64
+_MAX_NAME_LENGTH: Final = 64
 _ID_CHARACTERS: Final = 12
 
 
 def old_name(name: str, object_id: str) -> str:
     """Return the name of an older version."""
     suffix = f".{object_id[:_ID_CHARACTERS]}"
-    return name[: _LONGEST - len(suffix)] + suffix
+    return name[: _MAX_NAME_LENGTH - len(suffix)] + suffix
 
 
-def name_in_references(found: Secret | Config) -> str:
+def name_in_references(version: Secret | Config) -> str:
     """Return the name by which services refer to a version."""
-    return found.spec.Labels.get(VERSION_OF, found.spec.Name)
+    return version.spec.Labels.get(VERSION_OF, version.spec.Name)

@@ -1,4 +1,4 @@
-"""References of a task's spec to secrets and configs, and to their versions."""
+"""A task spec's references to secrets and configs, and to their versions."""
 
 from __future__ import annotations
 

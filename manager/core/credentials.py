@@ -1,10 +1,10 @@
 """Credentials for other servers, read from a secret that users write by hand.
 
-Authorization: Bearer abc      headers, one a line
+Authorization: Bearer abc      headers, one per line
 user:password                  basic authentication
-abc                            a bearer token alone, also after `Bearer` or `Basic`
-https://hooks.example/abc      an address that is itself a secret
------BEGIN CERTIFICATE-----    the authorities that may sign the server's certificate
+abc                            a bare token, optionally after `Bearer` or `Basic`
+https://hooks.example/abc      a URL that is itself a secret
+-----BEGIN CERTIFICATE-----    CA certificates to verify the server with
 """
 
 from __future__ import annotations
@@ -22,19 +22,21 @@ MAX_HEADERS: Final = 20
 MAX_LINE_LENGTH: Final = 8000
 
 _BEGIN, _END = "-----BEGIN CERTIFICATE-----", "-----END CERTIFICATE-----"
-_ADDRESS = re.compile(r"https?://[^\s/?#]+(?:[/?]\S*)?", re.IGNORECASE)
-# Without a blank after the colon, only a well-known name tells a header from `user:password`.
+_URL = re.compile(r"https?://[^\s/?#]+(?:[/?]\S*)?", re.IGNORECASE)
+# Without a space after the colon, only a well-known name distinguishes a header from a password.
 _HEADER = re.compile(
     r"([a-z0-9_-]++):[ \t]++(.+)|(authorization|x-[a-z0-9_-]++):(.+)", re.IGNORECASE
 )
 _TOKEN = re.compile(r"(?:(bearer|basic) ++)?([!-9;-~]++)", re.IGNORECASE)
-_FRAMING: Final = frozenset({"connection", "content-length", "content-type", "transfer-encoding"})
+_RESERVED_HEADERS: Final = frozenset(
+    {"connection", "content-length", "content-type", "transfer-encoding"}
+)
 _AUTHORIZATION: Final = "Authorization"
-_SHORTEST_REDACTED: Final = 4
+_MIN_REDACTED_LENGTH: Final = 4
 
 
 class HttpCredentials(Struct, frozen=True, kw_only=True):
-    """Headers for each request, trusted authorities in PEM ("" for the system's), an address."""
+    """Request headers, trusted CAs in PEM ("" for the system's), and an optional secret URL."""
 
     headers: tuple[tuple[str, str], ...] = ()
     authorities: str = ""
@@ -44,10 +46,10 @@ class HttpCredentials(Struct, frozen=True, kw_only=True):
         return "HttpCredentials(...)"  # never the content
 
     def redact(self, text: str) -> str:
-        """Return a server's words without the values of the headers, which it may quote."""
+        """Remove header values from a server's response, which may quote them."""
         for _, value in self.headers:
             secret = value.split()[-1]
-            if len(secret) >= _SHORTEST_REDACTED:
+            if len(secret) >= _MIN_REDACTED_LENGTH:
                 text = text.replace(secret, "***")
         return text
 
@@ -56,13 +58,13 @@ NO_CREDENTIALS: Final = HttpCredentials()
 
 
 def is_address(text: str) -> bool:
-    """Return whether a text is an HTTP or HTTPS address."""
-    return _ADDRESS.fullmatch(text) is not None
+    """Return whether a string is an HTTP or HTTPS URL."""
+    return _URL.fullmatch(text) is not None
 
 
 def parse_credentials(data: bytes, *, may_have_address: bool = False) -> HttpCredentials:
     """Return the credentials in a secret. Errors: ValueError, which never quotes the content."""
-    lines, certificates = _split(_decode(data))
+    lines, certificates = _split_certificates(_decode(data))
     headers: dict[str, tuple[str, str]] = {}
     address = ""
     for number, line in lines:
@@ -92,16 +94,16 @@ def _decode(data: bytes) -> str:
         raise ValueError("it is not text; a certificate must be in PEM") from None
 
 
-def _split(text: str) -> tuple[list[tuple[int, str]], list[str]]:
+def _split_certificates(text: str) -> tuple[list[tuple[int, str]], list[str]]:
     """Return the numbered lines that are not blank or comments, and the certificates."""
     lines: list[tuple[int, str]] = []
     certificates: list[str] = []
     block: list[str] = []
-    for number, line in _lines(text):
+    for number, line in _iter_lines(text):
         if block or line == _BEGIN:
             block.append(line)
             if line == _END:
-                certificates.append(_certificate(number, block))
+                certificates.append(_parse_certificate(number, block))
                 block = []
         elif line.startswith("-----BEGIN"):
             raise ValueError(f"line {number}: only certificates of authorities may be in PEM")
@@ -112,7 +114,7 @@ def _split(text: str) -> tuple[list[tuple[int, str]], list[str]]:
     return lines, certificates
 
 
-def _lines(text: str) -> Iterator[tuple[int, str]]:
+def _iter_lines(text: str) -> Iterator[tuple[int, str]]:
     for number, line in enumerate(re.split(r"\r\n?|\n", text), start=1):
         if not line.lstrip().startswith("#"):
             # `cat` joins files that lack their last line break, and keeps each byte order mark.
@@ -120,7 +122,7 @@ def _lines(text: str) -> Iterator[tuple[int, str]]:
             yield from ((number, part) for part in parts if part)
 
 
-def _certificate(last_number: int, lines: list[str]) -> str:
+def _parse_certificate(last_number: int, lines: list[str]) -> str:
     pem = "\n".join([*lines, ""])
     try:
         x509.load_pem_x509_certificate(pem.encode("ascii"))
@@ -136,7 +138,7 @@ def _parse_header(number: int, line: str) -> tuple[str, str]:
         raise ValueError(f"line {number} has a control character")
     if header := _HEADER.fullmatch(line):
         name = header[1] or header[3]
-        if name.lower() in _FRAMING:
+        if name.lower() in _RESERVED_HEADERS:
             raise ValueError(f"line {number} sets a header that Skep sets itself")
         return name, header[2] or header[4]
     if token := _TOKEN.fullmatch(line):

@@ -1,4 +1,4 @@
-"""Recurring jobs: `skep.schedule=0 3 * * *`."""
+"""Cron schedules of recurring jobs: `skep.schedule=0 3 * * *`."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from manager.core.objects.service import JobRun
 
 LABEL: Final = "skep.schedule"
 _NS: Final = 10**9
-_IN_TIME_NS: Final = 60 * _NS
+_ON_TIME_GRACE_NS: Final = 60 * _NS
 _QUOTE_LIMIT: Final = 64
 
 
 class Overlap(StrEnum):
-    """What happens to a run that is due while the previous one continues."""
+    """The policy for a run that is due while the previous run is still active."""
 
     SKIP = "skip"
     WAIT = "wait"
@@ -48,24 +48,24 @@ class CronSchedule(Struct, frozen=True, kw_only=True):
         """Return the first due time after `after_ns`; 0 for never."""
         after = datetime.fromtimestamp(after_ns // _NS, UTC).astimezone(ZoneInfo(self.zone))
         # While an hour repeats, cronsim first yields the fixed times of its earlier pass.
-        moments_ns = (int(moment.timestamp()) * _NS for moment in CronSim(self.cron, after))
-        return next((moment_ns for moment_ns in moments_ns if moment_ns > after_ns), 0)
+        times_ns = (int(time.timestamp()) * _NS for time in CronSim(self.cron, after))
+        return next((time_ns for time_ns in times_ns if time_ns > after_ns), 0)
 
 
 def schedule_of(spec: ServiceSpec) -> CronSchedule | None:
-    """Return a service's timetable; None without one.
+    """Return a service's cron schedule, or None if it has none.
 
     Errors:  InvalidSpec, with the name of an invalid label.
     """
-    given = {label: unquote(spec.Labels[label]) for label in _READERS if label in spec.Labels}
-    if not given:
+    labels = {label: unquote(spec.Labels[label]) for label in _PARSERS if label in spec.Labels}
+    if not labels:
         return None
-    if LABEL not in given:
-        raise InvalidSpec(f"label {next(iter(given))}: it needs {LABEL}")
+    if LABEL not in labels:
+        raise InvalidSpec(f"label {next(iter(labels))}: it needs {LABEL}")
     if spec.Mode.ReplicatedJob is None and spec.Mode.GlobalJob is None:
         raise InvalidSpec(f"label {LABEL}: only jobs have one (--mode replicated-job)")
-    read = dict(_READERS[label](label, text) for label, text in given.items())
-    return CronSchedule(**read)  # type: ignore[arg-type] # each reader gives its field's type
+    fields = dict(_PARSERS[label](label, text) for label, text in labels.items())
+    return CronSchedule(**fields)  # type: ignore[arg-type] # each parser returns the right type
 
 
 def has_seconds(spec: ServiceSpec) -> bool:
@@ -76,18 +76,18 @@ def has_seconds(spec: ServiceSpec) -> bool:
 def has_new_spelling(spec: ServiceSpec) -> bool:
     """Return whether a valid schedule is spelled in a way that release 0.2.0 cannot read."""
     try:
-        timetable = schedule_of(spec)
+        schedule = schedule_of(spec)
     except InvalidSpec:
         return False
-    if timetable is None:
+    if schedule is None:
         return False
-    given = {label: spec.Labels[label].strip() for label in _READERS if label in spec.Labels}
-    if given.pop(LABEL).upper().split() != timetable.cron.split():
+    labels = {label: spec.Labels[label].strip() for label in _PARSERS if label in spec.Labels}
+    if labels.pop(LABEL).upper().split() != schedule.cron.split():
         return True
-    return not set(given.values()) <= {timetable.zone, "run", *Overlap}
+    return not set(labels.values()) <= {schedule.zone, "run", *Overlap}
 
 
-def _cron(label: str, text: str) -> tuple[str, object]:
+def _parse_cron(label: str, text: str) -> tuple[str, object]:
     try:
         cron = normalize_cron(text)
         first = next(CronSim(cron, datetime(2000, 1, 1, tzinfo=UTC)), None)
@@ -101,7 +101,7 @@ def _cron(label: str, text: str) -> tuple[str, object]:
     return "cron", cron
 
 
-def _zone(label: str, text: str) -> tuple[str, object]:
+def _parse_zone(label: str, text: str) -> tuple[str, object]:
     name = text[:_QUOTE_LIMIT]
     try:
         ZoneInfo(name)
@@ -119,42 +119,42 @@ def _zone_names() -> Mapping[str, str]:
     return {name.lower(): name for name in available_timezones()}
 
 
-def _overlap(label: str, text: str) -> tuple[str, object]:
-    return "overlap", Overlap(_one_of(label, text, [*Overlap]))
+def _parse_overlap(label: str, text: str) -> tuple[str, object]:
+    return "overlap", Overlap(_parse_choice(label, text, [*Overlap]))
 
 
-def _missed(label: str, text: str) -> tuple[str, object]:
-    return "runs_missed", _one_of(label, text, ["run", "skip"]) == "run"
+def _parse_missed(label: str, text: str) -> tuple[str, object]:
+    return "runs_missed", _parse_choice(label, text, ["run", "skip"]) == "run"
 
 
-def _one_of(label: str, text: str, words: list[str]) -> str:
-    if text.lower() not in words:
+def _parse_choice(label: str, text: str, choices: list[str]) -> str:
+    if text.lower() not in choices:
         raise InvalidSpec(
-            f"label {label}: expected {', '.join(words)}, not {text[:_QUOTE_LIMIT]!r}"
+            f"label {label}: expected {', '.join(choices)}, not {text[:_QUOTE_LIMIT]!r}"
         )
     return text.lower()
 
 
-_READERS: Mapping[str, Callable[[str, str], tuple[str, object]]] = {
-    LABEL: _cron,
-    f"{LABEL}.timezone": _zone,
-    f"{LABEL}.overlap": _overlap,
-    f"{LABEL}.missed": _missed,
+_PARSERS: Mapping[str, Callable[[str, str], tuple[str, object]]] = {
+    LABEL: _parse_cron,
+    f"{LABEL}.timezone": _parse_zone,
+    f"{LABEL}.overlap": _parse_overlap,
+    f"{LABEL}.missed": _parse_missed,
 }
 
 
-def due_ns(timetable: CronSchedule, run: JobRun, now_ns: int) -> int:
+def due_ns(schedule: CronSchedule, run: JobRun, now_ns: int) -> int:
     """Return when the next run is due, which may be in the past; 0 for never."""
     since_ns = run.considered_ns or run.started_ns
-    if not timetable.runs_missed:
-        since_ns = max(since_ns, now_ns - _IN_TIME_NS)
-    return timetable.next_ns(since_ns)
+    if not schedule.runs_missed:
+        since_ns = max(since_ns, now_ns - _ON_TIME_GRACE_NS)
+    return schedule.next_ns(since_ns)
 
 
-def next_run(timetable: CronSchedule, run: JobRun, *, is_going: bool, now_ns: int) -> JobRun:
+def next_run(schedule: CronSchedule, run: JobRun, *, is_running: bool, now_ns: int) -> JobRun:
     """Return the state of a job's run when the next one is due."""
-    if is_going and timetable.overlap is Overlap.SKIP:
+    if is_running and schedule.overlap is Overlap.SKIP:
         return replace(run, considered_ns=now_ns)
-    if is_going and timetable.overlap is Overlap.WAIT:
+    if is_running and schedule.overlap is Overlap.WAIT:
         return run
     return JobRun(iteration=run.iteration + 1, started_ns=now_ns, considered_ns=now_ns)

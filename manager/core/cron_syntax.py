@@ -1,4 +1,4 @@
-"""Rewrite the common spellings of cron expressions into the one that cronsim reads."""
+"""Normalize common cron dialects to the syntax that cronsim parses."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _RANGE: Final = re.compile(r"(\w{1,3})-(\w{1,3})(?:/([1-9][0-9]?))?", re.ASCII)
 def normalize_cron(text: str) -> str:
     """Return an expression in upper case, with macros, long names and wrapping ranges replaced.
 
-    An expression that needs none of this only changes its case and blanks.
+    An expression that needs none of this only changes its case and whitespace.
     Errors:  ValueError, with the reason.
     """
     if len(text) > LENGTH_LIMIT:
@@ -62,12 +62,12 @@ def _normalize_item(item: str, values: range, names: Sequence[str]) -> str:
         return word[0][:3] if any(name.startswith(word[0]) for name in names) else word[0]
 
     item = re.sub("[A-Z]{4,}", shorten, item)
-    found = _RANGE.fullmatch(item)
-    if found is None:
+    match = _RANGE.fullmatch(item)
+    if match is None:
         return item
     numbers = {name[:3]: value for name, value in zip(names, values, strict=False)}
-    first, last = (int(end) if end.isdecimal() else numbers.get(end) for end in found.group(1, 2))
+    first, last = (int(end) if end.isdecimal() else numbers.get(end) for end in match.group(1, 2))
     if first is None or last is None or first <= last or first not in values or last not in values:
         return item
     wrapped = [*range(first, values.stop), *range(values.start, last + 1)]
-    return ",".join(map(str, wrapped[:: int(found[3] or 1)]))
+    return ",".join(map(str, wrapped[:: int(match[3] or 1)]))

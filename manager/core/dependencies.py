@@ -40,7 +40,7 @@ class Dependency(Struct, frozen=True):
     condition: Condition
 
 
-# Compose's words for the conditions are understood too.
+# Compose's names for the conditions are accepted too.
 _CONDITIONS: Final = {
     "": Condition.HEALTHY,
     **{condition.value: condition for condition in Condition},
@@ -53,18 +53,18 @@ _CONDITIONS: Final = {
 
 def dependencies_of(spec: ServiceSpec) -> list[Dependency]:
     """Return a service's dependencies, without invalid ones that an older release stored."""
-    return [dependency for item in _items(spec) if (dependency := _dependency(item))]
+    return [dependency for item in _split_label(spec) if (dependency := _parse_dependency(item))]
 
 
 def check_dependencies(spec: ServiceSpec) -> None:
-    """Refuse an invalid label. Errors: InvalidSpec, with the label's name."""
+    """Reject an invalid label. Errors: InvalidSpec, with the label's name."""
     if len(spec.Labels.get(LABEL, "")) > LENGTH_LIMIT:
         raise InvalidSpec(f"label {LABEL}: too long: the limit is {LENGTH_LIMIT} characters")
-    for item in _items(spec):
-        if _dependency(item) is None:
+    for item in _split_label(spec):
+        if _parse_dependency(item) is None:
             raise InvalidSpec(f"label {LABEL}: {item!r} is not a dependency: write db:healthy")
-    if found := _MISSING_COLON.search(spec.Labels.get(LABEL, "")):
-        raise InvalidSpec(f"label {LABEL}: put a colon before {found[1]}: write db:{found[1]}")
+    if match := _MISSING_COLON.search(spec.Labels.get(LABEL, "")):
+        raise InvalidSpec(f"label {LABEL}: put a colon before {match[1]}: write db:{match[1]}")
 
 
 def has_new_spelling(spec: ServiceSpec) -> bool:
@@ -73,13 +73,13 @@ def has_new_spelling(spec: ServiceSpec) -> bool:
     if len(text) > LENGTH_LIMIT:
         return False
     items = [item.strip() for item in text.split(",")] if text.strip() else []
-    return items != _items(spec) or any(
-        item.partition(":")[2] not in ("", *Condition) and _dependency(item) for item in items
+    return items != _split_label(spec) or any(
+        item.partition(":")[2] not in ("", *Condition) and _parse_dependency(item) for item in items
     )
 
 
-def _items(spec: ServiceSpec) -> list[str]:
-    """Split the label at commas and blanks; it may be quoted, or a list in brackets."""
+def _split_label(spec: ServiceSpec) -> list[str]:
+    """Split the label at commas and whitespace; it may be quoted, or a list in brackets."""
     text = spec.Labels.get(LABEL, "")
     if not text or len(text) > LENGTH_LIMIT:  # an older release's label; it had commas only
         return [item.strip() for item in text.split(",")] if text else []
@@ -87,47 +87,47 @@ def _items(spec: ServiceSpec) -> list[str]:
     return re.findall(r"""[^\s,"'\[\]]+""", text)
 
 
-def _dependency(item: str) -> Dependency | None:
+def _parse_dependency(item: str) -> Dependency | None:
     name, _, word = item.partition(":")
     condition = _CONDITIONS.get(word.lower())
     return Dependency(name, condition) if condition and _NAME.fullmatch(name) else None
 
 
 def check_cycles(tx: Transaction, service: Service) -> None:
-    """Refuse dependencies that lead back to the service. Errors: InvalidSpec."""
+    """Reject dependencies that lead back to the service. Errors: InvalidSpec."""
     dependents: dict[str, Service] = {}
     queue = [service]
     for dependent in queue:
         for dependency in dependencies_of(dependent.spec):
-            found = find_service(tx, dependent.spec, dependency.name)
-            if found is None or found.id in dependents:
+            target = find_service(tx, dependent.spec, dependency.name)
+            if target is None or target.id in dependents:
                 continue
-            dependents[found.id] = dependent
-            queue.append(found)
-            if found.id == service.id:
-                circle = [service, dependent]
-                while circle[-1].id != service.id:
-                    circle.append(dependents[circle[-1].id])
-                names = " -> ".join(member.spec.Name for member in reversed(circle))
+            dependents[target.id] = dependent
+            queue.append(target)
+            if target.id == service.id:
+                cycle = [service, dependent]
+                while cycle[-1].id != service.id:
+                    cycle.append(dependents[cycle[-1].id])
+                names = " -> ".join(member.spec.Name for member in reversed(cycle))
                 raise InvalidSpec(f"label {LABEL}: these services depend on one another: {names}")
 
 
 def describe_unmet_dependencies(view: View, service: Service) -> str:
-    """Return what a service's tasks wait for, in words; "" for nothing."""
+    """Describe the dependencies that a service's tasks wait for; "" if all are met."""
     return ", ".join(
-        f"{each.name} to be {each.condition}"
-        for each in dependencies_of(service.spec)
-        if not is_met(view, find_service(view, service.spec, each.name), each.condition)
+        f"{dependency.name} to be {dependency.condition}"
+        for dependency in dependencies_of(service.spec)
+        if not is_met(view, find_service(view, service.spec, dependency.name), dependency.condition)
     )
 
 
 def find_service(view: View | Transaction, spec: ServiceSpec, name: str) -> Service | None:
     """Return the service with this name, preferring one of the same stack."""
     stack = spec.Labels.get(_STACK, "")
-    for full in (f"{stack}_{name}", name) if stack else (name,):
-        found = view.services.by(name=full)
-        if found:
-            return found[0]
+    for full_name in (f"{stack}_{name}", name) if stack else (name,):
+        matches = view.services.by(name=full_name)
+        if matches:
+            return matches[0]
     return None
 
 
@@ -140,21 +140,21 @@ def is_met(view: View | Transaction, service: Service | None, condition: Conditi
         case Condition.STARTED:
             return any(task.running_ns for task in tasks)
         case Condition.HEALTHY:
-            return sum(map(is_target, tasks)) >= max(_wanted(service, tasks), 1)
+            return sum(map(is_target, tasks)) >= max(_desired_count(service, tasks), 1)
         case Condition.COMPLETE:
             run = [t for t in tasks if service.job and t.job_iteration == service.job.iteration]
-            done = sum(task.status.State is TaskState.COMPLETE for task in run)
-            return done >= max(_wanted(service, run), 1)
+            completed = sum(task.status.State is TaskState.COMPLETE for task in run)
+            return completed >= max(_desired_count(service, run), 1)
 
 
-def _wanted(service: Service, tasks: Iterable[Task]) -> int:
-    """Return the number of tasks of a complete service."""
+def _desired_count(service: Service, tasks: Iterable[Task]) -> int:
+    """Return the number of tasks that a service has when it is fully deployed."""
     mode = service.spec.Mode
     if mode.ReplicatedJob is not None:
-        at_once = mode.ReplicatedJob.MaxConcurrent
+        max_concurrent = mode.ReplicatedJob.MaxConcurrent
         total = mode.ReplicatedJob.TotalCompletions
-        return (1 if at_once is None else at_once) if total is None else total
+        return (1 if max_concurrent is None else max_concurrent) if total is None else total
     if mode.Global is not None or mode.GlobalJob is not None:
         return len({task.node_id for task in tasks if task.desired_state <= TaskState.COMPLETE})
-    wanted = mode.Replicated
-    return 1 if wanted is None or wanted.Replicas is None else wanted.Replicas
+    replicated = mode.Replicated
+    return 1 if replicated is None or replicated.Replicas is None else replicated.Replicas

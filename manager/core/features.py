@@ -4,7 +4,7 @@ An older leader ignores labels that it does not know, so the manager that receiv
 refuse it. The schema of the cluster's state shows when all managers are new enough.
 
 To add a feature: raise `CLUSTER_SCHEMA` if this release has not done so yet, and add a row to
-FEATURES. A test fails for each new label and each new writing route without a row.
+FEATURES. A test fails for each new label and each new write route without a row.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ Spec: TypeAlias = ServiceSpec | SecretSpec | ConfigSpec | SwarmSpec
 
 
 class WriteRequest(Struct, frozen=True):
-    """A writing request: its path, the spec that it sends, and the stored spec that it replaces."""
+    """A write request: its path, the spec that it sends, and the stored spec that it replaces."""
 
     path: str
     spec: Spec | None = None
@@ -35,11 +35,11 @@ class WriteRequest(Struct, frozen=True):
 
 
 class Feature(Struct, frozen=True, kw_only=True):
-    """A feature, the schema that it needs, and the ways in which a request asks for it.
+    """A feature, the schema that it needs, and the ways in which a request uses it.
 
     routes:   patterns of paths, with `*` for a variable part.
     label:    a label of specs of the types `kinds`; the labels `label.…` count too.
-    is_used:  a test for services whose specs use the feature in another way.
+    is_used:  a predicate for services whose specs use the feature in another way.
     """
 
     name: str
@@ -130,10 +130,17 @@ def find_missing_feature(
     write: WriteRequest, schema: int, features: Iterable[Feature] = FEATURES
 ) -> Feature | None:
     """Return a feature that the request uses and a cluster with this schema lacks."""
-    return next((each for each in features if each.schema > schema and _uses(write, each)), None)
+    return next(
+        (
+            feature
+            for feature in features
+            if feature.schema > schema and _uses_feature(write, feature)
+        ),
+        None,
+    )
 
 
-def _uses(write: WriteRequest, feature: Feature) -> bool:
+def _uses_feature(write: WriteRequest, feature: Feature) -> bool:
     if feature.has_route(write.path):
         return True
     spec, stored = write.spec, write.stored

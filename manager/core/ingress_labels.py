@@ -1,4 +1,4 @@
-"""Labels for a service's published ports: which nodes answer, and where they report health."""
+"""Labels for a service's published ports: the traffic policy, and the health check port."""
 
 from __future__ import annotations
 
@@ -9,28 +9,28 @@ from api.types.services import ServiceSpec
 POLICY = "skep.ingress.policy"
 HEALTH_PORT = "skep.ingress.health-port"
 _LOCAL, _CLUSTER = "local", "cluster"
-_LAST_PORT = 65535
+_MAX_PORT = 65535
 
 
 def check_ingress_labels(spec: ServiceSpec) -> None:
-    """Refuse invalid labels. Errors: InvalidSpec."""
+    """Reject invalid labels. Errors: InvalidSpec."""
     policy, port = spec.Labels.get(POLICY, ""), spec.Labels.get(HEALTH_PORT, "")
     if policy not in {"", _LOCAL, _CLUSTER}:
         raise InvalidSpec(f"label {POLICY}: expected {_LOCAL} or {_CLUSTER}, not {policy!r}")
     if port and not health_port(spec):
-        raise InvalidSpec(f"label {HEALTH_PORT}: {port!r} is not a port from 1 to {_LAST_PORT}")
+        raise InvalidSpec(f"label {HEALTH_PORT}: {port!r} is not a port from 1 to {_MAX_PORT}")
 
 
 def is_local_only(spec: ServiceSpec) -> bool:
-    """Return whether each node answers only for its own tasks."""
+    """Return whether each node forwards traffic only to its own tasks."""
     return spec.Labels.get(POLICY) == _LOCAL
 
 
 def health_port(spec: ServiceSpec) -> int:
     """Return the port where nodes report whether they have tasks of the service, 0 for none."""
     text = spec.Labels.get(HEALTH_PORT, "")
-    is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(_LAST_PORT))
-    return int(text) if is_number and int(text) <= _LAST_PORT else 0
+    is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(_MAX_PORT))
+    return int(text) if is_number and int(text) <= _MAX_PORT else 0
 
 
 def health_ports(spec: ServiceSpec) -> list[PortConfig]:

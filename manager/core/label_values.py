@@ -1,4 +1,4 @@
-"""Read the values of labels as users write them."""
+"""Parse label values leniently, as users write them."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ _DAYS: Final = ("d", "day", "days")
 
 
 def unquote(text: str) -> str:
-    """Remove blanks, and the quotes that YAML's list form leaves in `- name="value"`."""
+    """Strip whitespace, and the quotes that YAML's list form leaves in `- name="value"`."""
     text = text.strip()
     is_quoted = len(text) > 1 and text[0] == text[-1] and text[0] in "\"'"
     return text[1:-1].strip() if is_quoted else text
 
 
 def parse_duration(text: str) -> int | None:
-    """Return the nanoseconds of a duration, or None if the text is none.
+    """Return a duration in nanoseconds, or None if the text is invalid.
 
-    Accepts Go's form, and also blanks, longer names of units, and days.
+    Accepts Go's syntax, and also whitespace, long unit names, and days.
     """
     lowered, position, total_ns = text.lower(), 0, 0
     if lowered == "0":
@@ -39,11 +39,11 @@ def parse_duration(text: str) -> int | None:
         if part is None or part_ns is None:
             return None
         position, total_ns = part.end(), total_ns + part_ns
-    # A longer time is as good as this one, and would not fit into a stored number.
+    # A longer duration would behave the same, and would overflow the stored integer.
     return min(total_ns, _MAX_DURATION_NS)
 
 
 def _part_ns(number: str, unit: str) -> int | None:
-    """Multiply here: `duration_ns` refuses a duration that overflows Go's, and we cap it."""
+    """Convert one number and unit. `duration_ns` would reject an overflow that we want to cap."""
     unit_ns = duration_ns("24h" if unit in _DAYS else f"1{_UNITS.get(unit, unit)}")
     return None if unit_ns is None else int(Fraction(number) * unit_ns)

@@ -1,4 +1,4 @@
-"""The managers as raft members, and whether the cluster can spare one."""
+"""Managers as Raft members, and whether one can be removed without losing the quorum."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ class RaftMember(Struct, frozen=True, kw_only=True):
 def can_remove_member(members: Sequence[RaftMember], raft_id: int) -> bool:
     """Return whether the remaining members have a quorum among themselves, as the leader sees them.
 
-    Learners have no vote, so any of them can be spared. Members of unknown state count as
+    Learners have no vote, so any of them can be removed. Members of unknown state count as
     unreachable.
     """
-    voters = [each for each in members if not each.is_learner]
-    staying = [each for each in voters if each.raft_id != raft_id]
-    if len(staying) == len(voters):
+    voters = [member for member in members if not member.is_learner]
+    remaining = [member for member in voters if member.raft_id != raft_id]
+    if len(remaining) == len(voters):
         return True
-    reachable = sum(bool(each.is_reachable) for each in staying)
-    return reachable > len(staying) // 2
+    reachable = sum(bool(member.is_reachable) for member in remaining)
+    return reachable > len(remaining) // 2

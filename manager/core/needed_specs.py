@@ -1,4 +1,4 @@
-"""The specs that a service can still start tasks from. What they refer to must not be removed."""
+"""The specs that a service may still start tasks from. Objects that they use cannot be removed."""
 
 from __future__ import annotations
 

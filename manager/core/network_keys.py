@@ -26,9 +26,9 @@ ROTATION_LABEL = "skep.overlay.key-rotation"
 """A label of the swarm: how long nodes encrypt with one key, such as `90s`, `15m` or `6h`."""
 
 _SUBSYSTEM = "ipsec"
-_DEFAULT_S = 12 * 3600
-_SHORTEST_S = 5
-_WORN_S = 60
+_DEFAULT_ROTATION_S = 12 * 3600
+_MIN_ROTATION_S = 5
+_WORN_ROTATION_S = 60
 _UNITS_S = {"s": 1, "m": 60, "h": 3600}
 _NS = 1_000_000_000
 NEVER_NS = -1
@@ -37,19 +37,19 @@ NEVER_NS = -1
 def is_encrypted(network: Network) -> bool:
     """Return whether traffic between nodes is encrypted on this network."""
     driver = network.spec.DriverConfiguration
-    wanted: Iterable[str] = driver.Options if driver is not None else ()
-    return ENCRYPTED in wanted or ENCRYPTED in network.driver_state.Options
+    options: Iterable[str] = driver.Options if driver is not None else ()
+    return ENCRYPTED in options or ENCRYPTED in network.driver_state.Options
 
 
 def keys_of(cluster: Cluster | None) -> tuple[NetworkKey, ...]:
     """Return the keys, the newest first."""
-    found = cluster.network_keys if cluster is not None else []
-    ours = (each for each in found if each.subsystem == _SUBSYSTEM)
-    return tuple(sorted(ours, key=lambda each: each.clock, reverse=True))
+    keys = cluster.network_keys if cluster is not None else []
+    ipsec_keys = (key for key in keys if key.subsystem == _SUBSYSTEM)
+    return tuple(sorted(ipsec_keys, key=lambda key: key.clock, reverse=True))
 
 
 def due_ns(cluster: Cluster, *, is_needed: bool, is_worn: bool = False) -> int:
-    """Return when the next rotation is due: 0 for at once, NEVER_NS for none.
+    """Return when the next rotation is due: 0 for now, NEVER_NS for none.
 
     Keys that have encrypted many packets are worn: they rotate as soon as all nodes can have the
     newest one.
@@ -59,8 +59,8 @@ def due_ns(cluster: Cluster, *, is_needed: bool, is_worn: bool = False) -> int:
         return 0 if keys else NEVER_NS
     if len(keys) < KEYRING_SIZE:
         return 0
-    lasts_s = rotation_s(cluster.spec)
-    return keys[0].created_ns + (min(lasts_s, _WORN_S) if is_worn else lasts_s) * _NS
+    interval_s = rotation_s(cluster.spec)
+    return keys[0].created_ns + (min(interval_s, _WORN_ROTATION_S) if is_worn else interval_s) * _NS
 
 
 def rotate_keys(
@@ -77,28 +77,28 @@ def rotate_keys(
     clock = cluster.network_key_clock
     for secret in secrets[: max(KEYRING_SIZE - len(keys), 1)]:
         clock += 1
-        fresh = NetworkKey(subsystem=_SUBSYSTEM, key=secret, clock=clock, created_ns=now_ns)
-        keys.insert(0, fresh)
+        key = NetworkKey(subsystem=_SUBSYSTEM, key=secret, clock=clock, created_ns=now_ns)
+        keys.insert(0, key)
     return replace(cluster, network_keys=keys[:KEYRING_SIZE], network_key_clock=clock)
 
 
 def rotation_s(spec: SwarmSpec) -> int:
     """Return the seconds between rotations."""
     text = spec.Labels.get(ROTATION_LABEL, "")
-    return _parse(text) or _DEFAULT_S
+    return _parse_seconds(text) or _DEFAULT_ROTATION_S
 
 
 def check_rotation(spec: SwarmSpec) -> None:
-    """Refuse a label without a valid duration. Errors: InvalidSpec."""
+    """Reject a label without a valid duration. Errors: InvalidSpec."""
     text = spec.Labels.get(ROTATION_LABEL, "")
-    if text and (_parse(text) or 0) < _SHORTEST_S:
+    if text and (_parse_seconds(text) or 0) < _MIN_ROTATION_S:
         raise InvalidSpec(
-            f"the label {ROTATION_LABEL} must be a duration of at least {_SHORTEST_S}s, such as "
-            f"90s, 15m or 6h: {text}"
+            f"the label {ROTATION_LABEL} must be a duration of at least {_MIN_ROTATION_S}s, "
+            f"such as 90s, 15m or 6h: {text}"
         )
 
 
-def _parse(text: str) -> int | None:
+def _parse_seconds(text: str) -> int | None:
     number, unit = text[:-1], text[-1:]
     if unit not in _UNITS_S or not number.isascii() or not number.isdecimal() or len(number) > 6:
         return None

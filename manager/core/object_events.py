@@ -33,7 +33,7 @@ class ObjectEvent(Struct, frozen=True):
 def to_object_event(event: StoreEvent) -> ObjectEvent | None:
     """Return the event for a change; None if users do not see it.
 
-    A service or network that waits for its last task is reported as removed at once.
+    A service or network that waits for its last task is reported as removed immediately.
     """
     new, old = event.object, event.old
     action = _ACTIONS[event.action]
@@ -41,38 +41,38 @@ def to_object_event(event: StoreEvent) -> ObjectEvent | None:
         if old is None or old.is_removed:
             return None
         action = "remove"
-    attributes = _changes(new, old) if action == "update" else {}
+    attributes = _changed_attributes(new, old) if action == "update" else {}
     if action == "update" and not attributes and new.spec == old.spec:
         return None
     return ObjectEvent(event.kind, action, new.id, {"name": _name(new), **attributes})
 
 
-def _name(found: Any) -> str:
-    if isinstance(found, Node):
-        return found.spec.Name or found.description.Hostname
-    name: str = found.spec.Name
+def _name(item: Any) -> str:
+    if isinstance(item, Node):
+        return item.spec.Name or item.description.Hostname
+    name: str = item.spec.Name
     return name
 
 
-def _changes(new: Any, old: Any) -> dict[str, str]:
+def _changed_attributes(new: Any, old: Any) -> dict[str, str]:
     match new, old:
         case Node(), Node():
-            return _told(_node_values(new), _node_values(old))
+            return _diff_attributes(_node_values(new), _node_values(old))
         case Service(), Service():
-            return _told(_service_values(new), _service_values(old))
+            return _diff_attributes(_service_values(new), _service_values(old))
         case _:
             return {}
 
 
-def _told(new: Mapping[str, str], old: Mapping[str, str]) -> dict[str, str]:
-    """Return `<what>.old` and `<what>.new` for each difference; a new value has no old one."""
-    found: dict[str, str] = {}
-    for what, value in new.items():
-        before = old.get(what, "")
+def _diff_attributes(new: Mapping[str, str], old: Mapping[str, str]) -> dict[str, str]:
+    """Return `<name>.old` and `<name>.new` for each changed value; no `.old` if it was unset."""
+    attributes: dict[str, str] = {}
+    for name, value in new.items():
+        before = old.get(name, "")
         if value != before and value:
-            found |= {f"{what}.old": before} if before else {}
-            found[f"{what}.new"] = value
-    return found
+            attributes |= {f"{name}.old": before} if before else {}
+            attributes[f"{name}.new"] = value
+    return attributes
 
 
 def _node_values(node: Node) -> dict[str, str]:

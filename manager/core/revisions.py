@@ -16,7 +16,7 @@ MAX_REVISIONS: Final = 10
 
 def revisions_of(view: View | Transaction, service_id: str) -> list[Revision]:
     """Return a service's revisions, oldest first."""
-    return sorted(view.revisions.by(service=service_id), key=lambda each: each.number)
+    return sorted(view.revisions.by(service=service_id), key=lambda revision: revision.number)
 
 
 def record_revision(
@@ -29,35 +29,37 @@ def record_revision(
     """
     if tx.schema < KINDS[REVISIONS.kind]:
         return
-    known = revisions_of(tx, after.id)
-    if not known and before is not None:
-        known.append(tx.revisions.create(_next(before, 0, "")))
-    newest = known[-1] if known else None
-    if newest is not None and _makes_same_tasks(newest, after):
+    revisions = revisions_of(tx, after.id)
+    if not revisions and before is not None:
+        revisions.append(tx.revisions.create(_build_revision(before, 0, "")))
+    newest = revisions[-1] if revisions else None
+    if newest is not None and _has_same_task_spec(newest, after):
         return
-    known.append(tx.revisions.create(_next(after, newest.number if newest else 0, author)))
-    used = {task.spec_version for task in tx.tasks.by(service=after.id)}
+    revisions.append(
+        tx.revisions.create(_build_revision(after, newest.number if newest else 0, author))
+    )
+    versions_in_use = {task.spec_version for task in tx.tasks.by(service=after.id)}
     rollout = tx.rollouts.get(after.id)
-    way_back = 0 if rollout is None else rollout.stable
-    for each in known[:-MAX_REVISIONS]:
-        if each.spec_version not in used and each.number != way_back:
-            tx.revisions.remove(each.id)
+    stable_number = 0 if rollout is None else rollout.stable
+    for revision in revisions[:-MAX_REVISIONS]:
+        if revision.spec_version not in versions_in_use and revision.number != stable_number:
+            tx.revisions.remove(revision.id)
 
 
 def delete_revisions(tx: Transaction, service_id: str) -> None:
     """Delete the history of a removed service."""
-    for each in tx.revisions.by(service=service_id):
-        tx.revisions.remove(each.id)
+    for revision in tx.revisions.by(service=service_id):
+        tx.revisions.remove(revision.id)
     if service_id in tx.rollouts:
         tx.rollouts.remove(service_id)
 
 
-def _makes_same_tasks(revision: Revision, service: Service) -> bool:
-    one, other = revision.spec, service.spec
-    return (one.TaskTemplate, one.EndpointSpec) == (other.TaskTemplate, other.EndpointSpec)
+def _has_same_task_spec(revision: Revision, service: Service) -> bool:
+    old, new = revision.spec, service.spec
+    return (old.TaskTemplate, old.EndpointSpec) == (new.TaskTemplate, new.EndpointSpec)
 
 
-def _next(service: Service, last_number: int, author: str) -> Revision:
+def _build_revision(service: Service, last_number: int, author: str) -> Revision:
     number = last_number + 1
     return Revision(
         id=f"{service.id}.{number}",

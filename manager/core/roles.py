@@ -1,4 +1,4 @@
-"""The leader's next step to bring each node's actual role in line with its wanted one."""
+"""Role manager: plan the steps that reconcile each node's actual role with its desired role."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from manager.core.objects.node import ManagerMember, Node
 
 
 class UpdateNode(Struct, frozen=True):
-    """The node's object is outdated; `reconcile_role` returns the right one."""
+    """The node's object is outdated; `reconcile_role` returns the correct one."""
 
     node_id: str
 
@@ -42,15 +42,15 @@ def plan(nodes: Iterable[Node], members: Sequence[RaftMember], own_id: str) -> l
     Removes at most one member at a time, and none whose loss would cost the quorum. A member
     without a node belongs to a node that was removed while it joined.
     """
-    known = {node.id: node for node in nodes}
+    nodes_by_id = {node.id: node for node in nodes}
     by_node = {member.node_id: member for member in members}
     actions: list[Action] = [
         UpdateNode(node.id)
-        for node in known.values()
+        for node in nodes_by_id.values()
         if reconcile_role(node, by_node.get(node.id)) != node
     ]
-    leaving = [each for each in members if _has_to_go(each, known, own_id)]
-    if leaving and all(each.node_id == own_id for each in leaving):
+    leaving = [member for member in members if _should_be_removed(member, nodes_by_id, own_id)]
+    if leaving and all(member.node_id == own_id for member in leaving):
         return [*actions, TransferLeadership()]
     for member in leaving:
         if member.node_id != own_id and can_remove_member(members, member.raft_id):
@@ -59,19 +59,21 @@ def plan(nodes: Iterable[Node], members: Sequence[RaftMember], own_id: str) -> l
 
 
 def reconcile_role(node: Node, member: RaftMember | None) -> Node:
-    """Return the node with its actual role and its place in raft.
+    """Return the node with its actual role and its Raft membership.
 
-    A promoted node gets its role at once, so that it can obtain a manager's certificate and join. A
-    demoted node keeps its role until it has left raft. If it is promoted again before it has a
-    worker's certificate, it must obtain that first: the certificate tells the node that its old
-    manager was removed, and that it needs a new one.
+    A promoted node gets its role immediately, so that it can obtain a manager's certificate and
+    join. A demoted node keeps its role until it has left raft. If it is promoted again before it
+    has a worker's certificate, it must obtain that first: the certificate tells the node that its
+    old manager was removed, and that it needs a new one.
     """
-    place = (
+    membership = (
         None if member is None else ManagerMember(raft_id=member.raft_id, address=member.address)
     )
-    may_begin = NodeRole.MANAGER is node.role or NodeRole.WORKER is node.certificate.role
-    is_manager = place is not None or (node.spec.Role == NodeRole.MANAGER and may_begin)
-    return replace(node, manager=place, role=NodeRole.MANAGER if is_manager else NodeRole.WORKER)
+    may_promote = NodeRole.MANAGER is node.role or NodeRole.WORKER is node.certificate.role
+    is_manager = membership is not None or (node.spec.Role == NodeRole.MANAGER and may_promote)
+    return replace(
+        node, manager=membership, role=NodeRole.MANAGER if is_manager else NodeRole.WORKER
+    )
 
 
 def demote(node: Node) -> Node:
@@ -82,7 +84,7 @@ def demote(node: Node) -> Node:
     return replace(node, manager=None, role=NodeRole.WORKER)
 
 
-def _has_to_go(member: RaftMember, nodes: dict[str, Node], own_id: str) -> bool:
+def _should_be_removed(member: RaftMember, nodes: dict[str, Node], own_id: str) -> bool:
     node = nodes.get(member.node_id)
     if node is None:
         return bool(nodes) and member.node_id != own_id

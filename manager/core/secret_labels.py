@@ -27,7 +27,7 @@ SECRET_LABELS: Final[Mapping[str, Validator]] = {
     "skep.rollout.prometheus.secret": lambda data, _: parse_credentials(data),
     "skep.rollout.webhook.secret": lambda data, _: parse_credentials(data),
 }
-"""The labels whose value is a secret's name, or several names with commas between them."""
+"""The labels whose value is a secret's name, or a comma-separated list of names."""
 
 _STACK: Final = "com.docker.stack.namespace"
 
@@ -66,13 +66,13 @@ def secret_names(labels: Labels, label: str) -> list[str]:
 
 
 def check_named_secrets(view: View | Transaction, labels: Labels, stored: Labels) -> None:
-    """Refuse a label that names a missing or unusable secret.
+    """Reject a label that names a missing or unusable secret.
 
     stored: the object's present labels. They pass unchanged: an older release did not check them.
     Errors:  InvalidSpec.
     """
-    for label, name in _references(labels):
-        if _family(labels, label) == _family(stored, label):
+    for label, name in _iter_references(labels):
+        if _related_values(labels, label) == _related_values(stored, label):
             continue
         secret = find_secret(view, labels, name)
         if secret is None:
@@ -82,12 +82,12 @@ def check_named_secrets(view: View | Transaction, labels: Labels, stored: Labels
 
 def label_users(view: View | Transaction, secret: Secret) -> list[str]:
     """Return the names of the services whose labels name a secret; "(the swarm)" for its labels."""
-    return sorted({user for user, _, _ in _uses(view, secret)})
+    return sorted({user for user, _, _ in _iter_uses(view, secret)})
 
 
 def check_new_version(view: View | Transaction, secret: Secret) -> None:
-    """Refuse a secret's content if a label that names it cannot use it. Errors: InvalidSpec."""
-    for user, label, labels in _uses(view, secret):
+    """Reject a secret's content if a label that names it cannot use it. Errors: InvalidSpec."""
+    for user, label, labels in _iter_uses(view, secret):
         _validate(label, secret, labels, f" of {user}")
 
 
@@ -100,23 +100,23 @@ def _validate(label: str, secret: Secret, labels: Labels, owner: str = "") -> No
         ) from None
 
 
-def _family(labels: Labels, label: str) -> tuple[str | None, ...]:
+def _related_values(labels: Labels, label: str) -> tuple[str | None, ...]:
     """Return the values of a label such as `a.b.secret`, and of the label `a.b` that it serves."""
     return labels.get(label), labels.get(label.rpartition(".")[0])
 
 
-def _references(labels: Labels) -> Iterator[tuple[str, str]]:
+def _iter_references(labels: Labels) -> Iterator[tuple[str, str]]:
     for label in SECRET_LABELS:
         if label in labels:
             yield from ((label, name) for name in secret_names(labels, label))
 
 
-def _uses(view: View | Transaction, secret: Secret) -> Iterator[tuple[str, str, Labels]]:
+def _iter_uses(view: View | Transaction, secret: Secret) -> Iterator[tuple[str, str, Labels]]:
     """Yield the user's name, the label and all of the user's labels, for each use of a secret."""
     users = [(s.spec.Name, s.spec.Labels) for s in view.services if not s.is_removed]
     users += [("(the swarm)", cluster.spec.Labels) for cluster in view.clusters]
     for user, labels in users:
-        for label, name in _references(labels):
+        for label, name in _iter_references(labels):
             named = find_secret(view, labels, name)
             if named is not None and named.id == secret.id:
                 yield user, label, labels

@@ -1,4 +1,4 @@
-"""Normalise specs of services, and fill in defaults."""
+"""Normalize service specs, and fill in defaults."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from api.types.services import (
 )
 from api.types.tasks import Placement, RestartCondition, RestartPolicy, RuntimeType, TaskSpec
 
-_S = 1_000_000_000
-STOP_GRACE_PERIOD_NS = 10 * _S
-RESTART_DELAY_NS = 5 * _S
-MONITOR_NS = 5 * _S
+_SECOND_NS = 1_000_000_000
+STOP_GRACE_PERIOD_NS = 10 * _SECOND_NS
+RESTART_DELAY_NS = 5 * _SECOND_NS
+MONITOR_NS = 5 * _SECOND_NS
 
 
 def normalize_spec(spec: ServiceSpec) -> ServiceSpec:
@@ -32,11 +32,11 @@ def normalize_spec(spec: ServiceSpec) -> ServiceSpec:
     """
     return replace(
         spec,
-        TaskTemplate=_normal_task(spec.TaskTemplate),
-        Mode=_normal_mode(spec.Mode),
-        UpdateConfig=_normal_update(spec.UpdateConfig),
-        RollbackConfig=_normal_update(spec.RollbackConfig),
-        EndpointSpec=_normal_endpoint(spec.EndpointSpec),
+        TaskTemplate=_normalize_task(spec.TaskTemplate),
+        Mode=_normalize_mode(spec.Mode),
+        UpdateConfig=_normalize_update(spec.UpdateConfig),
+        RollbackConfig=_normalize_update(spec.RollbackConfig),
+        EndpointSpec=_normalize_endpoint(spec.EndpointSpec),
     )
 
 
@@ -45,10 +45,10 @@ def with_defaults(spec: ServiceSpec) -> ServiceSpec:
     is_job = spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None
     return replace(
         spec,
-        TaskTemplate=_full_task(spec.TaskTemplate, is_job=is_job),
-        UpdateConfig=None if is_job else _full_update(spec.UpdateConfig),
-        RollbackConfig=None if is_job else _full_update(spec.RollbackConfig),
-        EndpointSpec=_normal_endpoint(spec.EndpointSpec or EndpointSpec()),
+        TaskTemplate=_task_with_defaults(spec.TaskTemplate, is_job=is_job),
+        UpdateConfig=None if is_job else _update_with_defaults(spec.UpdateConfig),
+        RollbackConfig=None if is_job else _update_with_defaults(spec.RollbackConfig),
+        EndpointSpec=_normalize_endpoint(spec.EndpointSpec or EndpointSpec()),
     )
 
 
@@ -58,13 +58,13 @@ def stop_grace_ns(task: TaskSpec) -> int:
     return STOP_GRACE_PERIOD_NS if grace is None else grace
 
 
-def _normal_task(task: TaskSpec) -> TaskSpec:
+def _normalize_task(task: TaskSpec) -> TaskSpec:
     container = task.ContainerSpec
     if container is not None:
         container = replace(
             container,
             Isolation=container.Isolation.lower() or "default",
-            Mounts=[_normal_mount(mount) for mount in container.Mounts],
+            Mounts=[_normalize_mount(mount) for mount in container.Mounts],
         )
     restart = task.RestartPolicy
     if restart is not None and not restart.Condition:
@@ -77,29 +77,29 @@ def _normal_task(task: TaskSpec) -> TaskSpec:
     )
 
 
-def _normal_mount(mount: Mount) -> Mount:
+def _normalize_mount(mount: Mount) -> Mount:
     options = mount.BindOptions
     if isinstance(options, BindOptions) and isinstance(options.Propagation, str):
         options = replace(options, Propagation=options.Propagation.lower())
     return replace(mount, Type=mount.Type.lower() or "bind", BindOptions=options)
 
 
-def _normal_mode(mode: ServiceMode) -> ServiceMode:
+def _normalize_mode(mode: ServiceMode) -> ServiceMode:
     if mode.Global is not None or mode.GlobalJob is not None:
         return mode
     if mode.ReplicatedJob is not None:
-        at_once = mode.ReplicatedJob.MaxConcurrent
-        at_once = 1 if at_once is None else at_once
+        max_concurrent = mode.ReplicatedJob.MaxConcurrent
+        max_concurrent = 1 if max_concurrent is None else max_concurrent
         total = mode.ReplicatedJob.TotalCompletions
-        total = at_once if total is None else total
+        total = max_concurrent if total is None else total
         return ServiceMode(
-            ReplicatedJob=ReplicatedJob(MaxConcurrent=at_once, TotalCompletions=total)
+            ReplicatedJob=ReplicatedJob(MaxConcurrent=max_concurrent, TotalCompletions=total)
         )
     replicas = None if mode.Replicated is None else mode.Replicated.Replicas
     return ServiceMode(Replicated=ReplicatedService(Replicas=1 if replicas is None else replicas))
 
 
-def _normal_update(config: UpdateConfig | None) -> UpdateConfig | None:
+def _normalize_update(config: UpdateConfig | None) -> UpdateConfig | None:
     if config is None:
         return None
     return replace(
@@ -109,16 +109,16 @@ def _normal_update(config: UpdateConfig | None) -> UpdateConfig | None:
     )
 
 
-def _normal_endpoint(spec: EndpointSpec | None) -> EndpointSpec | None:
+def _normalize_endpoint(spec: EndpointSpec | None) -> EndpointSpec | None:
     if spec is None:
         return None
     return EndpointSpec(
         Mode=spec.Mode or ResolutionMode.VIP.value,
-        Ports=[_normal_port(port) for port in spec.Ports],
+        Ports=[_normalize_port(port) for port in spec.Ports],
     )
 
 
-def _normal_port(port: PortConfig) -> PortConfig:
+def _normalize_port(port: PortConfig) -> PortConfig:
     return replace(
         port,
         Protocol=port.Protocol.lower() or "tcp",
@@ -126,22 +126,24 @@ def _normal_port(port: PortConfig) -> PortConfig:
     )
 
 
-def _full_task(task: TaskSpec, *, is_job: bool) -> TaskSpec:
+def _task_with_defaults(task: TaskSpec, *, is_job: bool) -> TaskSpec:
     resources = task.Resources or ResourceRequirements()
     return replace(
         task,
-        ContainerSpec=None if task.ContainerSpec is None else _full_container(task.ContainerSpec),
+        ContainerSpec=None
+        if task.ContainerSpec is None
+        else _container_with_defaults(task.ContainerSpec),
         Resources=replace(
             resources,
             Limits=resources.Limits or Limit(),
             Reservations=resources.Reservations or ResourceObject(),
         ),
-        RestartPolicy=_full_restart(task.RestartPolicy or RestartPolicy(), is_job=is_job),
+        RestartPolicy=_restart_with_defaults(task.RestartPolicy or RestartPolicy(), is_job=is_job),
         Placement=task.Placement or Placement(),
     )
 
 
-def _full_container(container: ContainerSpec) -> ContainerSpec:
+def _container_with_defaults(container: ContainerSpec) -> ContainerSpec:
     grace = container.StopGracePeriod
     return replace(
         container,
@@ -150,18 +152,18 @@ def _full_container(container: ContainerSpec) -> ContainerSpec:
     )
 
 
-def _full_restart(policy: RestartPolicy, *, is_job: bool) -> RestartPolicy:
-    usual = RestartCondition.ON_FAILURE if is_job else RestartCondition.ANY
+def _restart_with_defaults(policy: RestartPolicy, *, is_job: bool) -> RestartPolicy:
+    default = RestartCondition.ON_FAILURE if is_job else RestartCondition.ANY
     return replace(
         policy,
-        Condition=policy.Condition or usual.value,
+        Condition=policy.Condition or default.value,
         Delay=RESTART_DELAY_NS if policy.Delay is None else policy.Delay,
         MaxAttempts=0 if policy.MaxAttempts is None else policy.MaxAttempts,
     )
 
 
-def _full_update(config: UpdateConfig | None) -> UpdateConfig:
+def _update_with_defaults(config: UpdateConfig | None) -> UpdateConfig:
     if config is None:
         config = UpdateConfig(Parallelism=1)
-    config = _normal_update(config) or config
+    config = _normalize_update(config) or config
     return replace(config, Monitor=config.Monitor or MONITOR_NS)

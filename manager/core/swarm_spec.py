@@ -36,49 +36,48 @@ DEFAULTS = SwarmSpec(
 _T = TypeVar("_T", bound=msgspec.Struct)
 
 
-def merge_spec(wanted: SwarmSpec, current: SwarmSpec) -> SwarmSpec:
+def merge_spec(update: SwarmSpec, current: SwarmSpec) -> SwarmSpec:
     """Return the spec after an update; omitted values stay.
 
     Zero and "" count as omitted. Some values are always replaced: labels, ForceRotate, the external
-    authorities, the signing certificate and key (which request a rotation), and whether managers
-    lock.
+    CAs, the signing certificate and key (which request a rotation), and autolock.
     """
-    authority = _over(wanted.CAConfig, current.CAConfig)
+    ca_config = _merge_fields(update.CAConfig, current.CAConfig)
     return SwarmSpec(
-        Name=wanted.Name or current.Name,
-        Labels=wanted.Labels,
-        Orchestration=_over(wanted.Orchestration, current.Orchestration),
-        Raft=_over(wanted.Raft, current.Raft),
-        Dispatcher=_over(wanted.Dispatcher, current.Dispatcher),
+        Name=update.Name or current.Name,
+        Labels=update.Labels,
+        Orchestration=_merge_fields(update.Orchestration, current.Orchestration),
+        Raft=_merge_fields(update.Raft, current.Raft),
+        Dispatcher=_merge_fields(update.Dispatcher, current.Dispatcher),
         CAConfig=replace(
-            authority,
+            ca_config,
             ExternalCAs=[
                 replace(external, Protocol=external.Protocol.lower())
-                for external in wanted.CAConfig.ExternalCAs
+                for external in update.CAConfig.ExternalCAs
             ],
-            SigningCACert=wanted.CAConfig.SigningCACert,
-            SigningCAKey=wanted.CAConfig.SigningCAKey,
-            ForceRotate=wanted.CAConfig.ForceRotate,
+            SigningCACert=update.CAConfig.SigningCACert,
+            SigningCAKey=update.CAConfig.SigningCAKey,
+            ForceRotate=update.CAConfig.ForceRotate,
         ),
-        TaskDefaults=wanted.TaskDefaults,
-        EncryptionConfig=wanted.EncryptionConfig,
+        TaskDefaults=update.TaskDefaults,
+        EncryptionConfig=update.EncryptionConfig,
     )
 
 
-def _over(wanted: _T, current: _T) -> _T:
-    """Return `current` with the fields of `wanted` that are neither 0, "", [] nor None.
+def _merge_fields(update: _T, current: _T) -> _T:
+    """Return `current` with the fields of `update` that are neither 0, "", [] nor None.
 
     Optional numbers, which may be set to 0, have None as their default.
     """
     changes = {
         field.name: value
-        for field in msgspec.structs.fields(type(wanted))
-        if (value := getattr(wanted, field.name)) != _unset(field)
+        for field in msgspec.structs.fields(type(update))
+        if (value := getattr(update, field.name)) != _default_of(field)
     }
     return replace(current, **changes)
 
 
-def _unset(field: msgspec.structs.FieldInfo) -> object:
+def _default_of(field: msgspec.structs.FieldInfo) -> object:
     if field.default_factory is not msgspec.NODEFAULT:
         return field.default_factory()
     return field.default

@@ -154,7 +154,7 @@ class CertificateLoop:
                 await self._place_order(certificate, settings)
             case OrderStep.CONTINUE:
                 await self._continue_order(certificate, settings)
-            case OrderStep.ASK_ADVICE:
+            case OrderStep.FETCH_RENEWAL_INFO:
                 await self._fetch_renewal_info(certificate, settings)
             case OrderStep.DELETE:
                 await self._store.update(lambda tx: tx.certificates.remove(certificate.id))

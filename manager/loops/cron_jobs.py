@@ -143,7 +143,7 @@ def _start_run_change(service_id: str, schedule: CronSchedule) -> Callable[[Tran
             task.job_iteration == run.iteration and task.status.State <= TaskState.RUNNING
             for task in tx.tasks.by(service=service_id)
         )
-        after = next_run(schedule, run, is_going=is_going, now_ns=tx.now_ns)
+        after = next_run(schedule, run, is_running=is_going, now_ns=tx.now_ns)
         if after == run:
             return False
         tx.services.update(replace(service, job=after))

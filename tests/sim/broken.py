@@ -30,7 +30,7 @@ def older_terms_commit_by_counting(patch: pytest.MonkeyPatch, plan: Plan) -> Pla
     """Count an entry of an earlier term as committed once a majority has it (raft figure 8)."""
 
     def maybe_commit(state: RaftState) -> bool:
-        index = state.membership.committed()
+        index = state.tracker.committed()
         if index <= state.log.committed:
             return False
         state.log.commit_to(index)
@@ -71,7 +71,7 @@ def heartbeats_carry_the_whole_commit_index(patch: pytest.MonkeyPatch, plan: Pla
         state.send(
             Message(
                 kind=MessageKind.HEARTBEAT, to=to, sender=state.id, term=state.term,
-                commit=min(state.log.committed, state.membership.peers[to].next - 1),
+                commit=min(state.log.committed, state.tracker.peers[to].next - 1),
                 context=context,
             )
         )  # fmt: skip
@@ -138,11 +138,11 @@ def two_votes_in_a_term(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
 def reads_are_answered_unconfirmed(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
     """Answer reads by whoever believes to lead, without asking whether it still does."""
 
-    def decides_alone(state: RaftState) -> bool:
+    def is_only_voter(state: RaftState) -> bool:
         del state
         return True
 
-    patch.setattr(reads, "_decides_alone", decides_alone)
+    patch.setattr(reads, "_is_only_voter", is_only_voter)
     return plan
 
 

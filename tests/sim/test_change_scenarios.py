@@ -20,7 +20,7 @@ def _changed(before: Configuration, command: Command) -> Configuration:
     steps = parse_changes(command.input)
     match command.name:
         case "simple":
-            return members.simple(before, steps)
+            return members.apply_simple_change(before, steps)
         case "enter-joint":
             return members.enter_joint(before, steps, auto_leave=command.is_set("autoleave"))
         case _:

@@ -33,7 +33,7 @@ class NetworkGone(FailedPrecondition):
 
 
 class AddressAllocator:
-    """All addresses of all networks by owner: a task, a service or a node."""
+    """Allocates the addresses of all networks to owners: tasks, services and nodes."""
 
     def __init__(self, networks: Iterable[Network] = ()) -> None:
         self._networks: dict[str, tuple[str, list[_Pool]]] = {}
@@ -42,21 +42,22 @@ class AddressAllocator:
             self.add(network)
 
     def add(self, network: Network) -> None:
-        """Start to allocate addresses of a network, if this is not the case."""
+        """Register a network's address pools, unless they are registered already."""
         if network.id in self._networks:
             return
         configs = network.ipam.Configs if network.ipam is not None else []
-        pools = [_Pool(each) for each in configs if each.Subnet]
+        pools = [_Pool(config) for config in configs if config.Subnet]
         self._networks[network.id] = network.spec.Name, pools
 
     def drop(self, network_id: str) -> None:
         """Stop allocating addresses of a network."""
         self._networks.pop(network_id, None)
 
-    def allocate(self, owner: str, network_id: str, wanted: Iterable[str] = ()) -> list[str]:
+    def allocate(self, owner: str, network_id: str, requested: Iterable[str] = ()) -> list[str]:
         """Allocate an address of each of the network's families; return them in CIDR form.
 
-        An owner that already has addresses keeps them; otherwise, `wanted` may request bare ones.
+        An owner that already has addresses keeps them; otherwise, `requested` names addresses,
+        without prefix length.
         Errors:  AddressesExhausted, AddressTaken, NetworkGone.
         """
         owned = self._owned.get(owner, {})
@@ -65,15 +66,15 @@ class AddressAllocator:
         if network_id not in self._networks:
             raise NetworkGone(network_id)
         name, pools = self._networks[network_id]
-        wishes = {each.version: each for each in map(ip_address, wanted)}
-        found = [
-            _claimed(pools, wishes[version])
-            if version in wishes
-            else _first_of(name, pools, version)
-            for version in _versions(pools)
+        requested_by_version = {address.version: address for address in map(ip_address, requested)}
+        addresses = [
+            _allocate_requested(pools, requested_by_version[version])
+            if version in requested_by_version
+            else _allocate_next(name, pools, version)
+            for version in _ip_versions(pools)
         ]
-        self.reserve(owner, {**owned, network_id: found})
-        return found
+        self.reserve(owner, {**owned, network_id: addresses})
+        return addresses
 
     def reserve(self, owner: str, attachments: Attachments) -> None:
         """Record an owner's present addresses, and release its former ones."""
@@ -83,11 +84,11 @@ class AddressAllocator:
         if attachments:
             self._owned[owner] = {key: tuple(value) for key, value in attachments.items()}
         for network_id, addresses in attachments.items():
-            for pool, number in self._places(network_id, addresses):
+            for pool, number in self._locate(network_id, addresses):
                 pool.owners[number] = owner
         for network_id, addresses in before.items():
-            kept = set(attachments.get(network_id, ()))
-            for pool, number in self._places(network_id, set(addresses) - kept):
+            retained = set(attachments.get(network_id, ()))
+            for pool, number in self._locate(network_id, set(addresses) - retained):
                 if pool.owners.get(number) == owner:
                     del pool.owners[number]
 
@@ -95,7 +96,7 @@ class AddressAllocator:
         """Release all addresses of an owner."""
         self.reserve(owner, {})
 
-    def _places(self, network_id: str, addresses: Iterable[str]) -> Iterable[tuple[_Pool, int]]:
+    def _locate(self, network_id: str, addresses: Iterable[str]) -> Iterable[tuple[_Pool, int]]:
         _, pools = self._networks.get(network_id, ("", []))
         for address in addresses:
             parsed = ip_interface(address).ip
@@ -105,17 +106,17 @@ class AddressAllocator:
 
 
 class _Pool:
-    """The addresses of one subnet, allocated in turn."""
+    """The addresses of one subnet, allocated round-robin."""
 
     def __init__(self, config: ClusterIPAMConfig) -> None:
         self.network = ip_network(config.Subnet)
-        pick = ip_network(config.Range, strict=False) if config.Range else self.network
+        ip_range = ip_network(config.Range, strict=False) if config.Range else self.network
         first, last = int(self.network.network_address), int(self.network.broadcast_address)
         if self.network.num_addresses > 2:
             first += 1
             last -= self.network.version == 4
-        self._first = max(first, int(pick.network_address))
-        self._last = min(last, int(pick.broadcast_address))
+        self._first = max(first, int(ip_range.network_address))
+        self._last = min(last, int(ip_range.broadcast_address))
         self._next = self._first
         self._gateway = int(ip_address(config.Gateway)) if config.Gateway else -1
         self.owners: dict[int, str] = {}
@@ -142,21 +143,21 @@ class _Pool:
         return None
 
 
-def _claimed(pools: Iterable[_Pool], wish: IPv4Address | IPv6Address) -> str:
+def _allocate_requested(pools: Iterable[_Pool], address: IPv4Address | IPv6Address) -> str:
     """Allocate a requested address; return it in CIDR form. Errors: AddressTaken."""
     for pool in pools:
-        if wish in pool.network and pool.is_free(int(wish)):
-            return f"{wish}/{pool.network.prefixlen}"
+        if address in pool.network and pool.is_free(int(address)):
+            return f"{address}/{pool.network.prefixlen}"
     raise AddressTaken
 
 
-def _versions(pools: Iterable[_Pool]) -> list[int]:
+def _ip_versions(pools: Iterable[_Pool]) -> list[int]:
     return sorted({pool.network.version for pool in pools})
 
 
-def _first_of(name: str, pools: Iterable[_Pool], version: int) -> str:
+def _allocate_next(name: str, pools: Iterable[_Pool], version: int) -> str:
     for pool in pools:
-        found = pool.allocate() if pool.network.version == version else None
-        if found is not None:
-            return found
+        address = pool.allocate() if pool.network.version == version else None
+        if address is not None:
+            return address
     raise AddressesExhausted(name, version)

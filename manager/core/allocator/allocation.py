@@ -1,6 +1,6 @@
 """All allocated ports and addresses, with their owners: services, tasks and nodes.
 
-The stored objects contain all of it. A planned allocation counts as made; if the change is never
+The stored objects contain all of it. A planned allocation counts as taken; if it is never
 committed, the resources become free when the state is read again.
 """
 
@@ -56,13 +56,13 @@ class Allocation:
     """The allocations in a state; the `note_*` methods record later changes."""
 
     def __init__(self, view: View) -> None:
-        present = [each for each in view.services if not each.is_removed]
-        self.ports = PortAllocator(present)
+        services = [service for service in view.services if not service.is_removed]
+        self.ports = PortAllocator(services)
         self.addresses = AddressAllocator(view.networks)
         self.ingress_id = ""
         for network in view.networks:
             self.note_network(network)
-        for service in present:
+        for service in services:
             self.addresses.reserve(service.id, vips_by_network(service.endpoint.VirtualIPs))
         for task in view.tasks:
             self.note_task(task)
@@ -95,13 +95,19 @@ class Allocation:
         if is_gone or TaskState.RUNNING < task.status.State < TaskState.ORPHANED:
             self.addresses.release(task.id)
         elif task.networks:
-            given = {each.network_id: each.addresses for each in task.networks if each.addresses}
-            self.addresses.reserve(task.id, given)
+            attachments = {
+                network.network_id: network.addresses
+                for network in task.networks
+                if network.addresses
+            }
+            self.addresses.reserve(task.id, attachments)
 
     def note_node(self, node: Node, *, is_gone: bool = False) -> None:
         """Record a node's addresses; a removed node releases them."""
         for owner, owned in (node.id, node.networks), (gateway_id(node.id), node.gateway_networks):
-            attachments = {} if is_gone else {each.network_id: each.addresses for each in owned}
+            attachments = (
+                {} if is_gone else {network.network_id: network.addresses for network in owned}
+            )
             self.addresses.reserve(owner, attachments)
 
     def is_complete(self, service: Service) -> bool:
@@ -118,10 +124,10 @@ class Allocation:
         if is_on_ingress(service.spec) and not self.ingress_id:
             raise IngressMissing
         endpoint = allocate_endpoint(service, self.ports)
-        virtual = allocate_vips(service, self.ingress_id, self.addresses)
+        vips = allocate_vips(service, self.ingress_id, self.addresses)
         self.ports.reserve(service, endpoint)
-        self.addresses.reserve(service.id, vips_by_network(virtual))
-        return replace(endpoint, VirtualIPs=virtual)
+        self.addresses.reserve(service.id, vips_by_network(vips))
+        return replace(endpoint, VirtualIPs=vips)
 
     def plan_task(self, task: Task, service: Service) -> list[TaskNetwork]:
         """Allocate a task's addresses; return its attachments.
@@ -133,13 +139,15 @@ class Allocation:
             if self.ingress_id in networks_of(service.spec, self.ingress_id)
             else []
         )
-        found = [
-            TaskNetwork(network_id=each, addresses=self.addresses.allocate(task.id, each))
-            for each in ingress
-            if each
+        attachments = [
+            TaskNetwork(
+                network_id=network_id, addresses=self.addresses.allocate(task.id, network_id)
+            )
+            for network_id in ingress
+            if network_id
         ]
-        named = attachments_of_task(task, service)
-        return [*found, *(self._attachment(task, each) for each in named)]
+        configs = attachments_of_task(task, service)
+        return [*attachments, *(self._allocate_attachment(task, config) for config in configs)]
 
     def plan_attachment(self, task: Task) -> list[TaskNetwork]:
         """Allocate addresses for a container without a service; return its attachments.
@@ -148,19 +156,19 @@ class Allocation:
         """
         spec = task.spec.NetworkAttachmentSpec
         addresses = spec.Addresses if spec is not None else ()
-        return [self._attachment(task, each, addresses) for each in task.spec.Networks]
+        return [self._allocate_attachment(task, config, addresses) for config in task.spec.Networks]
 
-    def _attachment(
-        self, task: Task, wanted: NetworkAttachmentConfig, addresses: Iterable[str] = ()
+    def _allocate_attachment(
+        self, task: Task, config: NetworkAttachmentConfig, addresses: Iterable[str] = ()
     ) -> TaskNetwork:
-        is_local = wanted.Target in NODE_LOCAL
+        is_local = config.Target in NODE_LOCAL
         return TaskNetwork(
-            network_id=wanted.Target,
+            network_id=config.Target,
             addresses=[]
             if is_local
-            else self.addresses.allocate(task.id, wanted.Target, addresses),
-            aliases=wanted.Aliases,
-            driver_options=wanted.DriverOpts,
+            else self.addresses.allocate(task.id, config.Target, addresses),
+            aliases=config.Aliases,
+            driver_options=config.DriverOpts,
         )
 
     def plan_node(self, node: Node) -> list[TaskNetwork]:
@@ -171,10 +179,10 @@ class Allocation:
         if not self.ingress_id:
             self.addresses.release(node.id)
             return []
-        given = self.addresses.allocate(node.id, self.ingress_id)
-        return [TaskNetwork(network_id=self.ingress_id, addresses=given)]
+        addresses = self.addresses.allocate(node.id, self.ingress_id)
+        return [TaskNetwork(network_id=self.ingress_id, addresses=addresses)]
 
     def is_node_complete(self, node: Node) -> bool:
         """Return whether the node has addresses on the ingress network, and on no former one."""
-        own = {each.network_id for each in node.networks}
-        return own == ({self.ingress_id} if self.ingress_id else set())
+        network_ids = {network.network_id for network in node.networks}
+        return network_ids == ({self.ingress_id} if self.ingress_id else set())

@@ -49,9 +49,9 @@ def allocate_network(network: Network, others: Sequence[Network], cluster: Clust
     driver = network.spec.DriverConfiguration or Driver(Name=OVERLAY)
     if (driver.Name or OVERLAY) != OVERLAY:
         return replace(network, driver_state=driver, ipam=network.spec.IPAMOptions)
-    configs = _configs(network, others, cluster)
-    wanted = parse_vnis(driver.Options.get(OPTION, ""))
-    vnis = allocate_vnis(len(configs), wanted, others, cluster.last_given.vni)
+    configs = _allocate_subnets(network, others, cluster)
+    requested_vnis = parse_vnis(driver.Options.get(OPTION, ""))
+    vnis = allocate_vnis(len(configs), requested_vnis, others, cluster.last_given.vni)
     extra = {PORT_OPTION: str(cluster.data_path_port)} if cluster.data_path_port != PORT else {}
     options = network.spec.IPAMOptions or IPAMOptions()
     ipam_driver = replace(options.Driver, Name=options.Driver.Name or "default")
@@ -69,13 +69,15 @@ def record_last_allocated(cluster: Cluster, network: Network) -> Cluster:
     Ignores the ones that a user requested.
     """
     driver, ipam = network.spec.DriverConfiguration, network.spec.IPAMOptions
-    asked_vnis = parse_vnis(driver.Options.get(OPTION, "")) if driver is not None else []
-    asked = {str(ip_network(each.Subnet, strict=False)) for each in ipam.Configs} if ipam else set()
+    requested_vnis = parse_vnis(driver.Options.get(OPTION, "")) if driver is not None else []
+    requested_subnets = (
+        {str(ip_network(config.Subnet, strict=False)) for config in ipam.Configs} if ipam else set()
+    )
     last = cluster.last_given
     for vni in vnis_of(network):
-        last = last if vni in asked_vnis else replace(last, vni=vni)
+        last = last if vni in requested_vnis else replace(last, vni=vni)
     for subnet in subnets_of([network]):
-        if subnet not in asked:
+        if subnet not in requested_subnets:
             last = replace(last, **{f"subnet{ip_network(subnet).version}": subnet})
     return replace(cluster, last_given=last)
 
@@ -113,7 +115,7 @@ def _requested_versions(spec: NetworkSpec) -> set[int]:
     return {version_of(config.Subnet) for config in configs}
 
 
-def _configs(
+def _allocate_subnets(
     network: Network, others: Sequence[Network], cluster: Cluster
 ) -> list[ClusterIPAMConfig]:
     used = subnets_of(others)
@@ -125,13 +127,13 @@ def _configs(
             raise SubnetOverlaps(subnet)
         used.append(subnet)
         configs.append(_with_gateway(replace(config, Subnet=subnet)))
-    versions = {ip_network(each.Subnet).version for each in configs}
+    versions = {ip_network(pool.Subnet).version for pool in configs}
     if 4 not in versions and has_ipv4(network.spec):
         after = "" if network.spec.Ingress else cluster.last_given.subnet4
-        configs.insert(0, _chosen(_pools4(network, cluster, used), used, after))
+        configs.insert(0, _choose_subnet(_ipv4_pools(network, cluster, used), used, after))
     if _has_ipv6(network) and 6 not in versions:
         after = cluster.last_given.subnet6
-        configs.append(_chosen([(_ipv6_base(cluster), _IPV6_SIZE)], used, after))
+        configs.append(_choose_subnet([(_ipv6_base(cluster), _IPV6_SIZE)], used, after))
     return configs
 
 
@@ -140,7 +142,7 @@ def _has_ipv6(network: Network) -> bool:
     return network.spec.IPv6Enabled or network.spec.Ingress
 
 
-def _pools4(network: Network, cluster: Cluster, used: Sequence[str]) -> list[tuple[str, int]]:
+def _ipv4_pools(network: Network, cluster: Cluster, used: Sequence[str]) -> list[tuple[str, int]]:
     pools = [(pool, cluster.subnet_size) for pool in cluster.address_pools]
     if network.spec.Ingress and not overlaps(INGRESS_SUBNET, used):
         first = [
@@ -152,7 +154,9 @@ def _pools4(network: Network, cluster: Cluster, used: Sequence[str]) -> list[tup
     return pools
 
 
-def _chosen(pools: Sequence[tuple[str, int]], used: list[str], after: str) -> ClusterIPAMConfig:
+def _choose_subnet(
+    pools: Sequence[tuple[str, int]], used: list[str], after: str
+) -> ClusterIPAMConfig:
     subnet = free_subnet(pools, used, after)
     used.append(subnet)
     return _with_gateway(ClusterIPAMConfig(Subnet=subnet))
@@ -163,5 +167,5 @@ def _with_gateway(config: ClusterIPAMConfig) -> ClusterIPAMConfig:
 
 
 def _ipv6_base(cluster: Cluster) -> str:
-    digits = "".join(f"{ord(each) & 15:x}" for each in cluster.id)[:10].rjust(10, "0")
+    digits = "".join(f"{ord(character) & 15:x}" for character in cluster.id)[:10].rjust(10, "0")
     return _IPV6_BASE.format(digits[:2], digits[2:6], digits[6:10])

@@ -1,4 +1,4 @@
-"""Networks that every node has of its own; tasks on them need no allocation.
+"""Predefined networks that exist locally on every node; tasks on them need no allocation.
 
 They are not stored; their names serve as ids.
 """
@@ -15,7 +15,7 @@ PREDEFINED_LABEL = "com.docker.swarm.predefined"
 """Tells agents to use the node's own network of this name."""
 
 
-def _network(name: str, driver: str) -> Network:
+def _build_network(name: str, driver: str) -> Network:
     return Network(
         id=name,
         spec=NetworkSpec(
@@ -29,7 +29,7 @@ def _network(name: str, driver: str) -> Network:
 
 
 NODE_LOCAL: Mapping[str, Network] = {
-    "bridge": _network("bridge", "bridge"),
-    "host": _network("host", "host"),
-    "none": _network("none", "null"),
+    "bridge": _build_network("bridge", "bridge"),
+    "host": _build_network("host", "host"),
+    "none": _build_network("none", "null"),
 }

@@ -18,11 +18,11 @@ from manager.core.objects.service import Service
 
 DYNAMIC_PORT_START, DYNAMIC_PORT_END = 30000, 32767
 
-_Claim = tuple[str, int]
+_PortKey = tuple[str, int]
 
 
 class PortsExhausted(InvalidSpec):
-    """All ports for automatic choice are published."""
+    """All ports of the dynamic range are in use."""
 
     def __init__(self, protocol: str) -> None:
         super().__init__(
@@ -37,7 +37,7 @@ class PortAllocator:
     """
 
     def __init__(self, services: Iterable[Service] = ()) -> None:
-        self._owners: dict[_Claim, str] = {}
+        self._owners: dict[_PortKey, str] = {}
         self._next = DYNAMIC_PORT_START
         for service in services:
             self.reserve(service, service.endpoint)
@@ -51,51 +51,51 @@ class PortAllocator:
         self.release(service.id)
         for port in (*endpoint.Ports, *health_ports(service.spec)):
             if _is_ingress(port) and port.PublishedPort:
-                self._owners[_claim(port)] = service.id
+                self._owners[_port_key(port)] = service.id
 
     def release(self, service_id: str) -> None:
         """Release all ports of a service."""
-        mine = [claim for claim, owner in self._owners.items() if owner == service_id]
-        for claim in mine:
-            del self._owners[claim]
+        keys = [key for key, owner in self._owners.items() if owner == service_id]
+        for key in keys:
+            del self._owners[key]
 
     def plan(
-        self, service_id: str, wanted: Sequence[PortConfig], present: Sequence[PortConfig]
+        self, service_id: str, requested: Sequence[PortConfig], current: Sequence[PortConfig]
     ) -> list[PortConfig]:
         """Return the ports that a service will publish, without reserving them.
 
         An automatically chosen port stays with its target.
         Errors:  PortsExhausted, PortConflict.
         """
-        planned: set[_Claim] = {_claim(port) for port in wanted if port.PublishedPort}
-        chosen = {_target(port): port.PublishedPort for port in present if _is_ingress(port)}
+        planned: set[_PortKey] = {_port_key(port) for port in requested if port.PublishedPort}
+        assigned = {_target_key(port): port.PublishedPort for port in current if _is_ingress(port)}
         result: list[PortConfig] = []
-        for port in wanted:
+        for port in requested:
             if not _is_ingress(port):
                 result.append(port)
                 continue
             if not port.PublishedPort:
-                port = replace(port, PublishedPort=chosen.pop(_target(port), 0))  # noqa: PLW2901
+                port = replace(port, PublishedPort=assigned.pop(_target_key(port), 0))  # noqa: PLW2901
             if not port.PublishedPort or not self._is_free(port, service_id):
                 port = self._choose(port, service_id, planned)  # noqa: PLW2901
-            planned.add(_claim(port))
+            planned.add(_port_key(port))
             result.append(port)
         return result
 
-    def _choose(self, port: PortConfig, service_id: str, planned: set[_Claim]) -> PortConfig:
+    def _choose(self, port: PortConfig, service_id: str, planned: set[_PortKey]) -> PortConfig:
         if port.PublishedPort:
-            raise PortConflict(port.PublishedPort, self._owners[_claim(port)])
+            raise PortConflict(port.PublishedPort, self._owners[_port_key(port)])
         span = DYNAMIC_PORT_END - DYNAMIC_PORT_START + 1
         for offset in range(span):
             number = DYNAMIC_PORT_START + (self._next - DYNAMIC_PORT_START + offset) % span
             candidate = replace(port, PublishedPort=number)
-            if _claim(candidate) not in planned and self._is_free(candidate, service_id):
+            if _port_key(candidate) not in planned and self._is_free(candidate, service_id):
                 self._next = number + 1
                 return candidate
         raise PortsExhausted(port.Protocol)
 
     def _is_free(self, port: PortConfig, service_id: str) -> bool:
-        return self._owners.get(_claim(port), service_id) == service_id
+        return self._owners.get(_port_key(port), service_id) == service_id
 
 
 class PortConflict(InvalidSpec):
@@ -110,9 +110,9 @@ def _is_ingress(port: PortConfig) -> bool:
     return port.PublishMode != PublishMode.HOST
 
 
-def _claim(port: PortConfig) -> _Claim:
+def _port_key(port: PortConfig) -> _PortKey:
     return port.Protocol or "tcp", port.PublishedPort
 
 
-def _target(port: PortConfig) -> tuple[str, int, str]:
+def _target_key(port: PortConfig) -> tuple[str, int, str]:
     return port.Protocol or "tcp", port.TargetPort, port.Name

@@ -22,5 +22,5 @@ def allocate_endpoint(service: Service, ports: PortAllocator) -> Endpoint:
     Errors:  PortsExhausted, PortConflict.
     """
     spec = service.spec.EndpointSpec or _NO_SPEC
-    given = ports.plan(service.id, spec.Ports, service.endpoint.Ports)
-    return replace(service.endpoint, Spec=spec, Ports=given)
+    published = ports.plan(service.id, spec.Ports, service.endpoint.Ports)
+    return replace(service.endpoint, Spec=spec, Ports=published)

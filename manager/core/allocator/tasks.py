@@ -21,7 +21,7 @@ _NO_NETWORKS: list[TaskNetwork] = []
 def allocate_task(
     task: Task, service: Service, attachments: list[TaskNetwork] | None = None
 ) -> Task:
-    """Return the task as pending, with all it needs; unchanged while something is missing.
+    """Return the task as pending, with its endpoint and networks; unchanged if any is missing.
 
     The service must have its own allocations.
     `attachments` may be None for a service without cluster networks, since node-local ones need no
@@ -33,15 +33,17 @@ def allocate_task(
         return task
     return replace(
         task,
-        endpoint=_endpoint(task, service),
-        networks=_local(task) if attachments is None else attachments or _NO_NETWORKS,
+        endpoint=_task_endpoint(task, service),
+        networks=_node_local_attachments(task)
+        if attachments is None
+        else attachments or _NO_NETWORKS,
         status=TaskStatus(
             Timestamp=task.status.Timestamp, State=TaskState.PENDING, Message=PENDING
         ),
     )
 
 
-def _endpoint(task: Task, service: Service) -> Endpoint:
+def _task_endpoint(task: Task, service: Service) -> Endpoint:
     """Return the service's endpoint; a rollout's old task keeps its own spec and host ports."""
     spec, endpoint = task.endpoint.Spec, service.endpoint
     if spec == endpoint.Spec:
@@ -58,15 +60,17 @@ def attachments_of_task(task: Task, service: Service) -> list[NetworkAttachmentC
 
 def needs_addresses(task: Task, service: Service) -> bool:
     """Return whether a task is on networks of the cluster."""
-    named = (each.Target for each in attachments_of_task(task, service))
-    return is_on_ingress(service.spec) or any(each not in NODE_LOCAL for each in named)
+    targets = (config.Target for config in attachments_of_task(task, service))
+    return is_on_ingress(service.spec) or any(target not in NODE_LOCAL for target in targets)
 
 
-def _local(task: Task) -> list[TaskNetwork]:
-    wanted = [each for each in task.spec.Networks if each.Target in NODE_LOCAL]
-    if not wanted:
+def _node_local_attachments(task: Task) -> list[TaskNetwork]:
+    configs = [config for config in task.spec.Networks if config.Target in NODE_LOCAL]
+    if not configs:
         return _NO_NETWORKS
     return [
-        TaskNetwork(network_id=each.Target, aliases=each.Aliases, driver_options=each.DriverOpts)
-        for each in wanted
+        TaskNetwork(
+            network_id=config.Target, aliases=config.Aliases, driver_options=config.DriverOpts
+        )
+        for config in configs
     ]

@@ -1,4 +1,4 @@
-"""Virtual addresses of services: one of each family on each network of a service."""
+"""Virtual IPs of services: one per address family on each of a service's networks."""
 
 from __future__ import annotations
 
@@ -40,48 +40,48 @@ def networks_of(spec: ServiceSpec, ingress_id: str) -> list[str]:
 
     `ingress_id` is "" if there is none.
     """
-    named = [each.Target for each in attachments_of(spec) if each.Target not in NODE_LOCAL]
+    targets = [config.Target for config in attachments_of(spec) if config.Target not in NODE_LOCAL]
     first = [ingress_id] if ingress_id and is_on_ingress(spec) else []
-    return list(dict.fromkeys([*first, *named]))
+    return list(dict.fromkeys([*first, *targets]))
 
 
 def has_vips(service: Service, ingress_id: str) -> bool:
     """Return whether the service has addresses on exactly the networks that need them."""
-    present = {each.NetworkID for each in service.endpoint.VirtualIPs}
-    return present == set(_wanted(service, ingress_id))
+    network_ids = {vip.NetworkID for vip in service.endpoint.VirtualIPs}
+    return network_ids == set(_vip_networks(service, ingress_id))
 
 
 def allocate_vips(
     service: Service, ingress_id: str, addresses: AddressAllocator
 ) -> list[EndpointVirtualIP]:
-    """Allocate a service's virtual addresses; existing ones stay.
+    """Allocate a service's virtual IPs; existing ones stay.
 
     Errors:  AddressesExhausted, NetworkGone.
     """
     return [
         EndpointVirtualIP(NetworkID=network_id, Addr=address)
-        for network_id in _wanted(service, ingress_id)
+        for network_id in _vip_networks(service, ingress_id)
         for address in addresses.allocate(service.id, network_id)
     ]
 
 
-def vips_by_network(virtual: Iterable[EndpointVirtualIP]) -> Attachments:
-    """Return virtual addresses by network."""
-    found: dict[str, list[str]] = {}
-    for each in virtual:
-        found.setdefault(each.NetworkID, []).append(each.Addr)
-    return found
+def vips_by_network(vips: Iterable[EndpointVirtualIP]) -> Attachments:
+    """Return virtual IPs by network."""
+    addresses: dict[str, list[str]] = {}
+    for vip in vips:
+        addresses.setdefault(vip.NetworkID, []).append(vip.Addr)
+    return addresses
 
 
-def bare_vips_by_network(virtual: Iterable[EndpointVirtualIP]) -> Mapping[str, tuple[str, ...]]:
-    """Return virtual addresses by network, without the subnet's prefix length."""
+def bare_vips_by_network(vips: Iterable[EndpointVirtualIP]) -> Mapping[str, tuple[str, ...]]:
+    """Return virtual IPs by network, without the subnet's prefix length."""
     return {
-        network_id: tuple(address.partition("/")[0] for address in found)
-        for network_id, found in vips_by_network(virtual).items()
+        network_id: tuple(address.partition("/")[0] for address in addresses)
+        for network_id, addresses in vips_by_network(vips).items()
     }
 
 
-def _wanted(service: Service, ingress_id: str) -> list[str]:
+def _vip_networks(service: Service, ingress_id: str) -> list[str]:
     endpoint = service.spec.EndpointSpec or EndpointSpec()
     if endpoint.Mode == ResolutionMode.DNSRR:
         return []

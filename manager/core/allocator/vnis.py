@@ -38,31 +38,29 @@ def vnis_of(network: Network) -> list[int]:
 
 def parse_vnis(text: str) -> list[int]:
     """Return the ids in a comma-separated list; [] if it is invalid."""
-    words = [each.strip() for each in text.split(",") if each.strip()]
-    is_list = all(each.isascii() and each.isdecimal() and len(each) <= _DIGITS for each in words)
-    return [int(each) for each in words] if is_list else []
+    parts = [part.strip() for part in text.split(",") if part.strip()]
+    is_list = all(part.isascii() and part.isdecimal() and len(part) <= _DIGITS for part in parts)
+    return [int(part) for part in parts] if is_list else []
 
 
 def allocate_vnis(
-    count: int, wanted: Collection[int], others: Iterable[Network], after: int = 0
+    count: int, requested: Collection[int], others: Iterable[Network], after: int = 0
 ) -> list[int]:
     """Return `count` ids: the requested ones, then the next free ones after `after`.
 
     Errors:  VnisExhausted, VniTaken.
     """
     taken = {vni for network in others for vni in vnis_of(network)}
-    given = list(wanted)[:count]
-    if clash := taken.intersection(given):
+    vnis = list(requested)[:count]
+    if clash := taken.intersection(vnis):
         raise VniTaken(min(clash))
-    taken.update(given)
+    taken.update(vnis)
     start = after + 1 if FIRST <= after < LAST else FIRST
-    free = (
-        each for each in chain(range(start, LAST + 1), range(FIRST, start)) if each not in taken
-    )
-    given += islice(free, count - len(given))
-    if len(given) < count:
+    free = (vni for vni in chain(range(start, LAST + 1), range(FIRST, start)) if vni not in taken)
+    vnis += islice(free, count - len(vnis))
+    if len(vnis) < count:
         raise VnisExhausted
-    return given
+    return vnis
 
 
 def build_driver_state(driver: str, options: dict[str, str], vnis: Iterable[int]) -> Driver:

@@ -1,9 +1,9 @@
 """Root rotation: replace the trusted root without losing any node.
 
-    steady ──begin──▶ rotating ──all nodes renewed──▶ steady, with the new root and new tokens
+    steady ──start──▶ rotating ──all nodes renewed──▶ steady, with the new root and new tokens
                       │  ▲
-                      │  └── begin: a different new root replaces the first one
-                      └───── take back: the old root stays, and nodes renew back to it
+                      │  └── start: a different new root replaces the first one
+                      └───── cancel: the old root stays, and nodes renew their certificates from it
 
 During a rotation the new root signs. Nodes that trust only the old one accept it by the
 cross-signed certificate. So a node that was away can return with its old certificate, and renew it.
@@ -26,7 +26,7 @@ from manager.core.objects.node import IssuanceState, Node
 
 @dataclass(frozen=True, slots=True)
 class KeepRoot:
-    """The root, or the rotation in progress, is the wanted one."""
+    """The current root, or the rotation in progress, already matches the spec."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,41 +54,41 @@ class StartRotation:
 RotationPlan: TypeAlias = KeepRoot | CancelRotation | ContinueRotation | StartRotation
 
 
-def plan(root: RootCA, wanted: CAConfig) -> RotationPlan:
-    """Return the step that a spec requests; its certificates are normalised and checked.
+def plan(root: RootCA, config: CAConfig) -> RotationPlan:
+    """Return the step that a spec requests; its certificates are normalized and checked.
 
     A known certificate without a key keeps its present key. So a spec that a client reads, without
     keys, and sends back changes nothing.
-    Errors:  InvalidSpec if nobody could sign for the wanted root.
+    Errors:  InvalidSpec if neither a key nor an external CA could sign for the desired root.
     """
-    certificate, key = wanted.SigningCACert, wanted.SigningCAKey
-    if not certificate and wanted.ForceRotate != root.last_forced:
+    certificate, key = config.SigningCACert, config.SigningCAKey
+    if not certificate and config.ForceRotate != root.last_forced:
         return StartRotation()
     if not certificate:
         signer = signer_of(root)
         which = "current" if root.rotation is None else "next"
-        _check_signs(signer.certificate, signer.key, which, root, wanted.ExternalCAs)
+        _check_can_sign(signer.certificate, signer.key, which, root, config.ExternalCAs)
         return KeepRoot()
-    decided = _towards(certificate, key, root)
-    _check_signs(certificate, _key_of(decided, root), "desired", root, wanted.ExternalCAs)
-    return decided
+    step = _plan_for_root(certificate, key, root)
+    _check_can_sign(certificate, _key_of(step, root), "desired", root, config.ExternalCAs)
+    return step
 
 
-def _towards(certificate: str, key: str, root: RootCA) -> RotationPlan:
+def _plan_for_root(certificate: str, key: str, root: RootCA) -> RotationPlan:
     if is_same_pem(certificate, root.certificate):
-        is_there = root.rotation is None and key in ("", root.key)
-        return KeepRoot() if is_there else CancelRotation(key or root.key)
-    following = root.rotation
-    if following is not None and is_same_pem(certificate, following.certificate):
-        return KeepRoot() if key in ("", following.key) else ContinueRotation(key)
+        is_current = root.rotation is None and key in ("", root.key)
+        return KeepRoot() if is_current else CancelRotation(key or root.key)
+    rotation = root.rotation
+    if rotation is not None and is_same_pem(certificate, rotation.certificate):
+        return KeepRoot() if key in ("", rotation.key) else ContinueRotation(key)
     return StartRotation(certificate, key)
 
 
-def _key_of(decided: RotationPlan, root: RootCA) -> str:
-    return signer_of(root).key if isinstance(decided, KeepRoot) else decided.key
+def _key_of(step: RotationPlan, root: RootCA) -> str:
+    return signer_of(root).key if isinstance(step, KeepRoot) else step.key
 
 
-def _check_signs(
+def _check_can_sign(
     certificate: str, key: str, which: str, root: RootCA, external: list[ExternalCA]
 ) -> None:
     if not key and not external_cas_of(certificate, external, root.certificate):
@@ -101,29 +101,29 @@ def _check_signs(
 def start_rotation(
     root: RootCA, certificate: str, key: str, cross_signed: str, forced: int
 ) -> RootCA:
-    """Return the authority in rotation to a new root. The tokens stay until the end."""
+    """Return the CA in rotation to a new root. The tokens stay until the end."""
     rotation = RootRotation(certificate=certificate, key=key, cross_signed=cross_signed)
     return replace(root, rotation=rotation, last_forced=forced)
 
 
 def cancel_rotation(root: RootCA, key: str, forced: int) -> RootCA:
-    """Return the authority with its present root and no rotation."""
+    """Return the CA with its present root and no rotation."""
     return replace(root, key=key, rotation=None, last_forced=forced)
 
 
 def continue_rotation(root: RootCA, key: str, forced: int) -> RootCA:
-    """Return the authority in the same rotation, with another signing key."""
+    """Return the CA in the same rotation, with another signing key."""
     assert root.rotation is not None
     return replace(root, rotation=replace(root.rotation, key=key), last_forced=forced)
 
 
 def finish_rotation(root: RootCA, digest: str) -> RootCA:
-    """Return the authority with the new root, but without tokens for it so far."""
+    """Return the CA with the new root, but no join tokens yet."""
     assert root.rotation is not None
-    following = root.rotation
+    rotation = root.rotation
     return RootCA(
-        certificate=following.certificate,
-        key=following.key,
+        certificate=rotation.certificate,
+        key=rotation.key,
         digest=digest,
         last_forced=root.last_forced,
     )
@@ -133,8 +133,8 @@ def finish_rotation(root: RootCA, digest: str) -> RootCA:
 class RotationProgress:
     """Nodes without a certificate of the signing root.
 
-    to_ask:   nodes that must be asked to renew.
-    waiting:  nodes that have not yet reported a new certificate, including to_ask.
+    to_renew: nodes that must be asked to renew.
+    waiting:  nodes that have not yet reported a new certificate, including to_renew.
     """
 
     to_renew: tuple[str, ...] = ()
@@ -146,21 +146,21 @@ def check_progress(
 ) -> RotationProgress:
     """Return the nodes' progress towards the root with this public key (DER).
 
-    is_issued: tells whether that root signed the node's last certificate. This is enough for nodes
-    that never report their certificate; other nodes may have failed to store it.
+    is_issued: returns whether that root signed the node's last certificate. This is enough for
+    nodes that never report their certificate; other nodes may have failed to store it.
     """
-    to_ask, waiting = [], []
+    to_renew, waiting = [], []
     for node in nodes:
-        told = node.description.TLSInfo.CertIssuerPublicKey
-        if told == issuer_key:
+        reported_key = node.description.TLSInfo.CertIssuerPublicKey
+        if reported_key == issuer_key:
             continue
-        is_given = is_issued(node)
-        if not told and is_given:
+        has_certificate = is_issued(node)
+        if not reported_key and has_certificate:
             continue
         waiting.append(node.id)
-        if not is_given and node.certificate.state is not IssuanceState.RENEW:
-            to_ask.append(node.id)
-    return RotationProgress(tuple(to_ask), tuple(waiting))
+        if not has_certificate and node.certificate.state is not IssuanceState.RENEW:
+            to_renew.append(node.id)
+    return RotationProgress(tuple(to_renew), tuple(waiting))
 
 
 def request_renewal(node: Node) -> Node:

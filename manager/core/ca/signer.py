@@ -12,7 +12,7 @@ from manager.core.objects.cluster import RootCA
 class Signer:
     """The signing root, in PEM.
 
-    `key` is "" with an external authority. During a rotation, `cross_signed` is this root certified
+    `key` is "" with an external CA. During a rotation, `cross_signed` is this root certified
     by the old one, for nodes that trust only that.
     """
 
@@ -24,8 +24,8 @@ class Signer:
 def signer_of(root: RootCA) -> Signer:
     """Return the signing root: during a rotation, the new one."""
     if root.rotation is not None:
-        following = root.rotation
-        return Signer(following.certificate, following.key, following.cross_signed)
+        rotation = root.rotation
+        return Signer(rotation.certificate, rotation.key, rotation.cross_signed)
     return Signer(root.certificate, root.key)
 
 
@@ -36,14 +36,14 @@ def trusted_roots(root: RootCA) -> tuple[str, ...]:
     return (root.certificate,)
 
 
-def is_same_pem(one: str, other: str) -> bool:
+def is_same_pem(first: str, second: str) -> bool:
     """Return whether two PEM texts are equal, ignoring line ends."""
-    return "".join(one.split()) == "".join(other.split())
+    return "".join(first.split()) == "".join(second.split())
 
 
 def external_cas_of(certificate: str, external: list[ExternalCA], current: str) -> list[ExternalCA]:
-    """Return the external authorities that sign for a root.
+    """Return the external CAs that sign for a root.
 
-    An authority without a certificate in its spec signs for the cluster's present root.
+    An external CA without a certificate in its spec signs for the cluster's current root.
     """
-    return [each for each in external if is_same_pem(each.CACert.strip() or current, certificate)]
+    return [ca for ca in external if is_same_pem(ca.CACert.strip() or current, certificate)]

@@ -1,4 +1,4 @@
-"""Rights of join tokens."""
+"""Validate join tokens."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ def role_of_token(token: str, root: RootCA) -> NodeRole:
 
     Compares both tokens completely and in constant time, so that timing reveals nothing.
     """
-    shown = token.strip().encode()
-    is_manager = hmac.compare_digest(shown, root.manager_token.encode())
-    is_worker = hmac.compare_digest(shown, root.worker_token.encode())
+    presented = token.strip().encode()
+    is_manager = hmac.compare_digest(presented, root.manager_token.encode())
+    is_worker = hmac.compare_digest(presented, root.worker_token.encode())
     if is_manager and root.manager_token:
         return NodeRole.MANAGER
     if is_worker and root.worker_token:

@@ -1,4 +1,4 @@
-"""Rate limit of unlock keys: a few typing errors are free, then the delay doubles."""
+"""Rate limit on unlock attempts: the first few are free, then the delay doubles."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ from dataclasses import dataclass
 
 from api.errors import Unavailable
 
-_FREE_TRIES = 3
+_FREE_ATTEMPTS = 3
 _FIRST_WAIT_S = 1.0
-_LONGEST_WAIT_S = 60.0
+_MAX_WAIT_S = 60.0
 
 
 class TooManyTries(Unavailable):
@@ -20,7 +20,7 @@ class TooManyTries(Unavailable):
 
 @dataclass(frozen=True, slots=True)
 class UnlockRate:
-    """Consecutive failures, and the earliest time for the next attempt (steady clock, seconds)."""
+    """Consecutive failures, and the earliest time of the next attempt, in monotonic seconds."""
 
     failures: int = 0
     next_try_s: float = 0.0
@@ -33,12 +33,10 @@ class UnlockRate:
     def after_failure(self, now_s: float) -> UnlockRate:
         """Return the state after one more wrong key."""
         failures = self.failures + 1
-        excess = failures - _FREE_TRIES
+        excess = failures - _FREE_ATTEMPTS
         if excess < 0:
             return UnlockRate(failures)
-        return UnlockRate(
-            failures, now_s + min(_FIRST_WAIT_S * 2 ** min(excess, 10), _LONGEST_WAIT_S)
-        )
+        return UnlockRate(failures, now_s + min(_FIRST_WAIT_S * 2 ** min(excess, 10), _MAX_WAIT_S))
 
 
 FIRST_TRY = UnlockRate()

@@ -1,1 +1,1 @@
-"""Decisions of the dispatcher: sessions and their time limits."""
+"""Logic of the dispatcher: agent sessions, assignments, status reports and overlay updates."""

@@ -1,4 +1,4 @@
-"""Assignments of a node, with what they need: first the full list, then changes.
+"""A node's assignments, with their dependencies: first the complete set, then changes.
 
 A node has a task from its assignment until its deletion, also when it has ended: the container is
 kept as long as the task. Secrets and configs are sent with the first task that needs them, and
@@ -38,7 +38,7 @@ class AssignmentChange(Struct, frozen=True):
         return bool(self.items or self.removed)
 
 
-class _Sent(Struct, frozen=True, gc=False):
+class _SentTask(Struct, frozen=True, gc=False):
     """The parts of a sent task that decide whether it is sent again; the rest is not kept."""
 
     desired_state: TaskState
@@ -54,7 +54,7 @@ class NodeAssignments:
     def __init__(self, node_id: str, wire_version: int = VERSION) -> None:
         self._node_id = node_id
         self._wire_version = wire_version
-        self._sent: dict[str, _Sent] = {}
+        self._sent: dict[str, _SentTask] = {}
         self._uses: Counter[Key] = Counter()
 
     def all(self, view: View) -> AssignmentChange:
@@ -70,22 +70,22 @@ class NodeAssignments:
         used_before: dict[Key, int] = {}
         tasks = view.tasks
         for task_id in task_ids:
-            old, task = self._sent.get(task_id), self._own(tasks.get(task_id))
-            new = _as_sent(task) if task is not None else None
-            self._count(old, -1, used_before)
-            self._count(new, 1, used_before)
+            old, task = self._sent.get(task_id), self._filter_assignable(tasks.get(task_id))
+            new = _to_sent_task(task) if task is not None else None
+            self._count_dependencies(old, -1, used_before)
+            self._count_dependencies(new, 1, used_before)
             if task is not None and new is not None:
                 self._sent[task_id] = new
-                if old is None or _must_be_sent_again(old, new):
-                    items.append(_assigned(task, _registry_auth(task, view)))
+                if old is None or _needs_resend(old, new):
+                    items.append(_to_assigned_task(task, _registry_auth(task, view)))
             elif old is not None:
                 del self._sent[task_id]
                 removed.append((AssignedTask, task_id))
-        needs = [key for key, count in used_before.items() if not count and self._uses[key]]
+        added = [key for key, count in used_before.items() if not count and self._uses[key]]
         dropped = [key for key, count in used_before.items() if count and not self._uses[key]]
-        return AssignmentChange([*_found(needs, view), *items], [*removed, *dropped])
+        return AssignmentChange([*_load_items(added, view), *items], [*removed, *dropped])
 
-    def _own(self, task: Task | None) -> Task | None:
+    def _filter_assignable(self, task: Task | None) -> Task | None:
         """Return the task if it must be sent to the node."""
         if task is None or task.node_id != self._node_id or not task.service_id:
             return None  # a task without a service represents an existing container
@@ -93,10 +93,12 @@ class NodeAssignments:
             return None  # withdrawn: an agent that cannot decode it would stop at it
         return task if task.status.State >= TaskState.ASSIGNED else None
 
-    def _count(self, sent: _Sent | None, by: int, used_before: dict[Key, int]) -> None:
-        for key in _needs_of(sent) if sent is not None else ():
+    def _count_dependencies(
+        self, sent: _SentTask | None, delta: int, used_before: dict[Key, int]
+    ) -> None:
+        for key in _dependencies_of(sent) if sent is not None else ():
             used_before.setdefault(key, self._uses[key])
-            self._uses[key] += by
+            self._uses[key] += delta
             if not self._uses[key]:
                 del self._uses[key]
 
@@ -116,14 +118,14 @@ def concerns_node(old: Task | None, new: Task, action: Action) -> bool:
         and new.status.State <= TaskState.RUNNING
     ):
         return False
-    before, after = _as_sent(old), _as_sent(new)
-    if _must_be_sent_again(before, after):
+    before, after = _to_sent_task(old), _to_sent_task(new)
+    if _needs_resend(before, after):
         return True
-    return after.is_over and not before.is_over and bool(_needs_of(before))
+    return after.is_over and not before.is_over and bool(_dependencies_of(before))
 
 
-def _as_sent(task: Task) -> _Sent:
-    return _Sent(
+def _to_sent_task(task: Task) -> _SentTask:
+    return _SentTask(
         task.desired_state,
         task.networks,
         task.endpoint.Ports,
@@ -132,20 +134,20 @@ def _as_sent(task: Task) -> _Sent:
     )
 
 
-def _needs_of(sent: _Sent) -> list[Key]:
-    """Return the secrets and configs that a node needs for a task."""
-    networks: list[Key] = [(ClusterNetwork, each.network_id) for each in sent.networks]
+def _dependencies_of(sent: _SentTask) -> list[Key]:
+    """Return the networks, secrets and configs that a node needs for a task."""
+    networks: list[Key] = [(ClusterNetwork, network.network_id) for network in sent.networks]
     container = sent.spec.ContainerSpec
     if container is None or sent.is_over:
         return networks
     return [
         *networks,
-        *((AssignedSecret, each.SecretID) for each in container.Secrets),
-        *((AssignedConfig, each.ConfigID) for each in container.Configs),
+        *((AssignedSecret, secret.SecretID) for secret in container.Secrets),
+        *((AssignedConfig, config.ConfigID) for config in container.Configs),
     ]
 
 
-def _must_be_sent_again(old: _Sent, new: _Sent) -> bool:
+def _needs_resend(old: _SentTask, new: _SentTask) -> bool:
     """Return whether a task has changed in a way that its node must know."""
     return (
         old.desired_state is not new.desired_state
@@ -155,7 +157,7 @@ def _must_be_sent_again(old: _Sent, new: _Sent) -> bool:
 
 
 def _registry_auth(task: Task, view: View) -> str:
-    """Return the credentials for a task's image, from the spec that the task was made from."""
+    """Return the credentials for a task's image, from the spec that created the task."""
     service = view.services.get(task.service_id)
     if service is None:
         return ""
@@ -168,7 +170,7 @@ def _registry_auth(task: Task, view: View) -> str:
     return service.previous_registry_auth if is_previous else service.registry_auth
 
 
-def _assigned(task: Task, registry_auth: str) -> AssignedTask:
+def _to_assigned_task(task: Task, registry_auth: str) -> AssignedTask:
     return AssignedTask(
         ID=task.id,
         ServiceID=task.service_id,
@@ -181,12 +183,12 @@ def _assigned(task: Task, registry_auth: str) -> AssignedTask:
         Status=task.status,
         Networks=[
             AssignedNetwork(
-                NetworkID=each.network_id,
-                Addresses=each.addresses,
-                Aliases=each.aliases,
-                DriverOpts=each.driver_options,
+                NetworkID=network.network_id,
+                Addresses=network.addresses,
+                Aliases=network.aliases,
+                DriverOpts=network.driver_options,
             )
-            for each in task.networks
+            for network in task.networks
         ],
         Ports=task.endpoint.Ports,
         LogDriver=task.log_driver,
@@ -197,15 +199,15 @@ def _assigned(task: Task, registry_auth: str) -> AssignedTask:
     )
 
 
-def _found(keys: Iterable[Key], view: View) -> Iterable[Item]:
-    """Return the objects behind the keys; an object in use cannot be removed."""
+def _load_items(keys: Iterable[Key], view: View) -> Iterable[Item]:
+    """Yield the objects with these keys; an object in use cannot be removed."""
     for kind, object_id in keys:
-        item = _item(kind, object_id, view)
+        item = _load_item(kind, object_id, view)
         if item is not None:
             yield item
 
 
-def _item(kind: type[Item], object_id: str, view: View) -> Item | None:
+def _load_item(kind: type[Item], object_id: str, view: View) -> Item | None:
     if kind is ClusterNetwork:
         network = find_network(view, object_id)
         return None if network is None else network_to_api(network)

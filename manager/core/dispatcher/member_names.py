@@ -17,7 +17,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 
 # The kernel's limit; no container starts with a longer host name.
-_LONGEST_HOSTNAME = 64
+_MAX_HOSTNAME_LENGTH = 64
 # The leader expands a template for every task, so it allows far less work than an agent does.
 _TOKENS, _STEPS, _TEXT_BYTES = 200, 400, 64 << 10
 
@@ -28,11 +28,11 @@ def names_of(task: Task, network_id: str) -> tuple[str, ...]:
 
 
 def dns_names(task: Task, network_id: str, node: Node) -> tuple[str, ...]:
-    """Return all names of a member, the one for reverse look-ups first."""
+    """Return all names of a member, the one for reverse lookups first."""
     names = [*names_of(task, network_id), short_id(container_id_of(task))]
     if has_hostname(task):
-        hostname = _hostname(task, node)
-        # The service's names must lead to its balanced, healthy tasks alone.
+        hostname = _expand_hostname(task, node)
+        # The service's names must resolve only to its load-balanced, healthy tasks.
         taken = {name.lower() for name in (task.service_name, *_aliases(task, network_id))}
         if hostname.lower() not in taken:
             names.append(hostname)
@@ -46,7 +46,7 @@ def container_id_of(task: Task) -> str:
 
 
 def has_hostname(task: Task) -> bool:
-    """Return whether the service's host name leads to this task.
+    """Return whether the service's host name resolves to this task.
 
     A replaced task passes the name to its successor, even if its node is down and never ends it.
     """
@@ -57,15 +57,18 @@ def has_hostname(task: Task) -> bool:
 
 def _aliases(task: Task, network_id: str) -> tuple[str, ...]:
     return tuple(
-        name for each in task.networks if each.network_id == network_id for name in each.aliases
+        name
+        for network in task.networks
+        if network.network_id == network_id
+        for name in network.aliases
     )
 
 
-def _hostname(task: Task, node: Node) -> str:
+def _expand_hostname(task: Task, node: Node) -> str:
     """Return the host name as the task's agent expands it; "" if it is invalid or costly."""
     template = task.spec.ContainerSpec.Hostname if task.spec.ContainerSpec else ""
     if "{{" not in template:
-        return template if len(template) <= _LONGEST_HOSTNAME else ""
+        return template if len(template) <= _MAX_HOSTNAME_LENGTH else ""
     platform = node.description.Platform
     labels = tuple(task.service_labels.items()) if "Labels" in template else ()
     return _expand(
@@ -97,4 +100,4 @@ def _expand(
         hostname = expand_container(ContainerSpec(Hostname=template), context, budget).Hostname
     except SkepError:
         return ""
-    return hostname if len(hostname) <= _LONGEST_HOSTNAME else ""
+    return hostname if len(hostname) <= _MAX_HOSTNAME_LENGTH else ""

@@ -43,28 +43,28 @@ def is_target(task: Task) -> bool:
 
 def is_target_of(view: View, task: Task, service_id: str, network_id: str) -> bool:
     """Return whether a task may receive a service's traffic on a network: its node must be up."""
-    is_on_it = any(each.network_id == network_id for each in task.networks)
-    is_there = is_on_it and task.service_id == service_id and is_target(task)
-    return is_there and is_up(view.nodes.get(task.node_id))
+    is_attached = any(network.network_id == network_id for network in task.networks)
+    is_eligible = is_attached and task.service_id == service_id and is_target(task)
+    return is_eligible and is_up(view.nodes.get(task.node_id))
 
 
 def member_of(view: View, network_id: str, member_id: str) -> Member | None:
-    """Return a member of a network by the id of its task, node or gateway; None if it is none."""
+    """Return a member of a network by the id of its task, node or gateway; None if not a member."""
     task = view.tasks.get(member_id)
     if task is not None:
         node = view.nodes.get(task.node_id)
         if node is None or not is_member(task):
             return None
         network = view.networks.get(network_id)
-        # Nobody looks up names on the ingress network, whose members every node learns.
+        # Every node receives the ingress network's members, and DNS never uses them: omit names.
         is_ingress = network is not None and network.spec.Ingress
         names = names_of(task, network_id) if is_ingress else dns_names(task, network_id, node)
-        return _member(task.id, names, task.networks, network_id, node)
+        return _build_member(task.id, names, task.networks, network_id, node)
     node = view.nodes.get(member_id.removesuffix(gateway_id("")))
     if node is None:
         return None
     attachments = node.networks if member_id == node.id else node.gateway_networks
-    return _member(member_id, (), attachments, network_id, node)
+    return _build_member(member_id, (), attachments, network_id, node)
 
 
 def endpoint_of(view: View, network: Network, endpoint_id: str) -> OverlayService | None:
@@ -74,7 +74,7 @@ def endpoint_of(view: View, network: Network, endpoint_id: str) -> OverlayServic
     if service is None or service.is_removed:
         return None
     if side:
-        return _side(view, network, service, endpoint_id)
+        return _side_endpoint(view, network, service, endpoint_id)
     tasks = [
         task
         for task in view.tasks.by(service=service_id)
@@ -98,7 +98,7 @@ def endpoint_of(view: View, network: Network, endpoint_id: str) -> OverlayServic
     )
 
 
-def _side(
+def _side_endpoint(
     view: View, network: Network, service: Service, endpoint_id: str
 ) -> OverlayService | None:
     """Return one side of a rollout: a DNS name for its tasks, beside the service's address."""
@@ -109,7 +109,7 @@ def _side(
     return OverlayService(id=endpoint_id, names=(name,), targets=targets)
 
 
-def _member(
+def _build_member(
     member_id: str,
     names: tuple[str, ...],
     attachments: Iterable[TaskNetwork],
@@ -118,9 +118,9 @@ def _member(
 ) -> Member | None:
     addresses = tuple(
         address.partition("/")[0]
-        for each in attachments
-        if each.network_id == network_id
-        for address in each.addresses
+        for attachment in attachments
+        if attachment.network_id == network_id
+        for address in attachment.addresses
     )
     if not addresses or node is None:
         return None
@@ -136,9 +136,9 @@ def _member(
 def _aliases(service: Service, network_id: str) -> Iterable[str]:
     return (
         alias
-        for each in attachments_of(service.spec)
-        if each.Target == network_id
-        for alias in each.Aliases
+        for config in attachments_of(service.spec)
+        if config.Target == network_id
+        for alias in config.Aliases
     )
 
 

@@ -1,4 +1,4 @@
-"""Update a node's object when its agent connects or leaves."""
+"""Update a node's status when its agent registers or disconnects."""
 
 from __future__ import annotations
 
@@ -23,20 +23,20 @@ class Registration(Struct, frozen=True, kw_only=True):
     data_path_address: str = ""
 
 
-def mark_ready(node: Node, arrival: Registration) -> Node:
+def mark_ready(node: Node, registration: Registration) -> Node:
     """Return the node ready and as its agent describes it; the same object if nothing changed.
 
     A node without an engine is drained, since nothing would run the tasks that it got.
     """
     spec = node.spec
-    if not has_engine(arrival.description):
+    if not has_engine(registration.description):
         spec = replace(spec, Availability=NodeAvailability.DRAIN.value)
-    return _changed(
+    return _replace_if_changed(
         node,
         spec=spec,
-        description=arrival.description,
-        status=NodeStatus(State=NodeState.READY, Addr=arrival.address),
-        data_path_address=arrival.data_path_address or arrival.address,
+        description=registration.description,
+        status=NodeStatus(State=NodeState.READY, Addr=registration.address),
+        data_path_address=registration.data_path_address or registration.address,
     )
 
 
@@ -81,12 +81,12 @@ def mark_unknown(node: Node) -> Node:
 
 
 def is_awaited(node: Node) -> bool:
-    """Return whether a node is expected back: it is paused, or was an earlier leader's."""
+    """Return whether a node is expected back: it is paused, or the leader has changed."""
     is_inherited = node.status.State == NodeState.UNKNOWN and node.status.Message == LEADER_CHANGED
     return is_inherited or is_paused(node)
 
 
-def _changed(node: Node, **changes: object) -> Node:
+def _replace_if_changed(node: Node, **changes: object) -> Node:
     if all(getattr(node, name) == value for name, value in changes.items()):
         return node
     return replace(node, **changes)

@@ -1,10 +1,10 @@
-"""Updates of overlay networks for nodes: members, services and targets, as differences."""
+"""Compute incremental overlay network updates for nodes: members, services and targets."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TypeVar
+from typing import Generic, TypeVar
 
 from msgspec.structs import replace
 
@@ -35,9 +35,9 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class DirtySet:
-    """Possible changes on a network: ids of members and of services.
+    """The ids of the members and services of a network that may have changed.
 
-    `targets` are members, by service, that may have become targets or ceased to be.
+    `targets` are members, by service, that may have become targets or stopped being targets.
     """
 
     members: set[str] = field(default_factory=set)
@@ -45,7 +45,7 @@ class DirtySet:
     targets: dict[str, set[str]] = field(default_factory=dict)
 
     def add(self, other: DirtySet) -> None:
-        """Add further effects."""
+        """Merge another set into this one."""
         self.members |= other.members
         self.services |= other.services
         for service_id, members in other.targets.items():
@@ -61,239 +61,260 @@ class _SentState:
     targets: dict[str, dict[str, int]] = field(default_factory=dict)
 
 
+@dataclass(frozen=True, slots=True)
+class _Diff(Generic[T]):
+    """New or changed values, and the ids of removed ones."""
+
+    changed: tuple[T, ...]
+    removed: tuple[str, ...]
+
+
 class OverlayAssignments:
     """The networks sent to one node; an old node gets whole services, not single targets."""
 
     def __init__(self, node_id: str, *, takes_targets: bool = True) -> None:
         self._node_id = node_id
         self._takes_targets = takes_targets
-        self._told: dict[str, _SentState] = {}
+        self._sent: dict[str, _SentState] = {}
         self._keys: tuple[OverlayKey, ...] | None = None
 
     def has(self, network_id: str) -> bool:
         """Return whether the node was sent a network."""
-        return network_id in self._told
+        return network_id in self._sent
 
-    def change(self, touched: Mapping[str, DirtySet], view: View) -> list[NetworkUpdate]:
+    def change(self, dirty: Mapping[str, DirtySet], view: View) -> list[NetworkUpdate]:
         """Return the update for the node, given the objects that may have changed."""
         networks = {
             network_id: network
             for network_id in networks_of_node(view, self._node_id)
             if (network := view.networks.get(network_id)) is not None
         }
-        gone = [each for each in self._told if each not in networks]
-        for network_id in gone:
-            del self._told[network_id]
-        changes = [NetworkUpdate(network_id=each, is_gone=True) for each in gone]
+        removed = [network_id for network_id in self._sent if network_id not in networks]
+        for network_id in removed:
+            del self._sent[network_id]
+        changes = [NetworkUpdate(network_id=network_id, is_gone=True) for network_id in removed]
         for network in networks.values():
-            changes.append(self._of_network(network, touched.get(network.id, DirtySet()), view))
-        return [each for each in changes if each]
+            changes.append(self._diff_network(network, dirty.get(network.id, DirtySet()), view))
+        return [update for update in changes if update]
 
     def keys(self, view: View) -> tuple[OverlayKey, ...] | None:
         """Return the keys for the node; None if it has them already.
 
         Only nodes with an encrypted network get keys. Call it after `change`.
         """
-        needs = any(each.is_encrypted for each in self._told.values())
-        found = keys_of(next(iter(view.clusters), None)) if needs else ()
-        keys = tuple(OverlayKey(each.clock, each.key) for each in found)
+        is_needed = any(state.is_encrypted for state in self._sent.values())
+        keyring = keys_of(next(iter(view.clusters), None)) if is_needed else ()
+        keys = tuple(OverlayKey(key.clock, key.key) for key in keyring)
         if keys == self._keys:
             return None
         self._keys = keys
         return keys
 
-    def _of_network(self, network: Network, touched: DirtySet, view: View) -> NetworkUpdate:
-        told = self._told.get(network.id)
-        is_new = told is None or told.version != network.meta.version_index
-        if told is None or is_new:
-            told = _SentState(network.meta.version_index, is_encrypted(network))
-            self._told[network.id] = told
-            touched = mark_all_dirty(network, view)
-        members = _changed(
-            told.members, {each: member_of(view, network.id, each) for each in touched.members}
+    def _diff_network(self, network: Network, dirty: DirtySet, view: View) -> NetworkUpdate:
+        sent = self._sent.get(network.id)
+        is_new = sent is None or sent.version != network.meta.version_index
+        if sent is None or is_new:
+            sent = _SentState(network.meta.version_index, is_encrypted(network))
+            self._sent[network.id] = sent
+            dirty = mark_all_dirty(network, view)
+        members = _diff(
+            sent.members,
+            {member_id: member_of(view, network.id, member_id) for member_id in dirty.members},
         )
-        services, targets = self._services(told, network, touched, view)
+        services, targets = self._diff_services_and_targets(sent, network, dirty, view)
         return NetworkUpdate(
             network_id=network.id,
             network=network_to_api(network) if is_new else None,
-            members=members[0],
-            removed_members=members[1],
-            services=services[0],
-            removed_services=services[1],
+            members=members.changed,
+            removed_members=members.removed,
+            services=services.changed,
+            removed_services=services.removed,
             targets=targets,
         )
 
-    def _services(
-        self, told: _SentState, network: Network, touched: DirtySet, view: View
-    ) -> tuple[tuple[tuple[OverlayService, ...], tuple[str, ...]], tuple[TargetsChange, ...]]:
+    def _diff_services_and_targets(
+        self, sent: _SentState, network: Network, dirty: DirtySet, view: View
+    ) -> tuple[_Diff[OverlayService], tuple[TargetsChange, ...]]:
         """Return changed services, removed ones, and changed targets."""
-        whole = set(touched.services)
-        for service_id in {*touched.services, *touched.targets}:
-            whole |= _sides(told, view, service_id)
+        resend = set(dirty.services)
+        for service_id in {*dirty.services, *dirty.targets}:
+            resend |= _rollout_side_ids(sent, view, service_id)
         targets = []
-        for service_id, ids in touched.targets.items():
-            if service_id in whole or service_id not in told.services or not self._takes_targets:
-                whole.add(service_id)
+        for service_id, ids in dirty.targets.items():
+            if service_id in resend or service_id not in sent.services or not self._takes_targets:
+                resend.add(service_id)
                 continue
-            change = _targets_of(told.targets[service_id], network, service_id, ids, view)
-            if not told.targets[service_id] and not told.services[service_id].addresses:
-                whole.add(
-                    service_id
-                )  # the node does not have a service without address and targets
+            change = _diff_targets(sent.targets[service_id], network, service_id, ids, view)
+            if not sent.targets[service_id] and not sent.services[service_id].addresses:
+                # A service without addresses and targets is removed from the node.
+                resend.add(service_id)
             elif change.targets or change.removed:
                 targets.append(change)
-        now = {each: endpoint_of(view, network, each) for each in whole}
-        return _changed_services(told, now), tuple(targets)
+        current = {endpoint_id: endpoint_of(view, network, endpoint_id) for endpoint_id in resend}
+        return _diff_services(sent, current), tuple(targets)
 
 
-def _sides(told: _SentState, view: View, service_id: str) -> set[str]:
+def _rollout_side_ids(sent: _SentState, view: View, service_id: str) -> set[str]:
     """Return the ids of a service and of its rollout's sides: their weights change together.
 
-    After a rollout this is so while the node still has the sides; otherwise the set is empty.
+    The set is empty unless a rollout is active, or the node still has the sides of an earlier one.
     """
     ids = side_ids(service_id)
-    route = told.services[service_id].http if service_id in told.services else None
-    has_sides = any(each in told.services for each in ids) or (route and route.split)
+    route = sent.services[service_id].http if service_id in sent.services else None
+    has_sides = any(side_id in sent.services for side_id in ids) or (route and route.split)
     if active_rollout(view, service_id) is None and not has_sides:
         return set()
     return {service_id, *ids}
 
 
-def _targets_of(
-    told: dict[str, int], network: Network, service_id: str, ids: Iterable[str], view: View
+def _diff_targets(
+    sent: dict[str, int], network: Network, service_id: str, ids: Iterable[str], view: View
 ) -> TargetsChange:
-    """Update these targets in the cache; return the changed ones."""
-    fresh, gone = {}, []
+    """Update these targets in the sent state; return the changed ones."""
+    changed, removed = {}, []
     for task_id in ids:
         task = view.tasks.get(task_id)
         weight = int(task is not None and is_target_of(view, task, service_id, network.id))
-        if weight and told.get(task_id) != weight:
-            told[task_id] = fresh[task_id] = weight
-        elif not weight and told.pop(task_id, None) is not None:
-            gone.append(task_id)
-    return TargetsChange(service_id=service_id, targets=fresh, removed=tuple(gone))
+        if weight and sent.get(task_id) != weight:
+            sent[task_id] = changed[task_id] = weight
+        elif not weight and sent.pop(task_id, None) is not None:
+            removed.append(task_id)
+    return TargetsChange(service_id=service_id, targets=changed, removed=tuple(removed))
 
 
 def dirty_by_task(old: Task | None, task: Task, *, is_gone: bool = False) -> dict[str, DirtySet]:
-    """Return possible effects of a task's change, by network; {} if no node needs to know.
+    """Return the dirty sets for a task's change, by network; {} if no node needs to know.
 
     For a deleted task, pass its last version.
     """
     attachments = (*task.networks, *(old.networks if old else ()))
-    networks = {each.network_id for each in attachments if each.network_id not in NODE_LOCAL}
+    networks = {
+        network.network_id for network in attachments if network.network_id not in NODE_LOCAL
+    }
     if not networks:
         return {}
-    before, after = _of_interest(task if is_gone else old), _of_interest(None if is_gone else task)
+    before, after = (
+        _overlay_fields(task if is_gone else old),
+        _overlay_fields(None if is_gone else task),
+    )
     if before == after:
         return {}
     return {
-        each: DirtySet({task.id}, targets={task.service_id: {task.id}} if task.service_id else {})
-        for each in networks
+        network_id: DirtySet(
+            {task.id}, targets={task.service_id: {task.id}} if task.service_id else {}
+        )
+        for network_id in networks
     }
 
 
 def dirty_by_node(view: View, node: Node, *, has_moved: bool) -> dict[str, DirtySet]:
-    """Return possible effects of a node's change, by network.
+    """Return the dirty sets for a node's change, by network.
 
     has_moved: its address or its own networks have changed; otherwise it came up or went down,
     which adds or removes its tasks as targets.
     """
-    touched = {each.network_id: DirtySet({node.id}) for each in node.networks} if has_moved else {}
-    for each in node.gateway_networks if has_moved else ():
-        touched.setdefault(each.network_id, DirtySet()).members.add(gateway_id(node.id))
+    dirty = (
+        {network.network_id: DirtySet({node.id}) for network in node.networks} if has_moved else {}
+    )
+    for network in node.gateway_networks if has_moved else ():
+        dirty.setdefault(network.network_id, DirtySet()).members.add(gateway_id(node.id))
     for task in view.tasks.by(node=node.id):
-        for each in task.networks:
-            found = touched.setdefault(each.network_id, DirtySet())
+        for network in task.networks:
+            dirty_set = dirty.setdefault(network.network_id, DirtySet())
             if has_moved:
-                found.members.add(task.id)
+                dirty_set.members.add(task.id)
             if task.service_id:
-                found.targets.setdefault(task.service_id, set()).add(task.id)
-    return touched
+                dirty_set.targets.setdefault(task.service_id, set()).add(task.id)
+    return dirty
 
 
 def dirty_by_gateway(old: Node | None, node: Node | None) -> dict[str, DirtySet]:
     """Return the networks that a node's gateway has joined or left; None stands for no node."""
-    before, after = (
-        {(each.network_id, *each.addresses, at.id) for each in at.gateway_networks} if at else set()
-        for at in (old, node)
-    )
-    return {key[0]: DirtySet({gateway_id(key[-1])}) for key in before ^ after}
+    changed = _gateway_attachments(old) ^ _gateway_attachments(node)
+    return {network_id: DirtySet({gateway_id(node_id)}) for network_id, node_id, _ in changed}
+
+
+def _gateway_attachments(node: Node | None) -> set[tuple[str, str, tuple[str, ...]]]:
+    """Return the network id, node id and addresses of each attachment of a node's gateway."""
+    if node is None:
+        return set()
+    return {
+        (network.network_id, node.id, tuple(network.addresses)) for network in node.gateway_networks
+    }
 
 
 def dirty_by_service(service: Service, ingress_id: str) -> dict[str, DirtySet]:
-    """Return possible effects of a service's change, by network."""
-    networks = {each.NetworkID for each in service.endpoint.VirtualIPs}
+    """Return the dirty sets for a service's change, by network."""
+    networks = {vip.NetworkID for vip in service.endpoint.VirtualIPs}
     networks.update(networks_of(service.spec, ingress_id))
-    return {each: DirtySet(services={service.id}) for each in networks}
+    return {network_id: DirtySet(services={service.id}) for network_id in networks}
 
 
 def networks_of_node(view: View, node_id: str) -> list[str]:
     """Return the networks of a node, those of its own attachments first."""
     node = view.nodes.get(node_id)
     attachments = [*node.networks, *node.gateway_networks] if node is not None else []
-    own = [each.network_id for each in attachments]
+    own = [network.network_id for network in attachments]
     of_tasks = (
-        each.network_id
+        network.network_id
         for task in view.tasks.by(node=node_id)
         if is_member(task)
-        for each in task.networks
-        if each.network_id not in NODE_LOCAL
+        for network in task.networks
+        if network.network_id not in NODE_LOCAL
     )
     return list(dict.fromkeys([*own, *of_tasks]))
 
 
 def mark_all_dirty(network: Network, view: View) -> DirtySet:
-    """Return all members and services of a network."""
-    tasks = [each for each in view.tasks.by(network=network.id) if is_member(each)]
-    members = {each.id for each in tasks}
+    """Return a dirty set with all members and services of a network."""
+    tasks = [task for task in view.tasks.by(network=network.id) if is_member(task)]
+    members = {task.id for task in tasks}
     if network.spec.Ingress:
-        members |= {each.id for each in view.nodes}
-    members |= {gateway_id(each.id) for each in view.nodes if each.gateway_networks}
-    services = {each.service_id for each in tasks if each.service_id}
+        members |= {node.id for node in view.nodes}
+    members |= {gateway_id(node.id) for node in view.nodes if node.gateway_networks}
+    services = {task.service_id for task in tasks if task.service_id}
     services |= {
         service.id
         for service in view.services
-        if any(each.NetworkID == network.id for each in service.endpoint.VirtualIPs)
+        if any(vip.NetworkID == network.id for vip in service.endpoint.VirtualIPs)
         or (PORT_LABEL in service.spec.Labels and network.id in networks_of(service.spec, ""))
     }
     return DirtySet(members, services)
 
 
-def _of_interest(task: Task | None) -> tuple[object, ...]:
+def _overlay_fields(task: Task | None) -> tuple[object, ...]:
     if task is None or not is_member(task):
         return ()
-    places = [(each.addresses, each.aliases) for each in task.networks]
-    return task.node_id, is_target(task), places, container_id_of(task), has_hostname(task)
+    attachments = [(network.addresses, network.aliases) for network in task.networks]
+    return task.node_id, is_target(task), attachments, container_id_of(task), has_hostname(task)
 
 
-def _changed_services(
-    told: _SentState, now: Mapping[str, OverlayService | None]
-) -> tuple[tuple[OverlayService, ...], tuple[str, ...]]:
-    """Update services in the cache; return changed and removed ones."""
-    fresh, gone = [], []
-    for service_id, service in now.items():
+def _diff_services(
+    sent: _SentState, current: Mapping[str, OverlayService | None]
+) -> _Diff[OverlayService]:
+    """Update services in the sent state; return changed and removed ones."""
+    changed, removed = [], []
+    for service_id, service in current.items():
         if service is None:
-            told.targets.pop(service_id, None)
-            if told.services.pop(service_id, None) is not None:
-                gone.append(service_id)
+            sent.targets.pop(service_id, None)
+            if sent.services.pop(service_id, None) is not None:
+                removed.append(service_id)
             continue
         bare, targets = replace(service, targets={}), dict(service.targets)
-        if told.services.get(service_id) != bare or told.targets[service_id] != targets:
-            told.services[service_id], told.targets[service_id] = bare, targets
-            fresh.append(service)
-    return tuple(fresh), tuple(gone)
+        if sent.services.get(service_id) != bare or sent.targets[service_id] != targets:
+            sent.services[service_id], sent.targets[service_id] = bare, targets
+            changed.append(service)
+    return _Diff(tuple(changed), tuple(removed))
 
 
-def _changed(
-    told: dict[str, T], now: Mapping[str, T | None]
-) -> tuple[tuple[T, ...], tuple[str, ...]]:
-    """Update the cache; return changed values and removed ids."""
-    fresh, gone = [], []
-    for object_id, value in now.items():
+def _diff(sent: dict[str, T], current: Mapping[str, T | None]) -> _Diff[T]:
+    """Update the sent state; return changed values and removed ids."""
+    changed, removed = [], []
+    for object_id, value in current.items():
         if value is None:
-            if told.pop(object_id, None) is not None:
-                gone.append(object_id)
-        elif told.get(object_id) != value:
-            told[object_id] = value
-            fresh.append(value)
-    return tuple(fresh), tuple(gone)
+            if sent.pop(object_id, None) is not None:
+                removed.append(object_id)
+        elif sent.get(object_id) != value:
+            sent[object_id] = value
+            changed.append(value)
+    return _Diff(tuple(changed), tuple(removed))

@@ -1,4 +1,4 @@
-"""Information about the cluster that nodes get besides their tasks."""
+"""Cluster information that the dispatcher sends to nodes in session messages."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class SessionInfo(Struct, frozen=True):
 def build_cluster_info(
     cluster: Cluster, managers: Iterable[Node], leader_id: str
 ) -> ClusterSessionInfo:
-    """Return the common information, from the cluster and its managers' nodes."""
+    """Return the information for all nodes, from the cluster and its managers' nodes."""
     root = cluster.root
     roots = root.certificate
     if root.rotation is not None:
@@ -61,10 +61,10 @@ def build_cluster_info(
     )
 
 
-def build_session_info(node: Node, common: ClusterSessionInfo) -> SessionInfo:
+def build_session_info(node: Node, cluster: ClusterSessionInfo) -> SessionInfo:
     """Return the information for one node."""
     return SessionInfo(
-        cluster=common,
+        cluster=cluster,
         role=node.role,
         availability=node.spec.Availability,
         renew=node.certificate.state is IssuanceState.RENEW,

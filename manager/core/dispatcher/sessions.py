@@ -1,4 +1,4 @@
-"""Registered agents, and the time of each one's last heartbeat."""
+"""The table of agent sessions, with their heartbeat deadlines."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from collections.abc import Collection, Mapping, Sequence
 # Number of consecutive missed heartbeats after which a node counts as down.
 MAX_MISSED_HEARTBEATS = 3
 # When more than this many connections, and more than this share of all, are broken, the fault is
-# taken to be this manager's or the network's: no node is given up before it misses its heartbeats.
+# probably this manager's or the network's: no node is marked down before it misses its heartbeats.
 # Replacing all their tasks at once would only add load.
-MANY = 3
-MANY_SHARE = 0.25
+MASS_FAILURE_COUNT = 3
+MASS_FAILURE_SHARE = 0.25
 # In periods: a heartbeat is overdue after this long.
-OVERDUE = 2
+OVERDUE_PERIODS = 2
 
 
 class SessionTable:
@@ -22,22 +22,22 @@ class SessionTable:
     its connection broke if that comes first: a broken connection reveals a dead machine long before
     missed heartbeats do, and a restarting agent is back by then.
     Only the heartbeats count, not the broken connection, if the agent has announced a restart, if
-    its machine still answers (only the daemon ended, and its containers run on), or if many
+    its host still responds (only the daemon exited, and its containers still run), or if many
     connections broke at once. If many heartbeats are missed on open connections, this manager is
     too slow to process them, and they count as received.
     Awaited nodes have no session. They get the same time to register, or `lost_grace_s` once they
-    are doubted, because their managers are silent too. Nodes that announced a restart to the
-    earlier leader are not doubted: their managers stop with their daemons.
-    Units:   now_s is seconds of a steady clock.
+    are suspected, because their managers are silent too. Nodes that announced a restart to the
+    previous leader are not suspected: their managers stop with their daemons.
+    Units:   now_s is seconds of a monotonic clock.
     """
 
     def __init__(self, period_s: float, lost_grace_s: float) -> None:
         self.period_s = period_s
         self.lost_grace_s = lost_grace_s
         self._ids: dict[str, str] = {}
-        # By node, the longest silent first: each event moves its node to the end.
-        self._heard: dict[str, float] = {}
-        self._lost: dict[str, float] = {}
+        # By node, oldest heartbeat first: each event moves its node to the end.
+        self._last_heartbeat: dict[str, float] = {}
+        self._disconnected: dict[str, float] = {}
         self._paused: set[str] = set()
         self._awaited: dict[str, float] = {}
 
@@ -53,24 +53,24 @@ class SessionTable:
         return self._ids.get(node_id) == session_id
 
     def register(self, node_id: str, session_id: str, now_s: float) -> None:
-        """Begin a node's session; its earlier one ends."""
+        """Start a node's session, replacing any earlier one."""
         self.remove(node_id)
         self._ids[node_id] = session_id
-        self._heard[node_id] = now_s
+        self._last_heartbeat[node_id] = now_s
 
     def heartbeat(self, node_id: str, session_id: str, now_s: float) -> bool:
         """Record a heartbeat; False when this is not the node's session."""
         if not self.is_current(node_id, session_id):
             return False
-        self._lost.pop(node_id, None)
-        del self._heard[node_id]
-        self._heard[node_id] = now_s
+        self._disconnected.pop(node_id, None)
+        del self._last_heartbeat[node_id]
+        self._last_heartbeat[node_id] = now_s
         return True
 
     def mark_disconnected(self, node_id: str, session_id: str, now_s: float) -> None:
         """Record a broken connection; ignored when the node has another session."""
         if self.is_current(node_id, session_id) and node_id not in self._paused:
-            self._lost.setdefault(node_id, now_s)
+            self._disconnected.setdefault(node_id, now_s)
 
     def pause(self, node_id: str, session_id: str, now_s: float) -> bool:
         """Record that a node's agent stops and will return; False when this is not its session."""
@@ -80,13 +80,16 @@ class SessionTable:
         return True
 
     def mark_host_alive(self, node_id: str, session_id: str) -> None:
-        """Record that a node's machine answers, though the session's connection broke."""
-        if self.is_current(node_id, session_id) and self._lost.pop(node_id, None) is not None:
+        """Record that a node's host responds, although the session's connection broke."""
+        if (
+            self.is_current(node_id, session_id)
+            and self._disconnected.pop(node_id, None) is not None
+        ):
             self._paused.add(node_id)
 
     def remove(self, node_id: str) -> bool:
         """Delete a node's session; return whether it had one."""
-        for times in (self._heard, self._lost, self._awaited):
+        for times in (self._last_heartbeat, self._disconnected, self._awaited):
             times.pop(node_id, None)
         self._paused.discard(node_id)
         return self._ids.pop(node_id, None) is not None
@@ -103,82 +106,82 @@ class SessionTable:
         """Mark awaited nodes as probably dead; clear the mark on all others."""
         for node_id in self._awaited:
             if node_id in node_ids and node_id not in self._paused:
-                self._lost.setdefault(node_id, now_s)
+                self._disconnected.setdefault(node_id, now_s)
             else:
-                self._lost.pop(node_id, None)
+                self._disconnected.pop(node_id, None)
 
     def change_period(self, period_s: float) -> None:
         """Change the period; agents learn it with the next heartbeat, still due by the old one."""
         if (longer_s := self.period_s - period_s) > 0:
-            for node_id in self._heard:
-                self._heard[node_id] += longer_s
+            for node_id in self._last_heartbeat:
+                self._last_heartbeat[node_id] += longer_s
         self.period_s = period_s
 
     def extend_deadlines(self, seconds: float) -> None:
         """Extend all deadlines: this manager was stopped and could receive no heartbeats."""
-        for times in (self._heard, self._lost, self._awaited):
+        for times in (self._last_heartbeat, self._disconnected, self._awaited):
             for node_id in times:
                 times[node_id] += seconds
 
     def expire(self, now_s: float) -> list[str]:
         """Delete the sessions whose deadline has passed, and return their nodes."""
-        self._spare_many_lost(now_s)
-        self._spare_many_unheard(now_s)
-        over = [
-            *_before(self._heard, now_s - self._limit_s),
-            *_before(self._awaited, now_s - self._limit_s),
-            *_before(self._lost, now_s - self.lost_grace_s),
+        self._extend_on_mass_disconnect(now_s)
+        self._extend_on_mass_timeout(now_s)
+        expired = [
+            *_nodes_before(self._last_heartbeat, now_s - self._timeout_s),
+            *_nodes_before(self._awaited, now_s - self._timeout_s),
+            *_nodes_before(self._disconnected, now_s - self.lost_grace_s),
         ]
-        for node_id in over:
+        for node_id in expired:
             self.remove(node_id)
-        return list(dict.fromkeys(over))
+        return list(dict.fromkeys(expired))
 
     def next_expiry_s(self) -> float | None:
         """Return the earliest time at which a session may expire; None without sessions."""
         limits = (
-            (self._heard, self._limit_s),
-            (self._awaited, self._limit_s),
-            (self._lost, self.lost_grace_s),
+            (self._last_heartbeat, self._timeout_s),
+            (self._awaited, self._timeout_s),
+            (self._disconnected, self.lost_grace_s),
         )
         return min(
             (next(iter(times.values())) + limit_s for times, limit_s in limits if times),
             default=None,
         )
 
-    def _spare_many_lost(self, now_s: float) -> None:
+    def _extend_on_mass_disconnect(self, now_s: float) -> None:
         """Restart the grace time of broken connections while too many are broken."""
-        lost = [node_id for node_id in self._lost if node_id in self._ids]
-        if self._are_many(lost):
+        lost = [node_id for node_id in self._disconnected if node_id in self._ids]
+        if self._is_mass_failure(lost):
             for node_id in lost:
-                del self._lost[node_id]
-                self._lost[node_id] = now_s
+                del self._disconnected[node_id]
+                self._disconnected[node_id] = now_s
 
-    def _spare_many_unheard(self, now_s: float) -> None:
-        """Restart the time of nodes with open connections where too many heartbeats are overdue."""
-        overdue = _before(self._heard, now_s - self.period_s * OVERDUE)
+    def _extend_on_mass_timeout(self, now_s: float) -> None:
+        """Reset the deadlines of connected nodes while too many of their heartbeats are overdue."""
+        overdue = _nodes_before(self._last_heartbeat, now_s - self.period_s * OVERDUE_PERIODS)
         connected = [
             node_id
             for node_id in overdue
-            if node_id not in self._lost and node_id not in self._paused
+            if node_id not in self._disconnected and node_id not in self._paused
         ]
-        if self._are_many(connected):
+        if self._is_mass_failure(connected):
             for node_id in connected:
-                del self._heard[node_id]
-                self._heard[node_id] = now_s
+                del self._last_heartbeat[node_id]
+                self._last_heartbeat[node_id] = now_s
 
-    def _are_many(self, node_ids: Sequence[str]) -> bool:
-        return len(node_ids) > max(MANY, len(self._ids) * MANY_SHARE)
+    def _is_mass_failure(self, node_ids: Sequence[str]) -> bool:
+        return len(node_ids) > max(MASS_FAILURE_COUNT, len(self._ids) * MASS_FAILURE_SHARE)
 
     @property
-    def _limit_s(self) -> float:
+    def _timeout_s(self) -> float:
         return self.period_s * MAX_MISSED_HEARTBEATS
 
 
-def _before(times: Mapping[str, float], limit_s: float) -> list[str]:
+def _nodes_before(times: Mapping[str, float], limit_s: float) -> list[str]:
     """Return the nodes whose time is at or before the limit; `times` is sorted, oldest first."""
-    found = []
+    node_ids = []
     for node_id, since_s in times.items():
         if since_s > limit_s:
             break
-        found.append(node_id)
-    return found
+        node_ids.append(node_id)
+    return node_ids

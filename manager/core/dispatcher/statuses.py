@@ -1,4 +1,4 @@
-"""Reports of agents on tasks: refuse nonsense, skip repeats, and update the task."""
+"""Task status reports from agents: reject invalid ones, skip duplicates, and update the task."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class ForeignTask(Forbidden):
 
 
 def check_report(task_id: str, status: TaskStatus) -> None:
-    """Refuse a state that agents never report. Errors: NotSeen."""
+    """Reject a state that agents never report. Errors: NotSeen."""
     if status.State not in _OBSERVED:
         raise NotSeen(task_id, status.State)
 
@@ -60,6 +60,6 @@ def apply_report(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> T
         return task
     if status.State > TaskState.RUNNING and status.State is before.State:
         return task
-    moment_ns = min(from_api_time(status.Timestamp) or now_ns, now_ns)
-    moment_ns = max(moment_ns, from_api_time(before.Timestamp))
-    return apply_status(task, replace(status, Timestamp=to_api_time(moment_ns)), now_ns)
+    timestamp_ns = min(from_api_time(status.Timestamp) or now_ns, now_ns)
+    timestamp_ns = max(timestamp_ns, from_api_time(before.Timestamp))
+    return apply_status(task, replace(status, Timestamp=to_api_time(timestamp_ns)), now_ns)

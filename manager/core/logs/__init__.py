@@ -1,1 +1,1 @@
-"""Choose the tasks whose logs a reader gets, and the nodes that have them."""
+"""Select the tasks whose logs a client receives, and the nodes that have them."""

@@ -19,8 +19,8 @@ class LogSelector(Struct, frozen=True):
 
     def has(self, task: Task) -> bool:
         """Return whether the selection includes a task that some node may have."""
-        is_wanted = task.service_id in self.service_ids or task.id in self.task_ids
-        return is_wanted and bool(task.node_id) and task.status.State >= TaskState.ASSIGNED
+        is_selected = task.service_id in self.service_ids or task.id in self.task_ids
+        return is_selected and bool(task.node_id) and task.status.State >= TaskState.ASSIGNED
 
     def tasks(self, view: View) -> Iterable[Task]:
         """Return the selected tasks, including ended ones that are still stored."""

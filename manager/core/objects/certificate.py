@@ -1,4 +1,4 @@
-"""Certificates of host names from an ACME authority, and the cluster's account key."""
+"""TLS certificates from an ACME CA, and the cluster's ACME account key."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ class AcmeAccount(StoredObject, frozen=True, kw_only=True):
 
 
 class IssuedCertificate(Struct, frozen=True, kw_only=True):
-    """A chain and its key in one PEM text, from the authority at `directory`.
+    """A chain and its key in PEM, from the CA at `directory`.
 
-    renew_ns: when to order the next one. advice_ns: when to ask the authority about that time.
+    renew_ns: when to order the next one. advice_ns: when to fetch renewal information (ARI).
     """
 
     pem: bytes
@@ -46,7 +46,7 @@ class IssuedCertificate(Struct, frozen=True, kw_only=True):
 
 
 class PendingOrder(Struct, frozen=True, kw_only=True):
-    """An order at the authority, and the private key for its certificate in PEM."""
+    """An order at the CA, and the private key for its certificate in PEM."""
 
     url: str
     directory: str
@@ -61,8 +61,8 @@ class OrderFailure(Struct, frozen=True, kw_only=True):
     """The last of `count` failed attempts in a row.
 
     settings:       a digest of the ACME settings of that attempt.
-    is_refusal:     the authority refused; otherwise it gave no usable answer.
-    retry_after_ns: the authority wants no attempt before this time.
+    is_refusal:     the CA rejected the order; otherwise it sent no usable response.
+    retry_after_ns: the CA's Retry-After: no attempt before this time.
     """
 
     reason: str

@@ -11,7 +11,7 @@ CLUSTER_NAME = "default"
 
 
 class RootRotation(Struct, frozen=True, kw_only=True):
-    """The next root of trust, in PEM. The key is "" with an external authority."""
+    """The next root of trust, in PEM. The key is "" with an external CA."""
 
     certificate: str
     key: str = ""
@@ -24,9 +24,9 @@ class RootRotation(Struct, frozen=True, kw_only=True):
 class RootCA(Struct, frozen=True, kw_only=True):
     """The root of trust in PEM, and the join tokens.
 
-    The key is "" with an external authority. `digest` is the certificate's, as in tokens.
+    The key is "" with an external CA. `digest` is the certificate's, as in tokens.
     `rotation` is set while nodes move to a new root; `last_forced` is the last ForceRotate value of
-    the spec that was carried out.
+    the spec that was applied.
     """
 
     certificate: str = ""
@@ -73,7 +73,7 @@ class Cluster(StoredObject, frozen=True, kw_only=True):
     """The cluster.
 
     `removed_nodes` maps removed nodes to the time when their certificates expire (ns). `unlock_key`
-    is what managers need after a restart while the spec's AutoLockManagers is set.
+    unlocks a manager after a restart while the spec's AutoLockManagers is set.
     """
 
     spec: SwarmSpec = field(default_factory=SwarmSpec)

@@ -1,4 +1,4 @@
-"""Configs: files for services, without secrets."""
+"""Configs: non-sensitive files for services."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ from manager.core.objects.meta import StoredObject
 
 
 class Network(StoredObject, frozen=True, kw_only=True):
-    """A network: the user's spec, and what the allocator assigned (driver state, address pools).
+    """A network: the user's spec, and the allocator's results (driver state, address pools).
 
     is_removed: the network is deleted once its last task has ended.
     """

@@ -39,10 +39,10 @@ class ManagerMember(Struct, frozen=True, gc=False, kw_only=True):
 
 
 class Node(StoredObject, frozen=True, kw_only=True):
-    """A node. `spec.Role` is the wanted role; `role` is the actual one, and follows it.
+    """A node. `spec.Role` is the desired role; `role` is the actual one, and follows it.
 
     `manager` is set while the node is a raft member. Leader and reachability change too often to be
-    stored: ask the consensus. `networks` are the node's own attachments, such as the ingress
+    stored: query Raft for them. `networks` are the node's own attachments, such as the ingress
     network; `gateway_networks` are those of its HTTP gateway.
     """
 

@@ -18,11 +18,11 @@ class RolloutState(StrEnum):
     STARTING = "starting"
     """The step's tasks are starting; traffic is unchanged."""
     HOLDING = "holding"
-    """The step's share is in effect, and is watched for the step's duration."""
+    """The step's share is in effect, and is monitored for the step's duration."""
     PAUSED = "paused"
     """The rollout waits for a user's decision."""
     BAKING = "baking"
-    """All traffic goes to the new tasks; the old ones stay for a quick way back."""
+    """All traffic goes to the new tasks; the old ones stay for a quick rollback."""
     COMPLETED = "completed"
     ABORTED = "aborted"
 
@@ -49,7 +49,7 @@ class Check(Struct, frozen=True, gc=False):
 
 
 class ConnectionLimit(Struct, frozen=True, gc=False):
-    """The percentage of connections to new tasks that may fail, judged from `least` connections on.
+    """The percentage of connections to new tasks that may fail, given `least` or more of them.
 
     is_required: a user set the limit, so without enough connections a step does not end by itself.
     """

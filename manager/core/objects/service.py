@@ -12,8 +12,8 @@ from manager.core.objects.meta import StoredObject
 class JobRun(Struct, frozen=True, gc=False, kw_only=True):
     """The current run of a job; tasks of earlier runs no longer count.
 
-    is_waiting: the job has a timetable, and its first run is still to come. considered_ns: the time
-    up to which the timetable was evaluated.
+    is_waiting: the job has a cron schedule, and has not run yet. considered_ns: the time
+    up to which the schedule was evaluated.
     """
 
     iteration: int = 0

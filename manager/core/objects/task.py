@@ -38,9 +38,9 @@ class Task(StoredObject, frozen=True, kw_only=True):
 
     `spec` is the service's TaskTemplate and `spec_version` its version when the task was created.
     `slot` counts from 1; tasks of global services have 0, since the node is their slot.
-    `desired_state` is what the managers want, `status` what the agent reported. `service_name` and
-    `service_labels` are copies that outlive the service. `service_id` is "" for a plain container
-    on a network of the cluster.
+    `desired_state` is set by the managers, `status` is reported by the agent. `service_name` and
+    `service_labels` are copies that outlive the service. `service_id` is "" for a standalone
+    container on a cluster network.
     `start_ns`: after a restart delay, the earliest time to leave READY. `attempt` counts the
     restarts in the slot with this spec, from 0. `restart_times_ns` are the latest of them, for
     policies with a window. `quick_ends` counts directly preceding tasks that ended soon after their

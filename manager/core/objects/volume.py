@@ -1,4 +1,4 @@
-"""Volumes of the cluster, made by storage plugins."""
+"""Cluster volumes, created by storage plugins."""
 
 from __future__ import annotations
 

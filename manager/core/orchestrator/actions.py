@@ -1,4 +1,4 @@
-"""Changes that an orchestrator plans; its loop carries them out in one transaction."""
+"""Changes that an orchestrator plans; its loop applies them in one transaction."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class RejectTask(Struct, frozen=True):
 
 
 class ExplainTask(Struct, frozen=True):
-    """Write into a task's status what it waits for."""
+    """Record in a task's status why the task is waiting."""
 
     task_id: str
     reason: str
@@ -75,7 +75,7 @@ Action = (
 
 
 class ReconcilePlan(Struct, frozen=True):
-    """The actions that are due, and when to check again without any change; 0 for never."""
+    """The actions that are due, and when to reconcile again if nothing changes; 0 for never."""
 
     actions: list[Action]
     wake_ns: int = 0

@@ -1,4 +1,4 @@
-"""Carry out the orchestrators' actions, after checking each again in the transaction."""
+"""Apply the orchestrators' actions, after checking each again in the transaction."""
 
 from __future__ import annotations
 
@@ -30,25 +30,25 @@ ROLLBACK_AUTHOR = "failed update"
 
 
 def apply_action(tx: Transaction, action: Action) -> None:
-    """Carry out a planned action, if it is still valid.
+    """Apply a planned action, if it is still valid.
 
-    A desired state never falls; deleted tasks stay deleted; ended tasks are not rejected.
+    A desired state never moves backwards; deleted tasks stay deleted; ended tasks are not rejected.
     """
     match action:
         case CreateTask(new):
-            _create(tx, new)
+            _create_task(tx, new)
         case SetDesired(task_id, state):
-            found = tx.tasks.get(task_id)
-            if found is not None and found.desired_state < state:
-                tx.tasks.update(replace(found, desired_state=state))
+            task = tx.tasks.get(task_id)
+            if task is not None and task.desired_state < state:
+                tx.tasks.update(replace(task, desired_state=state))
         case RejectTask(task_id, reason):
-            found = tx.tasks.get(task_id)
-            if found is not None and found.status.State <= TaskState.RUNNING:
-                tx.tasks.update(_rejected(found, reason, tx.now_ns))
+            task = tx.tasks.get(task_id)
+            if task is not None and task.status.State <= TaskState.RUNNING:
+                tx.tasks.update(_reject(task, reason, tx.now_ns))
         case ExplainTask(task_id, reason):
-            found = tx.tasks.get(task_id)
-            if found is not None and found.status.State is TaskState.READY:
-                tx.tasks.update(replace(found, status=replace(found.status, Err=reason)))
+            task = tx.tasks.get(task_id)
+            if task is not None and task.status.State is TaskState.READY:
+                tx.tasks.update(replace(task, status=replace(task.status, Err=reason)))
         case DeleteTask(task_id):
             if task_id in tx.tasks:
                 tx.tasks.remove(task_id)
@@ -56,8 +56,8 @@ def apply_action(tx: Transaction, action: Action) -> None:
             _change_service(tx, action)
 
 
-def _create(tx: Transaction, task: Task) -> None:
-    """Create a task. If the allocator has nothing to assign to it, it is pending at once."""
+def _create_task(tx: Transaction, task: Task) -> None:
+    """Create a task. If the allocator has nothing to assign to it, it is pending immediately."""
     service = tx.services.get(task.service_id)
     if service is not None:
         tx.tasks.create(allocate_task(task, service))
@@ -74,7 +74,9 @@ def _change_service(tx: Transaction, action: DeleteService | SetUpdateStatus | R
         case SetUpdateStatus(_, status):
             tx.services.update(replace(service, update_status=status))
         case RollBack(_, status):
-            assert service.previous_spec is not None, "what was planned for this spec still holds"
+            assert service.previous_spec is not None, (
+                "a rollback is planned only with a previous spec"
+            )
             after = replace(
                 service,
                 spec=service.previous_spec,
@@ -88,7 +90,7 @@ def _change_service(tx: Transaction, action: DeleteService | SetUpdateStatus | R
             assert_never(action)
 
 
-def _rejected(task: Task, reason: str, now_ns: int) -> Task:
+def _reject(task: Task, reason: str, now_ns: int) -> Task:
     status = TaskStatus(
         Timestamp=to_api_time(now_ns),
         State=TaskState.REJECTED,

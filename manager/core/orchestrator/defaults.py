@@ -1,4 +1,4 @@
-"""Defaults of a service's spec.
+"""Restart and update policies of a service, with defaults filled in.
 
 Source: docker service create, the defaults of its flags; `?insertDefaults=true`.
 """

@@ -14,7 +14,7 @@ from manager.core.objects.task import Task
 from manager.core.orchestrator.new_task import NO_ENDPOINT
 from manager.core.scheduler.constraint import is_met, parse_constraints
 
-_ANYWHERE = Placement()
+_NO_PLACEMENT = Placement()
 
 
 def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
@@ -32,8 +32,8 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
     before, after = task.spec, service.spec.TaskTemplate
     if before is after or before == after:
         return False
-    constraints = (after.Placement or _ANYWHERE).Constraints
-    if node is None or _elsewhere(before) != _elsewhere(after):
+    constraints = (after.Placement or _NO_PLACEMENT).Constraints
+    if node is None or _without_placement(before) != _without_placement(after):
         return True
     return not is_met(parse_constraints(constraints), node)
 
@@ -54,25 +54,28 @@ def is_on_new_side(
 
 def has_older_versions(service: Service, task: Task) -> bool:
     """Return whether a task differs from a spec in versions of secrets and configs alone."""
-    wanted = service.spec.TaskTemplate
+    template = service.spec.TaskTemplate
     return (
-        content_ids(task.spec) != content_ids(wanted)
+        content_ids(task.spec) != content_ids(template)
         and task.endpoint.Spec == (service.spec.EndpointSpec or NO_ENDPOINT)
-        and without_versions(task.spec) == without_versions(wanted)
+        and without_versions(task.spec) == without_versions(template)
     )
 
 
 def has_distinct_sides(new: ServiceSpec, stable: ServiceSpec) -> bool:
-    """Return whether a rollout's sides can be told apart without versions of secrets and configs.
+    """Return whether a rollout's sides differ in more than versions of secrets and configs.
 
     Placement does not count: a task can meet the constraints of both sides.
     """
     if (new.EndpointSpec or NO_ENDPOINT) != (stable.EndpointSpec or NO_ENDPOINT):
         return True
-    one, other = without_versions(new.TaskTemplate), without_versions(stable.TaskTemplate)
-    return _elsewhere(one) != _elsewhere(other)
+    new_spec, stable_spec = (
+        without_versions(new.TaskTemplate),
+        without_versions(stable.TaskTemplate),
+    )
+    return _without_placement(new_spec) != _without_placement(stable_spec)
 
 
-def _elsewhere(spec: TaskSpec) -> TaskSpec:
+def _without_placement(spec: TaskSpec) -> TaskSpec:
     """Return a spec without its placement."""
     return replace(spec, Placement=None)

@@ -35,19 +35,19 @@ def slot_order(key: SlotKey) -> tuple[int, str]:
 class ServiceDraft:
     """A service's planned tasks by slot, and the actions that lead there.
 
-    `last_state` is the state that tasks should reach: RUNNING, or COMPLETE for jobs.
+    `target_state` is the state that tasks should reach: RUNNING, or COMPLETE for jobs.
     """
 
     def __init__(self, view: ServiceView, now_ns: int, new_id: NewId) -> None:
         self.view = view
         self.now_ns = now_ns
-        self.last_state = TaskState.RUNNING if view.service.job is None else TaskState.COMPLETE
-        self._last_rank = self.last_state.rank
+        self.target_state = TaskState.RUNNING if view.service.job is None else TaskState.COMPLETE
+        self._target_rank = self.target_state.rank
         self._new_id = new_id
         self._before = {task.id: task for task in view.tasks}
         self._tasks = dict(self._before)
-        self._others: list[Action] = []
-        self._wakes: list[int] = []
+        self._other_actions: list[Action] = []
+        self._wake_times_ns: list[int] = []
         self._slots: dict[SlotKey, list[Task]] | None = None
 
     @property
@@ -67,7 +67,7 @@ class ServiceDraft:
 
     def is_runnable(self, task: Task) -> bool:
         """Return whether a task should run, now or later."""
-        return task.desired_state.rank <= self._last_rank
+        return task.desired_state.rank <= self._target_rank
 
     def may_run(self, task: Task) -> bool:
         """Return whether a task that should stop may still be running, according to its node."""
@@ -77,7 +77,7 @@ class ServiceDraft:
             and task.node_id in self.nodes
         )
 
-    def is_in_the_way(self, old: Task, new: Task) -> bool:
+    def is_blocking(self, old: Task, new: Task) -> bool:
         """Return whether a slot's old task may still run, so that the new one must wait.
 
         Tasks on a node that is down may continue to run, and can be stopped only when the node is
@@ -88,19 +88,19 @@ class ServiceDraft:
             return False
         return is_up(self.nodes.get(old.node_id)) or new.node_id in ("", old.node_id)
 
-    def first_state(self, slot: Iterable[Task]) -> TaskState:
+    def initial_state(self, slot: Iterable[Task]) -> TaskState:
         """Return the first desired state of a new task in a slot: READY if an old task is there."""
-        return TaskState.READY if any(map(self.may_run, slot)) else self.last_state
+        return TaskState.READY if any(map(self.may_run, slot)) else self.target_state
 
     @cached_property
-    def has_place(self) -> bool:
+    def has_suitable_node(self) -> bool:
         """Return whether any available node, even a full one, suits the service's tasks."""
-        return fits_any(new_task(self.view, "", self.now_ns, desired=self.last_state), self.nodes)
+        return fits_any(new_task(self.view, "", self.now_ns, desired=self.target_state), self.nodes)
 
     def slots(self) -> dict[SlotKey, list[Task]]:
         """Return the tasks by slot, the newest of each slot last. Do not change it."""
         if self._slots is None:
-            self._slots = _by_slot(self._tasks.values())
+            self._slots = _group_by_slot(self._tasks.values())
         return self._slots
 
     def source_of(self, task: Task) -> Service:
@@ -117,7 +117,7 @@ class ServiceDraft:
         new = [task for task in tasks if self.source_of(task) is self.service]
         return [[task for task in tasks if task not in new], new]
 
-    def is_rolled_out(self, tasks: list[Task]) -> bool:
+    def has_canary(self, tasks: list[Task]) -> bool:
         """Return whether a slot has a rollout's new task beside the old one."""
         return self.view.stable is not None and any(map(self.is_runnable, self.sides(tasks)[1]))
 
@@ -165,25 +165,27 @@ class ServiceDraft:
         self._slots = None
         self._tasks[task.id] = replace(self._tasks[task.id], desired_state=state)
 
-    def act(self, action: Action) -> None:
+    def add_action(self, action: Action) -> None:
         """Plan any other action."""
-        self._others.append(action)
+        self._other_actions.append(action)
 
-    def wake(self, moment_ns: int) -> None:
-        """Request another check at a later time."""
-        self._wakes.append(moment_ns)
+    def wake(self, time_ns: int) -> None:
+        """Request another reconciliation at a later time."""
+        self._wake_times_ns.append(time_ns)
 
     def plan(self) -> ReconcilePlan:
         """Return the actions: those that stop tasks first, then those that start them."""
         stops: list[Action] = []
-        begins: list[Action] = []
+        starts: list[Action] = []
         for task in self._tasks.values():
             before = self._before.get(task.id)
             if before is None:
-                begins.append(CreateTask(task))
+                starts.append(CreateTask(task))
             elif before.desired_state is not task.desired_state:
                 stops.append(SetDesired(task.id, task.desired_state))
-        return ReconcilePlan([*stops, *begins, *self._others], min(self._wakes, default=0))
+        return ReconcilePlan(
+            [*stops, *starts, *self._other_actions], min(self._wake_times_ns, default=0)
+        )
 
 
 def _with_port_timeout(task: Task, rollout: Rollout) -> Task:
@@ -193,11 +195,11 @@ def _with_port_timeout(task: Task, rollout: Rollout) -> Task:
     return replace(task, service_labels=labels)
 
 
-def _by_slot(tasks: Iterable[Task]) -> dict[SlotKey, list[Task]]:
-    found: dict[SlotKey, list[Task]] = {}
+def _group_by_slot(tasks: Iterable[Task]) -> dict[SlotKey, list[Task]]:
+    slots: dict[SlotKey, list[Task]] = {}
     for task in tasks:
-        found.setdefault(slot_of(task), []).append(task)
-    for slot in found.values():
+        slots.setdefault(slot_of(task), []).append(task)
+    for slot in slots.values():
         if len(slot) > 1:
             slot.sort(key=lambda task: (task.meta.created_ns, task.meta.version_index, task.id))
-    return found
+    return slots

@@ -13,7 +13,7 @@ def stop_duplicates(draft: ServiceDraft) -> None:
     """Stop all but one of a slot's running tasks.
 
     An old task and its successor may overlap, when an update starts the new one first or when a
-    task moves: they are no duplicates.
+    task moves: they are not duplicates.
     """
     for tasks in draft.slots().values():
         runnable = [task for task in tasks if draft.is_runnable(task)]

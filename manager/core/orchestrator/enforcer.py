@@ -1,4 +1,4 @@
-"""Remove tasks from nodes that no longer meet their constraints."""
+"""Constraint enforcer: reject tasks on nodes that no longer meet their constraints."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from manager.core.scheduler.resources import AvailableResources, reservation_of
 
 UNFIT = "assigned node no longer meets constraints"
 UNREADABLE = "assigned node runs an older version of Skep, which cannot read this task"
-_ANYWHERE = Placement()
+_NO_PLACEMENT = Placement()
 
 
 def enforce(
@@ -30,26 +30,26 @@ def enforce(
     """
     if not is_schedulable(node):
         return []
-    free = AvailableResources(node.description.Resources)
+    available = AvailableResources(node.description.Resources)
     rejected = []
     for task in sorted(tasks, key=lambda task: (task.meta.created_ns, task.id)):
-        if not _is_here(task):
+        if not _is_active(task):
             continue
         if version_of(task.spec) > version_read(node.description):
             rejected.append(RejectTask(task.id, UNREADABLE))
             continue
         service = service_of(task.service_id)
         spec = task.spec if service is None else service.spec.TaskTemplate
-        placement = spec.Placement or _ANYWHERE
-        demand = reservation_of(task.spec)
-        if is_met(parse_constraints(placement.Constraints), node) and free.has(demand):
-            free.claim(demand)
+        placement = spec.Placement or _NO_PLACEMENT
+        reservation = reservation_of(task.spec)
+        if is_met(parse_constraints(placement.Constraints), node) and available.has(reservation):
+            available.claim(reservation)
         else:
             rejected.append(RejectTask(task.id, UNFIT))
     return rejected
 
 
-def _is_here(task: Task) -> bool:
+def _is_active(task: Task) -> bool:
     return (
         task.desired_state <= TaskState.COMPLETE
         and TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING

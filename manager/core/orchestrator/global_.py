@@ -16,7 +16,7 @@ def stop_ineligible(draft: ServiceDraft) -> None:
     """Stop tasks on nodes that are down, drained, gone or unsuitable.
 
     A task on a node that is down is kept if possible: it may continue to run there, and the service
-    has no other place for it. In a rollout, each side has its own constraints.
+    has no other node for it. In a rollout, each side has its own constraints.
     """
     for node_id, tasks in draft.slots().items():
         node = draft.nodes.get(str(node_id))
@@ -37,7 +37,7 @@ def add_global_tasks(draft: ServiceDraft) -> None:
         if any(map(draft.is_runnable, tasks)) or (tasks and is_finished(tasks[-1], draft.now_ns)):
             continue
         if is_schedulable(node) and meets_constraints(draft.service, node):
-            draft.create(draft.first_state(tasks), node_id=node.id)
+            draft.create(draft.initial_state(tasks), node_id=node.id)
 
 
 def meets_constraints(service: Service, node: Node) -> bool:

@@ -1,4 +1,4 @@
-"""Jobs: tasks that run to completion, with a total and a number at a time, or one per node.
+"""Jobs: tasks that run to completion, either a total with a concurrency limit, or one per node.
 
 Every change of the spec starts a new run; completed tasks of earlier runs do not count.
 """
@@ -20,22 +20,22 @@ def stop_old_runs(draft: ServiceDraft) -> None:
         if task.job_iteration == draft.service.job.iteration:
             continue
         has_ended = task.status.State > TaskState.RUNNING
-        wanted = TaskState.SHUTDOWN if has_ended else TaskState.REMOVE
-        if task.desired_state < wanted:
-            draft.set_desired(task, wanted)
+        desired = TaskState.SHUTDOWN if has_ended else TaskState.REMOVE
+        if task.desired_state < desired:
+            draft.set_desired(task, desired)
 
 
 def run_replicated(draft: ServiceDraft) -> None:
     """Create as many tasks as may run at a time, until enough have completed."""
     mode = draft.service.spec.Mode.ReplicatedJob
     assert mode is not None
-    at_once = 1 if mode.MaxConcurrent is None else mode.MaxConcurrent
-    total = at_once if mode.TotalCompletions is None else mode.TotalCompletions
-    taken = {task.slot for task in _current(draft)}
-    going = sum(_is_going(draft, task) for task in _current(draft))
+    max_concurrent = 1 if mode.MaxConcurrent is None else mode.MaxConcurrent
+    total = max_concurrent if mode.TotalCompletions is None else mode.TotalCompletions
+    taken = {task.slot for task in _tasks_of_current_run(draft)}
+    active = sum(_is_active(draft, task) for task in _tasks_of_current_run(draft))
     free = (slot for slot in range(1, total + 1) if slot not in taken)
-    for slot, _ in zip(free, range(at_once - going), strict=False):
-        draft.create(draft.last_state, slot=slot)
+    for slot, _ in zip(free, range(max_concurrent - active), strict=False):
+        draft.create(draft.target_state, slot=slot)
 
 
 def run_global(draft: ServiceDraft) -> None:
@@ -50,13 +50,13 @@ def run_global(draft: ServiceDraft) -> None:
         if any(draft.is_runnable(task) or is_finished(task, draft.now_ns) for task in tasks):
             continue
         if is_schedulable(node) and meets_constraints(draft.service, node):
-            draft.create(draft.first_state(tasks), node_id=node.id)
+            draft.create(draft.initial_state(tasks), node_id=node.id)
 
 
-def _current(draft: ServiceDraft) -> list[Task]:
+def _tasks_of_current_run(draft: ServiceDraft) -> list[Task]:
     assert draft.service.job is not None
     return [task for task in draft.tasks if task.job_iteration == draft.service.job.iteration]
 
 
-def _is_going(draft: ServiceDraft, task: Task) -> bool:
+def _is_active(draft: ServiceDraft, task: Task) -> bool:
     return draft.is_runnable(task) and task.status.State <= TaskState.RUNNING

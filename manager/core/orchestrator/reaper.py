@@ -1,4 +1,4 @@
-"""Delete removed tasks, and ended ones beyond the history limit."""
+"""Task reaper: delete removed tasks, and ended ones beyond the history limit."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from manager.core.orchestrator.defaults import restart_policy
 from manager.core.orchestrator.draft import slot_of
 from manager.core.orchestrator.view import ServiceView
 
-_MOST_ATTEMPTS = 100
+_MAX_RETAINED_ATTEMPTS = 100
 """Limits history, since each task in it has a container on its node."""
 
 _UPDATING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
@@ -22,48 +22,52 @@ def reap(view: ServiceView) -> list[DeleteTask]:
 
     Never deletes a task that may still run, or a slot's last task: that one shows that the slot was
     filled, and after how many attempts. During an update, the tasks that it created stay, since
-    their fate decides its outcome.
+    their states decide its outcome.
     """
-    found = []
+    deletions = []
     slots: dict[int | str, list[Task]] = {}
     for task in view.tasks:
         is_removed = task.desired_state >= TaskState.REMOVE
-        if _is_over(task) and (is_removed or task.status.State is TaskState.ORPHANED):
-            found.append(DeleteTask(task.id))
+        if _is_reapable(task) and (is_removed or task.status.State is TaskState.ORPHANED):
+            deletions.append(DeleteTask(task.id))
         else:
             slots.setdefault(slot_of(task), []).append(task)
-    limit = _limit(view)
+    limit = _retention_limit(view)
     if limit >= 0:
         for tasks in slots.values():
-            found += map(DeleteTask, _surplus(view, tasks, limit))
-    return found
+            deletions += map(DeleteTask, _surplus_task_ids(view, tasks, limit))
+    return deletions
 
 
-def _limit(view: ServiceView) -> int:
+def _retention_limit(view: ServiceView) -> int:
     """Return how many tasks to keep per slot: all attempts, if the policy counts them."""
     attempts = restart_policy(view.service.spec.TaskTemplate).max_attempts
     if view.history_limit <= 0 or not attempts:
         return view.history_limit
-    return max(view.history_limit, min(attempts + 1, _MOST_ATTEMPTS))
+    return max(view.history_limit, min(attempts + 1, _MAX_RETAINED_ATTEMPTS))
 
 
-def _surplus(view: ServiceView, tasks: list[Task], history_limit: int) -> list[str]:
+def _surplus_task_ids(view: ServiceView, tasks: list[Task], history_limit: int) -> list[str]:
     """Return the tasks beyond a slot's history limit."""
     tasks.sort(key=lambda task: (task.meta.created_ns, task.id))
     *older, last = tasks
-    history = [task.id for task in older if _is_over(task) and not _is_watched(view.service, task)]
-    limit = max(history_limit - _is_over(last), 0)
+    history = [
+        task.id
+        for task in older
+        if _is_reapable(task) and not _is_monitored_by_update(view.service, task)
+    ]
+    limit = max(history_limit - _is_reapable(last), 0)
     return history[: max(len(history) - limit, 0)]
 
 
-def _is_over(task: Task) -> bool:
+def _is_reapable(task: Task) -> bool:
     """Return whether neither an agent nor another task depends on a task any more."""
-    is_wanted = task.desired_state <= TaskState.COMPLETE
+    is_runnable = task.desired_state <= TaskState.COMPLETE
     is_known_to_agent = TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
-    return not is_wanted and not is_known_to_agent
+    return not is_runnable and not is_known_to_agent
 
 
-def _is_watched(service: Service, task: Task) -> bool:
+def _is_monitored_by_update(service: Service, task: Task) -> bool:
     status = service.update_status
     is_updating = status is not None and status.State in _UPDATING
     return is_updating and task.attempt == 0 and task.spec_version == service.spec_version

@@ -1,4 +1,4 @@
-"""Move tasks from full nodes to empty ones, for services with `skep.rebalance=auto`.
+"""Move tasks from busy nodes to idle ones, for services with `skep.rebalance=auto`.
 
 The label may be the service's or the cluster's. One task at a time is created again on the least
 loaded node, beside the old one in its slot; once the new task runs and is healthy, the old one
@@ -24,39 +24,39 @@ LABEL = "skep.rebalance"
 AUTO = "auto"
 
 STABLE_PERIOD_NS = 10 * SECOND_NS
-"""How long all tasks must have run before a move, and so the least time between moves."""
+"""How long all tasks must have run before a move, and so the minimum time between moves."""
 
 AVOID_NS = 600 * SECOND_NS
 """How long a node is avoided as a target after a task of the service failed there."""
 
-_UNWELL = (TaskState.FAILED, TaskState.REJECTED, TaskState.ORPHANED)
+_FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED, TaskState.ORPHANED)
 
 
 def rebalance(draft: ServiceDraft) -> None:
-    """Finish a move in progress, or start one if all tasks are stable and it evens out the shares.
+    """Finish a move in progress, or start one if all tasks are stable and the load is uneven.
 
     Updates and rollbacks go first: they replace tasks anyway.
     """
     if not draft.view.is_rebalanced:
         return
-    for tasks in _by_slot(draft):
+    for tasks in _runnable_by_slot(draft):
         if len(tasks) > 1:
-            _end(draft, tasks)
-    slots = _by_slot(draft)
-    if all(len(tasks) == 1 for tasks in slots) and _is_calm(draft, [task for (task,) in slots]):
-        _begin(draft, [task for (task,) in slots])
+            _finish_move(draft, tasks)
+    slots = _runnable_by_slot(draft)
+    if all(len(tasks) == 1 for tasks in slots) and _is_stable(draft, [task for (task,) in slots]):
+        _start_move(draft, [task for (task,) in slots])
 
 
-def _by_slot(draft: ServiceDraft) -> list[list[Task]]:
+def _runnable_by_slot(draft: ServiceDraft) -> list[list[Task]]:
     """Return the running tasks of each slot, the oldest first."""
     slots = (
-        sorted(filter(draft.is_runnable, each), key=creation_order)
-        for each in draft.slots().values()
+        sorted(filter(draft.is_runnable, slot), key=creation_order)
+        for slot in draft.slots().values()
     )
     return [tasks for tasks in slots if tasks]
 
 
-def _end(draft: ServiceDraft, tasks: list[Task]) -> None:
+def _finish_move(draft: ServiceDraft, tasks: list[Task]) -> None:
     """Stop the old task once the new one runs."""
     if is_move_in_progress(draft, tasks):
         old, new = tasks
@@ -66,7 +66,7 @@ def _end(draft: ServiceDraft, tasks: list[Task]) -> None:
             draft.wake(new.meta.created_ns + MOVE_TIMEOUT_NS)
 
 
-def _is_calm(draft: ServiceDraft, tasks: list[Task]) -> bool:
+def _is_stable(draft: ServiceDraft, tasks: list[Task]) -> bool:
     if not tasks:
         return False
     nodes = draft.nodes
@@ -75,15 +75,15 @@ def _is_calm(draft: ServiceDraft, tasks: list[Task]) -> bool:
     if any(is_dirty(draft.service, task, nodes.get(task.node_id)) for task in tasks):
         return False
     last_start_ns = max(task.running_ns for task in tasks)
-    last_try_ns = max(task.meta.created_ns for task in draft.tasks)
-    calm_ns = max(last_start_ns, last_try_ns) + STABLE_PERIOD_NS
-    if draft.now_ns < calm_ns:
-        draft.wake(calm_ns)
+    last_created_ns = max(task.meta.created_ns for task in draft.tasks)
+    stable_ns = max(last_start_ns, last_created_ns) + STABLE_PERIOD_NS
+    if draft.now_ns < stable_ns:
+        draft.wake(stable_ns)
         return False
     return True
 
 
-def _begin(draft: ServiceDraft, tasks: list[Task]) -> None:
+def _start_move(draft: ServiceDraft, tasks: list[Task]) -> None:
     """Move a task from the fullest node to the emptiest one that its preferences treat alike.
 
     A difference of one task counts as even: a move would only reverse it.
@@ -93,28 +93,30 @@ def _begin(draft: ServiceDraft, tasks: list[Task]) -> None:
         for node in draft.nodes.values()
         if is_schedulable(node) and meets_constraints(draft.service, node)
     }
-    held: dict[str, list[Task]] = {}
+    tasks_by_node: dict[str, list[Task]] = {}
     for task in tasks:
-        held.setdefault(task.node_id, []).append(task)
-    avoided = _avoided(draft)
-    targets = sorted(counts.keys() - avoided, key=lambda each: (len(held.get(each, ())), each))
-    sources = sorted(held, key=lambda each: (-len(held[each]), each))
+        tasks_by_node.setdefault(task.node_id, []).append(task)
+    avoided = _avoided_nodes(draft)
+    targets = sorted(
+        counts.keys() - avoided, key=lambda node_id: (len(tasks_by_node.get(node_id, ())), node_id)
+    )
+    sources = sorted(tasks_by_node, key=lambda node_id: (-len(tasks_by_node[node_id]), node_id))
     for source in sources:
         for target in targets:
-            if len(held[source]) - len(held.get(target, ())) < 2:
+            if len(tasks_by_node[source]) - len(tasks_by_node.get(target, ())) < 2:
                 break
-            if _is_alike(draft, source, target):
-                newest = max(held[source], key=creation_order)
+            if _have_same_preferences(draft, source, target):
+                newest = max(tasks_by_node[source], key=creation_order)
                 draft.create(TaskState.RUNNING, slot=newest.slot, node_id=target)
                 return
 
 
-def _avoided(draft: ServiceDraft) -> set[str]:
+def _avoided_nodes(draft: ServiceDraft) -> set[str]:
     since_ns = draft.now_ns - AVOID_NS
     return {
         task.node_id
         for task in draft.tasks
-        if task.status.State in _UNWELL and task.ended_ns > since_ns
+        if task.status.State in _FAILED_STATES and task.ended_ns > since_ns
     } | {
         task.node_id
         for task in draft.tasks
@@ -122,13 +124,13 @@ def _avoided(draft: ServiceDraft) -> set[str]:
     }
 
 
-def _is_alike(draft: ServiceDraft, one: str, other: str) -> bool:
+def _have_same_preferences(draft: ServiceDraft, source: str, target: str) -> bool:
     """Return whether the placement preferences, which take precedence, treat two nodes alike."""
-    over = preferences_of(draft.service.spec.TaskTemplate.Placement)
-    pair = [draft.nodes.get(each) for each in (one, other)]
-    values = {_labels(node, over) for node in pair if node is not None}
+    preferences = preferences_of(draft.service.spec.TaskTemplate.Placement)
+    pair = [draft.nodes.get(node_id) for node_id in (source, target)]
+    values = {_label_values(node, preferences) for node in pair if node is not None}
     return len(values) == 1 and None not in pair
 
 
-def _labels(node: Node, over: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(label_of(node, each) for each in over)
+def _label_values(node: Node, descriptors: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(label_of(node, descriptor) for descriptor in descriptors)

@@ -20,13 +20,13 @@ from manager.core.orchestrator.view import NewId, ServiceView
 def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
     """Return the plan that brings a service in line with its spec; empty if nothing is due.
 
-    Idempotent: after the plan is applied, the result for the same moment is empty, unless the plan
+    Idempotent: after the plan is applied, the result for the same time is empty, unless the plan
     restored a previous spec that needs other tasks.
     """
     draft = ServiceDraft(view, now_ns, new_id)
     mode = view.service.spec.Mode
     if view.service.is_removed:
-        _remove(draft)
+        _remove_service(draft)
         return draft.plan()
     if view.service.job is not None:
         stop_old_runs(draft)
@@ -40,7 +40,7 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
     elif view.aborted_ns:
         restore_global(draft, view.aborted_ns)
     else:
-        _fill(draft)
+        _create_missing(draft)
         _replace_outdated(draft)
     start_waiting(draft)
     return draft.plan()
@@ -58,11 +58,11 @@ def _replace_outdated(draft: ServiceDraft) -> None:
         rotate_waiting_tasks(draft)
 
 
-def _fill(draft: ServiceDraft) -> None:
+def _create_missing(draft: ServiceDraft) -> None:
     """Create the tasks that the service's mode requires."""
     job, mode = draft.service.job, draft.service.spec.Mode
     if job is not None and job.is_waiting:
-        return  # its first run is still to come
+        return  # its first run is not due yet
     if mode.ReplicatedJob is not None:
         run_replicated(draft)
     elif mode.GlobalJob is not None:
@@ -73,9 +73,9 @@ def _fill(draft: ServiceDraft) -> None:
         scale(draft)
 
 
-def _remove(draft: ServiceDraft) -> None:
+def _remove_service(draft: ServiceDraft) -> None:
     """Stop all tasks, then delete the service."""
     if not draft.tasks:
-        draft.act(DeleteService(draft.service.id))
+        draft.add_action(DeleteService(draft.service.id))
     for tasks in draft.slots().values():
         remove_slot(draft, tasks)

@@ -41,7 +41,7 @@ def replace_on_nodes(
 ) -> None:
     """Bring each node to the spec of its source, in order; nodes without a running task first.
 
-    since_ns: the start of the attempt. The fate of older tasks delays nothing.
+    since_ns: the start of the attempt. Failures of older tasks delay nothing.
     """
     nodes = [_read_node(draft, node_id, source, since_ns) for node_id, source in sources.items()]
     busy = sum(_is_busy(draft, node, policy, since_ns) for node in nodes)
@@ -54,7 +54,7 @@ def replace_on_nodes(
         elif node.finished is None and node.outdated:
             waiting.append(node)
         elif node.finished is None:
-            first_state = draft.first_state(draft.slots().get(node.node_id, []))
+            first_state = draft.initial_state(draft.slots().get(node.node_id, []))
             draft.create(first_state, node_id=node.node_id, source=node.source)
             busy += 1
     for node in sorted(waiting, key=_is_serving):
@@ -85,13 +85,13 @@ def _is_serving(node: _NodeTasks) -> bool:
 
 
 def _is_busy(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings, since_ns: int) -> bool:
-    """Return whether a node's replacement is still starting, or rests for the policy's delay."""
+    """Return whether a node's replacement is still starting, or waits out the policy's delay."""
     for task in node.current:
-        is_rolled_out = draft.view.stable is not None and node.source is draft.service
-        if task.attempt or (task.meta.created_ns < since_ns and not is_rolled_out):
+        is_canary = draft.view.stable is not None and node.source is draft.service
+        if task.attempt or (task.meta.created_ns < since_ns and not is_canary):
             continue
         if task.status.State < TaskState.RUNNING:
-            return not _has_no_place(draft, node, task)
+            return not _is_unschedulable(draft, node, task)
         return _is_younger(draft, task, policy.delay_ns)
     return False
 
@@ -99,7 +99,7 @@ def _is_busy(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings, sinc
 def _is_failing(
     draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings, since_ns: int
 ) -> bool:
-    """Return whether a node's recent task has no place, or has failed and not yet recovered."""
+    """Return whether a node's recent task is unschedulable, or has failed and not recovered."""
     if node.finished is not None:
         has_failed = node.finished.status.State is not TaskState.COMPLETE
         return has_failed and node.finished.meta.created_ns >= since_ns
@@ -107,7 +107,7 @@ def _is_failing(
         if task.attempt and task.meta.created_ns >= since_ns:
             is_running = task.status.State is TaskState.RUNNING
             return not is_running or _is_younger(draft, task, policy.monitor_ns)
-        if task.meta.created_ns >= since_ns and _has_no_place(draft, node, task):
+        if task.meta.created_ns >= since_ns and _is_unschedulable(draft, node, task):
             return True
     return False
 
@@ -120,19 +120,22 @@ def _is_younger(draft: ServiceDraft, task: Task, age_ns: int) -> bool:
     return True
 
 
-def _is_refused(task: Task) -> bool:
+def _is_refused_by_scheduler(task: Task) -> bool:
     return task.status.State is TaskState.PENDING and bool(task.status.Err)
 
 
-def _has_no_place(draft: ServiceDraft, node: _NodeTasks, task: Task) -> bool:
-    """Return whether the scheduler refuses a task although no other task is in its way."""
-    is_alone = not node.outdated and not any(map(draft.may_run, draft.slots()[node.node_id]))
-    return is_alone and _is_refused(task)
+def _is_unschedulable(draft: ServiceDraft, node: _NodeTasks, task: Task) -> bool:
+    """Return whether the scheduler refuses a task although no other task blocks it."""
+    is_only_task = not node.outdated and not any(map(draft.may_run, draft.slots()[node.node_id]))
+    return is_only_task and _is_refused_by_scheduler(task)
 
 
 def _finish_swap(draft: ServiceDraft, node: _NodeTasks) -> None:
     """Stop the outdated task once its successor runs, or has no room beside it."""
-    if any(task.status.State is TaskState.RUNNING or _is_refused(task) for task in node.current):
+    if any(
+        task.status.State is TaskState.RUNNING or _is_refused_by_scheduler(task)
+        for task in node.current
+    ):
         for task in node.outdated:
             draft.set_desired(task, TaskState.SHUTDOWN)
     elif node.outdated and any(task.status.State <= TaskState.PENDING for task in node.current):
@@ -141,7 +144,7 @@ def _finish_swap(draft: ServiceDraft, node: _NodeTasks) -> None:
 
 def _replace(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings) -> None:
     if policy.is_start_first and not _has_host_port(node.source):
-        draft.create(draft.last_state, node_id=node.node_id, source=node.source)
+        draft.create(draft.target_state, node_id=node.node_id, source=node.source)
         draft.wake(draft.now_ns + _PLACEMENT_POLL_NS)
         return
     for task in node.outdated:

@@ -22,17 +22,17 @@ def scale(draft: ServiceDraft) -> None:
     slots = draft.slots()
     filled = {key: tasks for key, tasks in slots.items() if is_filled(draft, tasks)}
     missing = replicas - len(filled)
-    fresh = _fill(draft, slots, filled, missing) if missing > 0 else set()
-    surplus = _surplus(draft, filled)[:-missing] if missing < 0 else []
-    dead = [key for key in slots if key not in filled and key not in fresh]
-    for key in (*surplus, *dead):
+    new_slots = _fill_slots(draft, slots, filled, missing) if missing > 0 else set()
+    surplus = _removal_order(draft, filled)[:-missing] if missing < 0 else []
+    unused = [key for key in slots if key not in filled and key not in new_slots]
+    for key in (*surplus, *unused):
         remove_slot(draft, slots[key])
 
 
 def replicas_of(spec: ServiceSpec) -> int:
     """Return a replicated service's number of slots."""
-    wanted = spec.Mode.Replicated
-    return 1 if wanted is None or wanted.Replicas is None else wanted.Replicas
+    replicated = spec.Mode.Replicated
+    return 1 if replicated is None or replicated.Replicas is None else replicated.Replicas
 
 
 def is_filled(draft: ServiceDraft, tasks: list[Task]) -> bool:
@@ -49,7 +49,7 @@ def remove_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
             draft.set_desired(task, TaskState.REMOVE)
 
 
-def _fill(
+def _fill_slots(
     draft: ServiceDraft,
     slots: dict[SlotKey, list[Task]],
     filled: dict[SlotKey, list[Task]],
@@ -58,26 +58,26 @@ def _fill(
     """Create tasks in `missing` free slots; return these slots."""
     free = [*islice((number for number in count(1) if number not in filled), missing)]
     for number in free:
-        draft.create(draft.first_state(slots.get(number, ())), slot=number)
+        draft.create(draft.initial_state(slots.get(number, ())), slot=number)
     return {*free}
 
 
-def _surplus(draft: ServiceDraft, filled: dict[SlotKey, list[Task]]) -> list[SlotKey]:
+def _removal_order(draft: ServiceDraft, filled: dict[SlotKey, list[Task]]) -> list[SlotKey]:
     """Return the slots in the order of removal.
 
-    Slots without a running task go first; then one slot per node in turn, the fullest nodes first.
-    Among equals, the highest slot goes. In a rollout, slots with a new task go last.
+    Slots without a running task come first; then one slot per node in turn, the fullest nodes
+    first. Ties remove the highest slot. In a rollout, slots with a new task come last.
     """
     running: dict[str, list[SlotKey]] = {}
     idle: list[SlotKey] = []
     for key in sorted(filled, key=slot_order):
-        node_id = _runs_on(draft, filled[key])
+        node_id = _running_node_id(draft, filled[key])
         if node_id:
             running.setdefault(node_id, []).append(key)
         else:
             idle.append(key)
     ranked = [
-        (draft.is_rolled_out(filled[key]), -rank, node_id, key)
+        (draft.has_canary(filled[key]), -rank, node_id, key)
         for node_id, keys in running.items()
         for rank, key in enumerate(keys, start=1)
     ]
@@ -85,7 +85,7 @@ def _surplus(draft: ServiceDraft, filled: dict[SlotKey, list[Task]]) -> list[Slo
     return [*reversed(idle), *(key for _, _, _, key in ranked)]
 
 
-def _runs_on(draft: ServiceDraft, tasks: list[Task]) -> str:
+def _running_node_id(draft: ServiceDraft, tasks: list[Task]) -> str:
     for task in tasks:
         is_running = draft.is_runnable(task) and task.status.State is TaskState.RUNNING
         if is_running and is_up(draft.nodes.get(task.node_id)):

@@ -22,9 +22,9 @@ from process.backoff import Backoff
 from process.times import from_api_time
 
 STOP_TIMEOUT_NS = 60 * SECOND_NS
-"""The least time that a replacement waits for an old task that does not stop."""
+"""The minimum time that a replacement waits for an old task that does not stop."""
 
-_STOP_SLACK_NS = 30 * SECOND_NS
+_STOP_MARGIN_NS = 30 * SECOND_NS
 
 MAX_RESTART_HISTORY = 1000
 """Restarts remembered for a policy with a window. A policy that allows more has no limit."""
@@ -33,11 +33,11 @@ QUICK_NS = 10 * SECOND_NS
 """A task that ran for less than this time ended quickly."""
 
 TOLERATED_QUICK_ENDS = 3
-"""Quick ends in a row before restarts slow down."""
+"""Consecutive quick exits after which restarts back off."""
 
-_SLOWLY = Backoff(first_s=0.1, longest_s=5.0)
+_CRASH_BACKOFF = Backoff(first_s=0.1, longest_s=5.0)
 
-_BY_ITSELF = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
+_EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
 def restart_tasks(draft: ServiceDraft) -> None:
@@ -47,11 +47,11 @@ def restart_tasks(draft: ServiceDraft) -> None:
     """
     for tasks in draft.slots().values():
         for side in draft.sides(tasks):
-            _restart_one(draft, side)
+            _restart_slot(draft, side)
 
 
-def _restart_one(draft: ServiceDraft, tasks: list[Task]) -> None:
-    has_other = _moves(draft, tasks)
+def _restart_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
+    has_other = _is_moving(draft, tasks)
     for task in reversed(tasks):
         if not draft.is_runnable(task):
             continue
@@ -63,7 +63,7 @@ def _restart_one(draft: ServiceDraft, tasks: list[Task]) -> None:
             has_other = _replace(draft, task)
 
 
-def _moves(draft: ServiceDraft, tasks: list[Task]) -> bool:
+def _is_moving(draft: ServiceDraft, tasks: list[Task]) -> bool:
     """Return whether a slot's task is moving: it stays until its successor runs."""
     runnable = [task for task in tasks if draft.is_runnable(task)]
     return is_move_in_progress(draft, runnable) and not any(
@@ -74,11 +74,11 @@ def _moves(draft: ServiceDraft, tasks: list[Task]) -> bool:
 def _needs_successor(draft: ServiceDraft, task: Task) -> bool:
     if task.status.State > TaskState.RUNNING:
         is_due = draft.service.job is None or task.status.State is not TaskState.COMPLETE
-        return is_due and not _ended_before_its_time(draft, task)
+        return is_due and not _ended_during_delay(draft, task)
     return _is_displaced(draft, task)
 
 
-def _ended_before_its_time(draft: ServiceDraft, task: Task) -> bool:
+def _ended_during_delay(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task ended during its delay, so that its successor must wait for the rest.
 
     Otherwise, a task that fails to prepare would be replaced in an endless loop.
@@ -103,7 +103,7 @@ def _replace(draft: ServiceDraft, task: Task) -> bool:
     if task.status.State <= TaskState.RUNNING:
         _move(draft, task)
         return True
-    if not may_restart(task, draft.now_ns) or not _has_place(draft, task):
+    if not may_restart(task, draft.now_ns) or not _has_node_for_successor(draft, task):
         return False
     _restart(draft, task)
     return True
@@ -116,23 +116,23 @@ def start_waiting(draft: ServiceDraft) -> None:
             if task.desired_state is not TaskState.READY:
                 continue
             if draft.view.waits_for:
-                _explain(draft, task)
+                _explain_wait(draft, task)
                 continue
-            if _waits(draft, task, tasks):
+            if _must_wait(draft, task, tasks):
                 continue
-            draft.set_desired(task, draft.last_state)
+            draft.set_desired(task, draft.target_state)
 
 
-def _explain(draft: ServiceDraft, task: Task) -> None:
+def _explain_wait(draft: ServiceDraft, task: Task) -> None:
     """Show the missing dependency in `docker service ps`, if nothing else delays the task."""
     reason = f"waits for {draft.view.waits_for}"
     if task.status.State is TaskState.READY and task.status.Err != reason:
-        draft.act(ExplainTask(task.id, reason))
+        draft.add_action(ExplainTask(task.id, reason))
 
 
 def is_finished(task: Task, now_ns: int) -> bool:
     """Return whether a slot's newest task ended by itself, and its policy wants no successor."""
-    return task.status.State in _BY_ITSELF and not may_restart(task, now_ns)
+    return task.status.State in _EXITED_STATES and not may_restart(task, now_ns)
 
 
 def may_restart(task: Task, now_ns: int) -> bool:
@@ -147,13 +147,13 @@ def may_restart(task: Task, now_ns: int) -> bool:
         return False
     if not policy.max_attempts:
         return True
-    return _attempts(task, policy, now_ns) < policy.max_attempts
+    return _count_attempts(task, policy, now_ns) < policy.max_attempts
 
 
-def _attempts(task: Task, policy: RestartSettings, now_ns: int) -> int:
+def _count_attempts(task: Task, policy: RestartSettings, now_ns: int) -> int:
     if not policy.window_ns:
         return task.attempt
-    return sum(each > now_ns - policy.window_ns for each in task.restart_times_ns)
+    return sum(time_ns > now_ns - policy.window_ns for time_ns in task.restart_times_ns)
 
 
 def _is_displaced(draft: ServiceDraft, task: Task) -> bool:
@@ -161,12 +161,12 @@ def _is_displaced(draft: ServiceDraft, task: Task) -> bool:
     if not task.slot or not task.node_id:
         return False
     node = draft.nodes.get(task.node_id)
-    return not may_keep_tasks(node) and not (is_away(node) and _stays(draft, task))
+    return not may_keep_tasks(node) and not (is_away(node) and _stays_on_down_node(draft, task))
 
 
-def _stays(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a task stays assigned to a node that is down, for lack of another place."""
-    return not draft.has_place and may_wait(task, draft.now_ns)
+def _stays_on_down_node(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether a task stays on a node that is down, because no other node suits it."""
+    return not draft.has_suitable_node and may_wait(task, draft.now_ns)
 
 
 def may_wait(task: Task, now_ns: int) -> bool:
@@ -178,8 +178,8 @@ def may_wait(task: Task, now_ns: int) -> bool:
     return task.status.State <= TaskState.RUNNING and may_restart(has_failed, now_ns)
 
 
-def _has_place(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a successor has a place; a global service's task needs its own node."""
+def _has_node_for_successor(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether a successor can get a node; a global service's task needs its own node."""
     node = draft.nodes.get(task.node_id)
     return bool(task.slot) or (node is not None and is_schedulable(node))
 
@@ -202,14 +202,14 @@ def _restart(draft: ServiceDraft, task: Task) -> None:
 
 
 def crash_backoff_ns(quick_ends: int) -> int:
-    """Return the minimum delay after this many quick ends in a row.
+    """Return the minimum delay after this many consecutive quick exits.
 
-    It matters only if users set a delay below the default. Without it, a task that crashes at once
+    It matters only if users set a delay below the default. Without it, a task that crashes on start
     would be replaced as fast as the cluster can.
     """
     if quick_ends <= TOLERATED_QUICK_ENDS:
         return 0
-    return int(_SLOWLY.wait_s(quick_ends - TOLERATED_QUICK_ENDS, chance=0) * SECOND_NS)
+    return int(_CRASH_BACKOFF.wait_s(quick_ends - TOLERATED_QUICK_ENDS, chance=0) * SECOND_NS)
 
 
 def _ended_quickly(task: Task) -> bool:
@@ -217,7 +217,7 @@ def _ended_quickly(task: Task) -> bool:
 
 
 def _move(draft: ServiceDraft, task: Task) -> None:
-    """Replace a task on another node at once; this does not count as an attempt."""
+    """Replace a task on another node immediately; this does not count as an attempt."""
     source = draft.source_of(task)
     is_same = task.spec_version == source.spec_version
     draft.create(
@@ -230,22 +230,22 @@ def _move(draft: ServiceDraft, task: Task) -> None:
     )
 
 
-def _waits(draft: ServiceDraft, task: Task, slot: list[Task]) -> bool:
+def _must_wait(draft: ServiceDraft, task: Task, slot: list[Task]) -> bool:
     if _is_delayed(draft, task):
         return True
-    old = [each for each in slot if draft.is_in_the_way(each, task)]
-    if not old:
+    blockers = [other for other in slot if draft.is_blocking(other, task)]
+    if not blockers:
         return False
-    if not task.node_id or not all(is_up(draft.nodes.get(each.node_id)) for each in old):
-        return True  # it needs a node first, and that node must report the old task's fate
-    patience_ns = max(_patience_ns(each, task) for each in old)
-    if draft.now_ns < patience_ns:
-        draft.wake(patience_ns)
+    if not task.node_id or not all(is_up(draft.nodes.get(other.node_id)) for other in blockers):
+        return True  # it needs a node first, and that node must report the old task's state
+    deadline_ns = max(_stop_deadline_ns(other, task) for other in blockers)
+    if draft.now_ns < deadline_ns:
+        draft.wake(deadline_ns)
         return True
     return False
 
 
-def _patience_ns(old: Task, new: Task) -> int:
+def _stop_deadline_ns(old: Task, new: Task) -> int:
     """Return the time until which a new task waits for an old one to stop.
 
     If both are on one node, the wait starts when the new task reaches the node.
@@ -253,4 +253,4 @@ def _patience_ns(old: Task, new: Task) -> int:
     since_ns = new.meta.created_ns
     if new.node_id == old.node_id:
         since_ns = max(since_ns, from_api_time(new.status.Timestamp))
-    return since_ns + max(STOP_TIMEOUT_NS, stop_grace_ns(old.spec) + _STOP_SLACK_NS)
+    return since_ns + max(STOP_TIMEOUT_NS, stop_grace_ns(old.spec) + _STOP_MARGIN_NS)

@@ -1,4 +1,4 @@
-"""A rollout's new tasks, each beside the old one in its slot."""
+"""Create a rollout's new tasks, each beside the old one in its slot."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ def roll_out(draft: ServiceDraft) -> None:
     assert rollout is not None, "a service that has two sides has a rollout"
     slots = {key: tasks for key, tasks in draft.slots().items() if is_filled(draft, tasks)}
     count = desired_canaries(rollout, replicas_of(draft.service.spec))
-    order = sorted(slots, key=lambda key: (not draft.is_rolled_out(slots[key]), slot_order(key)))
+    order = sorted(slots, key=lambda key: (not draft.has_canary(slots[key]), slot_order(key)))
     for key in order[:count]:
         _, new = draft.sides(slots[key])
-        is_there = any(map(draft.is_runnable, new))
-        if not is_there and not (new and _is_done(draft, new[-1], rollout.watched_ns)):
-            draft.create(draft.last_state, slot=int(key), source=draft.service)
+        is_present = any(map(draft.is_runnable, new))
+        if not is_present and not (new and _is_done(draft, new[-1], rollout.watched_ns)):
+            draft.create(draft.target_state, slot=int(key), source=draft.service)
 
 
 def _is_done(draft: ServiceDraft, task: Task, since_ns: int) -> bool:

@@ -1,4 +1,4 @@
-"""Bring a rotated secret or config to the tasks that the updater does not replace."""
+"""Deliver a rotated secret or config to the tasks that the updater does not replace."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def _rotate_side(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
             waiting.append(outdated[0])
     parallelism = update_policy(draft.service.spec, is_rollback=False).parallelism
     for task in waiting[: max(parallelism - busy, 0)] if parallelism else waiting:
-        draft.create(draft.last_state, slot=task.slot, source=draft.source_of(task))
+        draft.create(draft.target_state, slot=task.slot, source=draft.source_of(task))
 
 
 def _is_outdated(draft: ServiceDraft, task: Task) -> bool:

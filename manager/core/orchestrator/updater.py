@@ -1,6 +1,6 @@
 """Rolling updates: replace outdated tasks, a few slots at a time.
 
-All progress is derived from the tasks. A slot is busy while its new task starts, then rests for the
+All progress is derived from the tasks. A slot is busy while its new task starts, then waits out the
 policy's delay. A task that ends within the monitored time after its start is a failure. So an
 update continues under another leader, and a second update simply has other slots to replace. A
 rollback is an update to the previous spec, with its own policy.
@@ -26,31 +26,31 @@ from process.times import from_api_time, to_api_time
 _PAUSED = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 _RUNNING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 _ROLLED_BACK = "update rolled back"
-_ENDED_BY_ITSELF = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
+_EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
 def update(draft: ServiceDraft) -> None:
     """Start, advance or end a service's update."""
     status = draft.service.update_status
-    slots = _slots(draft)
+    slots = _read_slots(draft)
     _finish_swaps(draft, slots)
-    dirty = [key for key, slot in slots.items() if slot.is_to_replace]
+    dirty = [key for key, slot in slots.items() if slot.needs_replacement]
     # An aborted rollout is shown as `rollback_paused`, but is complete.
     if status is None or status.CompletedAt or status.State not in (*_RUNNING, *_PAUSED):
         if not dirty:
             return
-        status = _begin(draft)
+        status = _start_update(draft)
     if status.State in _PAUSED:
         return
     is_rollback = status.State == UpdateState.ROLLBACK_STARTED
     policy = update_policy(draft.service.spec, is_rollback=is_rollback)
-    progress = _progress(draft, slots, policy, from_api_time(status.StartedAt or ""))
-    if _has_failed(draft, progress, len(dirty), policy, status):
+    progress = _measure_progress(draft, slots, policy, from_api_time(status.StartedAt or ""))
+    if _handle_failures(draft, progress, len(dirty), policy, status):
         return
     if dirty:
-        _replace_some(draft, slots, dirty, progress, policy)
+        _replace_batch(draft, slots, dirty, progress, policy)
     elif not progress.busy:
-        _end(draft, progress, status)
+        _complete_update(draft, progress, status)
 
 
 class _Slot(Struct, frozen=True):
@@ -59,21 +59,21 @@ class _Slot(Struct, frozen=True):
     clean: list[Task]
     dirty: list[Task]
     last: Task
-    is_to_replace: bool
+    needs_replacement: bool
 
 
 class _Progress(Struct, frozen=True):
-    """Busy and resting slots, failures, and the end of the monitored time."""
+    """Counts of busy, delayed and updated slots, the failures, and the end of monitoring."""
 
     busy: int
-    cooling: int
+    delayed: int
     failed: list[Task]
-    touched: int
-    watched_until_ns: int
+    updated: int
+    monitor_until_ns: int
 
 
-def _slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
-    found = {}
+def _read_slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
+    slots = {}
     for key, tasks in draft.slots().items():
         if _is_on_hold(draft, key):
             continue
@@ -82,9 +82,9 @@ def _slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
         clean = [task for task in runnable if task not in dirty]
         last = tasks[-1]
         is_done = not runnable and is_finished(last, draft.now_ns)
-        is_to_replace = bool(dirty and not clean) or (is_done and _is_dirty(draft, last))
-        found[key] = _Slot(clean, dirty, last, is_to_replace)
-    return found
+        needs_replacement = bool(dirty and not clean) or (is_done and _is_dirty(draft, last))
+        slots[key] = _Slot(clean, dirty, last, needs_replacement)
+    return slots
 
 
 def _is_on_hold(draft: ServiceDraft, key: SlotKey) -> bool:
@@ -105,42 +105,42 @@ def _finish_swaps(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> None:
                 draft.set_desired(task, TaskState.SHUTDOWN)
 
 
-def _begin(draft: ServiceDraft) -> UpdateStatus:
+def _start_update(draft: ServiceDraft) -> UpdateStatus:
     status = UpdateStatus(
         State=UpdateState.UPDATING,
         StartedAt=to_api_time(draft.now_ns),
         Message="update in progress",
     )
-    draft.act(SetUpdateStatus(draft.service.id, status))
+    draft.add_action(SetUpdateStatus(draft.service.id, status))
     return status
 
 
-def _progress(
+def _measure_progress(
     draft: ServiceDraft, slots: dict[SlotKey, _Slot], policy: UpdateSettings, started_ns: int
 ) -> _Progress:
-    busy = cooling = touched = 0
-    watched_until_ns = 0
+    busy = delayed = updated = 0
+    monitor_until_ns = 0
     failed = []
     for key, tasks in draft.slots().items():
-        first = _first_of_update(draft, tasks, started_ns)
+        first = _task_created_by_update(draft, tasks, started_ns)
         if first is None or (isinstance(key, str) and is_away(draft.nodes.get(key))):
             continue
-        touched += 1
-        up_ns = _up_ns(first)
+        updated += 1
+        up_ns = _started_ns(first)
         if first.status.State < TaskState.RUNNING:
             busy += 1
             continue
         if up_ns + policy.delay_ns > draft.now_ns:
-            cooling += 1
+            delayed += 1
             draft.wake(up_ns + policy.delay_ns)
         if _failed_early(first, policy):
             failed.append(first)
         elif first.status.State is TaskState.RUNNING:
-            watched_until_ns = max(watched_until_ns, up_ns + policy.monitor_ns)
-    return _Progress(busy, cooling, failed, touched, watched_until_ns)
+            monitor_until_ns = max(monitor_until_ns, up_ns + policy.monitor_ns)
+    return _Progress(busy, delayed, failed, updated, monitor_until_ns)
 
 
-def _first_of_update(draft: ServiceDraft, tasks: list[Task], started_ns: int) -> Task | None:
+def _task_created_by_update(draft: ServiceDraft, tasks: list[Task], started_ns: int) -> Task | None:
     """Return the task that the update created in a slot, not a later restart of it.
 
     If that task ended and was lost, the update waits for its successor.
@@ -157,10 +157,10 @@ def _first_of_update(draft: ServiceDraft, tasks: list[Task], started_ns: int) ->
 
 
 def _has_ended(task: Task) -> bool:
-    return task.status.State in _ENDED_BY_ITSELF
+    return task.status.State in _EXITED_STATES
 
 
-def _up_ns(task: Task) -> int:
+def _started_ns(task: Task) -> int:
     """Return when a task started to run, or ended without running."""
     return task.running_ns or task.ended_ns
 
@@ -171,7 +171,7 @@ def _failed_early(task: Task, policy: UpdateSettings) -> bool:
     return not task.running_ns or task.ended_ns - task.running_ns <= policy.monitor_ns
 
 
-def _has_failed(
+def _handle_failures(
     draft: ServiceDraft,
     progress: _Progress,
     waiting: int,
@@ -179,36 +179,36 @@ def _has_failed(
     status: UpdateStatus,
 ) -> bool:
     """Pause the update or roll it back if too many of its tasks failed; return whether it did."""
-    total = progress.touched + waiting
+    total = progress.updated + waiting
     ratio = len(progress.failed) / total if total else 0.0
     if ratio <= policy.max_failure_ratio or policy.action is FailureAction.CONTINUE:
         return False
-    because = f"due to failure or early termination of task {_named(progress.failed[-1])}"
+    cause = f"due to failure or early termination of task {_describe_task(progress.failed[-1])}"
     service = draft.service
     is_rollback = status.State == UpdateState.ROLLBACK_STARTED
     if is_rollback:
-        state, message = UpdateState.ROLLBACK_PAUSED, f"rollback paused {because}"
+        state, message = UpdateState.ROLLBACK_PAUSED, f"rollback paused {cause}"
     elif policy.action is FailureAction.ROLLBACK and service.previous_spec is not None:
-        back = replace(
+        rollback_status = replace(
             status,
             State=UpdateState.ROLLBACK_STARTED,
             StartedAt=to_api_time(draft.now_ns),
-            Message=f"{_ROLLED_BACK} {because}",
+            Message=f"{_ROLLED_BACK} {cause}",
         )
-        draft.act(RollBack(service.id, back))
+        draft.add_action(RollBack(service.id, rollback_status))
         return True
     else:
-        state, message = UpdateState.PAUSED, f"update paused {because}"
-    draft.act(SetUpdateStatus(service.id, replace(status, State=state, Message=message)))
+        state, message = UpdateState.PAUSED, f"update paused {cause}"
+    draft.add_action(SetUpdateStatus(service.id, replace(status, State=state, Message=message)))
     return True
 
 
-def _named(task: Task) -> str:
+def _describe_task(task: Task) -> str:
     """Return a task's id and, if its node reported one, the reason of its failure."""
     return f"{task.id}: {task.status.Err}" if task.status.Err else task.id
 
 
-def _replace_some(
+def _replace_batch(
     draft: ServiceDraft,
     slots: dict[SlotKey, _Slot],
     dirty: list[SlotKey],
@@ -216,15 +216,15 @@ def _replace_some(
     policy: UpdateSettings,
 ) -> None:
     """Replace as many slots as the policy allows, those without a running task first."""
-    room = policy.parallelism - progress.busy - progress.cooling
-    chosen = sorted(dirty, key=lambda key: (_runs(slots[key]), slot_order(key)))
-    for key in chosen if not policy.parallelism else chosen[: max(room, 0)]:
+    capacity = policy.parallelism - progress.busy - progress.delayed
+    chosen = sorted(dirty, key=lambda key: (_has_running_task(slots[key]), slot_order(key)))
+    for key in chosen if not policy.parallelism else chosen[: max(capacity, 0)]:
         slot = slots[key]
-        is_over = not slot.dirty
-        if policy.is_start_first and not is_over:
-            state = draft.last_state
-        elif is_over:
-            state = draft.first_state(draft.slots()[key])
+        has_no_task = not slot.dirty
+        if policy.is_start_first and not has_no_task:
+            state = draft.target_state
+        elif has_no_task:
+            state = draft.initial_state(draft.slots()[key])
         else:
             state = TaskState.READY
             for task in slot.dirty:
@@ -234,22 +234,22 @@ def _replace_some(
         )
 
 
-def _runs(slot: _Slot) -> bool:
+def _has_running_task(slot: _Slot) -> bool:
     return any(task.status.State is TaskState.RUNNING for task in slot.dirty)
 
 
-def _end(draft: ServiceDraft, progress: _Progress, status: UpdateStatus) -> None:
+def _complete_update(draft: ServiceDraft, progress: _Progress, status: UpdateStatus) -> None:
     """End an update after its last task's monitored time."""
-    if draft.now_ns < progress.watched_until_ns:
-        draft.wake(progress.watched_until_ns)
+    if draft.now_ns < progress.monitor_until_ns:
+        draft.wake(progress.monitor_until_ns)
         return
     is_rollback = status.State == UpdateState.ROLLBACK_STARTED
     # The docker command shows only this message, which must not look like success without a reason.
-    why = f": {status.Message}" if status.Message.startswith(_ROLLED_BACK) else ""
+    reason = f": {status.Message}" if status.Message.startswith(_ROLLED_BACK) else ""
     ended = replace(
         status,
         State=UpdateState.ROLLBACK_COMPLETED if is_rollback else UpdateState.COMPLETED,
         CompletedAt=to_api_time(draft.now_ns),
-        Message=f"rollback completed{why}" if is_rollback else "update completed",
+        Message=f"rollback completed{reason}" if is_rollback else "update completed",
     )
-    draft.act(SetUpdateStatus(draft.service.id, ended))
+    draft.add_action(SetUpdateStatus(draft.service.id, ended))

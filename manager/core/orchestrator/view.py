@@ -21,7 +21,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     """A service, its tasks and nodes, as stored. log_driver is the cluster's default.
 
     history_limit: ended tasks kept per slot; a negative number keeps all. is_rebalanced: running
-    tasks may move for even shares. waits_for: the dependency that must be met before any task
+    tasks may move to balance load. waits_for: the dependency that must be met before any task
     starts. During a rollout, `rollout` is set, and `stable` is the service with its old spec.
     aborted_ns: when a global service's rollout was aborted, if that was its last update.
     """

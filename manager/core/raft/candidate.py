@@ -24,13 +24,13 @@ def campaign(state: RaftState, *, is_transfer: bool = False) -> None:
         return
     if state.config.has_pre_vote and not is_transfer:
         _become_pre_candidate(state)
-        _ask_for_votes(state, MessageKind.PRE_VOTE, state.term + 1, b"")
+        _request_votes(state, MessageKind.PRE_VOTE, state.term + 1, b"")
     else:
-        _campaign(state, TRANSFER if is_transfer else b"")
+        _become_candidate(state, TRANSFER if is_transfer else b"")
 
 
 def handle_vote_request(state: RaftState, message: Message) -> None:
-    """Answer a request for a vote or a pre-vote."""
+    """Respond to a request for a vote or a pre-vote."""
     may_vote = (
         state.vote == message.sender
         or (state.vote == NONE and state.leader == NONE)
@@ -43,7 +43,7 @@ def handle_vote_request(state: RaftState, message: Message) -> None:
             kind=_REPLIES[message.kind],
             to=message.sender,
             sender=state.id,
-            # A pre-vote names the term that it was asked for, which this member has not reached.
+            # A granted pre-vote carries the requested term, which this member has not reached.
             term=message.term if is_granted else state.term,
             reject=not is_granted,
         )
@@ -60,32 +60,32 @@ def step(state: RaftState, message: Message) -> None:
             follower.become_follower(state, message.term, message.sender)
             follower.handle_leader_message(state, message)
         case MessageKind.VOTE_REPLY if state.role is RaftRole.CANDIDATE:
-            _count(state, message)
+            _count_vote(state, message)
         case MessageKind.PRE_VOTE_REPLY if state.role is RaftRole.PRE_CANDIDATE:
-            _count(state, message)
+            _count_vote(state, message)
         case MessageKind.PROPOSE:
             raise ProposalDropped("no leader is known")
         case _:
             return
 
 
-def _campaign(state: RaftState, context: bytes) -> None:
+def _become_candidate(state: RaftState, context: bytes) -> None:
     state.reset(state.term + 1)
     state.vote = state.id
     state.role = RaftRole.CANDIDATE
-    _ask_for_votes(state, MessageKind.VOTE, state.term, context)
+    _request_votes(state, MessageKind.VOTE, state.term, context)
 
 
 def _become_pre_candidate(state: RaftState) -> None:
-    """Ask for pre-votes. Only the role changes; the term and the vote stay."""
-    state.membership.votes.clear()
+    """Enter the pre-vote phase. Only the role changes; the term and the vote stay."""
+    state.tracker.votes.clear()
     state.leader = NONE
     state.role = RaftRole.PRE_CANDIDATE
 
 
-def _ask_for_votes(state: RaftState, kind: MessageKind, term: int, context: bytes) -> None:
+def _request_votes(state: RaftState, kind: MessageKind, term: int, context: bytes) -> None:
     last = state.log.last_id()
-    for id_ in sorted(state.membership.members.all_voters()):
+    for id_ in sorted(state.tracker.members.all_voters()):
         if id_ == state.id:
             # The candidate's own vote counts once it is stored.
             state.send_when_stored(Message(kind=_REPLIES[kind], to=id_, sender=state.id, term=term))
@@ -103,12 +103,12 @@ def _ask_for_votes(state: RaftState, kind: MessageKind, term: int, context: byte
         )
 
 
-def _count(state: RaftState, message: Message) -> None:
-    membership = state.membership
-    membership.record_vote(message.sender, not message.reject)
-    match membership.verdict(membership.votes):
+def _count_vote(state: RaftState, message: Message) -> None:
+    tracker = state.tracker
+    tracker.record_vote(message.sender, not message.reject)
+    match tracker.tally_votes(tracker.votes):
         case VoteResult.WON if state.role is RaftRole.PRE_CANDIDATE:
-            _campaign(state, b"")
+            _become_candidate(state, b"")
         case VoteResult.WON:
             leader.become_leader(state)
             broadcast_append(state)

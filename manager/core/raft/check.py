@@ -1,4 +1,4 @@
-"""Refuse invalid messages and contradictory storage."""
+"""Validate incoming messages, and the stored state at startup."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _PAGE_BYTES = 4 << 20
 
 
 def check_message(state: RaftState, message: Message) -> None:
-    """Refuse a message that no correct member would send. Errors: MessageRefused."""
+    """Reject a message that no correct member would send. Errors: MessageRefused."""
     kind = message.kind
     if message.to != state.id:
         raise MessageRefused(f"a message to {message.to} reached {state.id}")
@@ -46,7 +46,7 @@ def check_message(state: RaftState, message: Message) -> None:
         return
     if not NONE < message.sender < LOCAL_APPLY or kind in _LOCAL:
         raise MessageRefused("a local message came from elsewhere")
-    if kind in _REPLIES and message.sender not in state.membership.peers:
+    if kind in _REPLIES and message.sender not in state.tracker.peers:
         raise MessageRefused(f"a reply came from {message.sender}, which is not a member")
     if (message.term == 0) != (kind in _WITHOUT_TERM):
         raise MessageRefused(f"a message of kind {kind.name} has term {message.term}")
@@ -90,7 +90,7 @@ def check_start(config: MemberConfig, storage: Storage) -> HardState:
 
 
 def _check_terms(storage: Storage, meta: SnapshotMeta, term: int) -> None:
-    """Refuse gaps, falling terms, and entries of terms above the hard state's."""
+    """Reject gaps, falling terms, and entries of terms above the hard state's."""
     index, last = storage.first_index(), storage.last_index()
     before = storage.term(index - 1)
     while index <= last:

@@ -13,10 +13,10 @@ NO_LIMIT = 2**63 - 1
 
 
 class ReadMode(enum.Enum):
-    """How a leader makes sure that it still leads before it answers a read.
+    """How a leader makes sure that it still leads before it serves a read.
 
     SAFE   by a round of heartbeats
-    LEASE  by the clock: a quorum answered within the election timeout. Wrong if clocks run at
+    LEASE  by the clock: a quorum responded within the election timeout. Wrong if clocks run at
            different speeds, or if a follower restarts and votes within the lease
     """
 
@@ -28,12 +28,12 @@ class ReadMode(enum.Enum):
 class MemberConfig:
     """Settings of one member.
 
-    random_below:  returns a number in [0, n). It is the only source of chance, so that a seeded
-                   one makes a run repeatable.
+    random_below:  returns a number in [0, n). It is the only source of randomness, so a seeded
+                   generator makes a run repeatable.
     applied:       the last index that the state machine has applied before the start; later
                    entries are handed out again.
     max_message_bytes:   entries of one append message; at least one entry is always sent.
-    max_inflight_bytes:  unanswered appends to one follower, 0 for no limit.
+    max_inflight_bytes:  unacknowledged appends to one follower, 0 for no limit.
     max_uncommitted_bytes:  proposals of this leader that are not committed; more are dropped.
     max_apply_bytes:     committed entries handed out and not applied yet.
     max_entry_bytes:     data of one proposal.
@@ -61,7 +61,7 @@ class MemberConfig:
     steps_down_on_removal: bool = True
 
     def __post_init__(self) -> None:
-        """Refuse settings that cannot work. Errors: InvalidArgument."""
+        """Reject settings that cannot work. Errors: InvalidArgument."""
         if not NONE < self.id < LOCAL_APPLY:
             raise InvalidArgument(f"raft id {self.id} is reserved or out of range")
         if self.heartbeat_ticks < 1 or self.election_ticks <= self.heartbeat_ticks:

@@ -35,10 +35,10 @@ class MessageRefused(InvalidArgument):
 class LogCorrupt(Internal):
     """The stored parts contradict one another. Nothing is dropped to make them fit."""
 
-    def __init__(self, what: str) -> None:
+    def __init__(self, reason: str) -> None:
         super().__init__(
-            f"the raft log contradicts itself: {what}; restore this manager's data from a backup, "
-            "or remove it and let the manager join again"
+            f"the raft log contradicts itself: {reason}; restore this manager's data from a "
+            "backup, or remove it and let the manager join again"
         )
 
 

@@ -53,7 +53,7 @@ def handle_leader_message(state: RaftState, message: Message) -> None:
     """Process a message from this term's leader."""
     match message.kind:
         case MessageKind.APPEND:
-            _take_entries(state, message)
+            _handle_append(state, message)
         case MessageKind.HEARTBEAT:
             state.log.commit_to(message.commit)
             state.send(
@@ -75,14 +75,14 @@ def handle_leader_message(state: RaftState, message: Message) -> None:
 def on_leader_unreachable(state: RaftState) -> None:
     """Bring the election forward, unless the leader is heard within a few heartbeats.
 
-    All followers notice a dead process at once, so they stand in turn, by id, to avoid a split
-    vote. Pre-votes keep a single follower with a bad connection from deposing the leader.
+    All followers notice a dead process simultaneously, so they campaign in order of id, to avoid a
+    split vote. Pre-votes keep a single follower with a bad connection from deposing the leader.
     """
     config = state.config
     if not config.has_pre_vote or config.read_mode is ReadMode.LEASE:
         return
-    rivals = state.membership.members.all_voters() - {state.leader}
-    turn = sum(each < state.id for each in rivals)
+    rivals = state.tracker.members.all_voters() - {state.leader}
+    turn = sum(voter < state.id for voter in rivals)
     # One tick more, so that the others' leases have ended when the first pre-vote arrives.
     delay_ticks = 1 + turn * _TURN_HEARTBEATS * config.heartbeat_ticks
     grace_ticks = _GRACE_HEARTBEATS * config.heartbeat_ticks
@@ -116,7 +116,7 @@ def _forward_proposal(state: RaftState, message: Message) -> None:
     forward(state, forwarded)
 
 
-def _take_entries(state: RaftState, message: Message) -> None:
+def _handle_append(state: RaftState, message: Message) -> None:
     log = state.log
     if message.index < log.committed:
         # The logs agree up to the commit index in any case.

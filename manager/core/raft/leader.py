@@ -1,4 +1,4 @@
-"""A leader: replicates its log and processes the followers' answers."""
+"""A leader: replicates its log and processes the followers' replies."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ def become_leader(state: RaftState) -> None:
     state.reset(state.term)
     state.leader = state.id
     state.role = RaftRole.LEADER
-    me = state.membership.peers[state.id]
+    me = state.tracker.peers[state.id]
     me.become_replicate()
     me.is_active = True
     # An unapplied entry may change the membership: accept no other change until all are applied.
     state.pending_change = state.log.last_index()
-    is_taken = proposing.append(state, [Entry()])
-    assert is_taken, "an empty entry counts nothing and is always taken"
+    is_appended = proposing.append(state, [Entry()])
+    assert is_appended, "an empty entry has no size, so it is always appended"
 
 
 def tick(state: RaftState) -> None:
@@ -62,8 +62,8 @@ def step(state: RaftState, message: Message) -> None:
 
 
 def transfer(state: RaftState, to: int) -> None:
-    """Hand leadership to a voter once it has the whole log; until then, accept no proposals."""
-    peer = state.membership.peers.get(to)
+    """Transfer leadership to a voter once it has the whole log; until then, drop proposals."""
+    peer = state.tracker.peers.get(to)
     if peer is None or peer.is_learner or to == state.transferee:
         return
     state.transferee = NONE
@@ -79,26 +79,26 @@ def transfer(state: RaftState, to: int) -> None:
 
 def on_unreachable(state: RaftState, id_: int) -> None:
     """Note that a message could not be sent: appends in flight are probably lost as well."""
-    peer = state.membership.peers.get(id_)
+    peer = state.tracker.peers.get(id_)
     if peer and peer.kind is ProgressKind.REPLICATE:
         peer.become_probe()
 
 
 def on_snapshot_sent(state: RaftState, id_: int, *, is_ok: bool) -> None:
     """Note whether a snapshot was sent successfully."""
-    peer = state.membership.peers.get(id_)
+    peer = state.tracker.peers.get(id_)
     if peer is None or peer.kind is not ProgressKind.SNAPSHOT:
         return
     if not is_ok:
         peer.pending_snapshot = 0
     peer.become_probe()
-    # Before sending more, wait for the member's answer to the snapshot or the next heartbeat.
+    # Before sending more, wait for the member's reply to the snapshot or the next heartbeat.
     peer.is_paused_by_probe = True
 
 
 def on_members_changed(state: RaftState) -> None:
     """Continue to lead after a change of membership."""
-    members = state.membership.members
+    members = state.tracker.members
     if state.id not in members.all_members() or state.id in members.learners:
         if state.config.steps_down_on_removal:
             follower.become_follower(state, state.term, NONE)
@@ -107,7 +107,7 @@ def on_members_changed(state: RaftState) -> None:
         # A smaller quorum may already have entries that the larger one lacked.
         broadcast_append(state)
     else:
-        for id_ in state.membership.ids:
+        for id_ in state.tracker.ids:
             if id_ != state.id:
                 send_append(state, id_, is_empty_allowed=False)
     if state.transferee not in members.all_voters():
@@ -115,15 +115,15 @@ def on_members_changed(state: RaftState) -> None:
 
 
 def _check_quorum(state: RaftState) -> None:
-    if not state.membership.is_quorum_active():
+    if not state.tracker.is_quorum_active():
         follower.become_follower(state, state.term, NONE)
-    for id_, peer in state.membership.peers.items():
+    for id_, peer in state.tracker.peers.items():
         if id_ != state.id:
             peer.is_active = False
 
 
 def _on_append_reply(state: RaftState, message: Message) -> None:
-    peer = state.membership.peers.get(message.sender)
+    peer = state.tracker.peers.get(message.sender)
     if peer is None:
         return
     peer.is_active = True
@@ -171,7 +171,7 @@ def _resume(state: RaftState, peer: Progress, index: int) -> None:
 
 
 def _on_heartbeat_reply(state: RaftState, message: Message) -> None:
-    peer = state.membership.peers.get(message.sender)
+    peer = state.tracker.peers.get(message.sender)
     if peer is None:
         return
     peer.is_active = True
@@ -184,5 +184,5 @@ def _on_heartbeat_reply(state: RaftState, message: Message) -> None:
 
 def _send_timeout_now(state: RaftState, to: int) -> None:
     # Members will vote for the successor within this leader's lease, so the lease ends here.
-    state.has_handed_over = True
+    state.has_transferred_leadership = True
     state.send(Message(kind=MessageKind.TIMEOUT_NOW, to=to, sender=state.id, term=state.term))

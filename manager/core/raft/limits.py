@@ -1,4 +1,4 @@
-"""The number of entries that fit into a message."""
+"""Limit a list of entries to a size in bytes."""
 
 from __future__ import annotations
 

@@ -116,10 +116,10 @@ class RaftLog:
         lo = self.first_index() - 1
         if index < lo or index > self.last_index():
             return EntryId(term=0, index=index)
-        # Terms never fall along the log, so a binary search is enough.
-        at = lo + bisect_right(range(lo, index + 1), term, key=self._term_or_zero) - 1
-        if at >= lo:
-            return EntryId(term=self._term_or_zero(at), index=at)
+        # Terms never decrease along the log, so a binary search is enough.
+        position = lo + bisect_right(range(lo, index + 1), term, key=self._term_or_zero) - 1
+        if position >= lo:
+            return EntryId(term=self._term_or_zero(position), index=position)
         return EntryId(term=0, index=max(lo - 1, 0))
 
     def is_up_to_date(self, term: int, index: int) -> bool:
@@ -131,7 +131,7 @@ class RaftLog:
         """Return the newest snapshot. Errors: SnapshotUnavailable."""
         return self.unstable.snapshot or self._storage.snapshot()
 
-    # Growing.
+    # Appending.
 
     def append(self, entries: list[Entry]) -> int:
         """Append entries, replacing any from the first one's index on; return the last index."""
@@ -144,14 +144,14 @@ class RaftLog:
     ) -> int | None:
         """Append a leader's entries after (prev_term, prev_index) and commit what they confirm.
 
-        Matching entries stay, and so does everything behind them, unless an entry conflicts.
+        Matching entries stay, and so does everything after them, unless an entry conflicts.
         Returns the index up to which the logs agree, None if they disagree at prev_index.
         """
         if not self.matches(prev_term, prev_index):
             return None
-        for at, entry in enumerate(entries):
+        for offset, entry in enumerate(entries):
             if not self.matches(entry.term, entry.index):
-                self.append(list(entries[at:]))
+                self.append(list(entries[offset:]))
                 break
         last_new = prev_index + len(entries)
         self.commit_to(min(commit, last_new))
@@ -165,7 +165,7 @@ class RaftLog:
     # Committing and applying.
 
     def commit_to(self, index: int) -> None:
-        """Raise the commit index; it never falls."""
+        """Raise the commit index; it never decreases."""
         if index > self.committed:
             assert index <= self.last_index(), (
                 f"entry {index} is committed but not in the log: the log was damaged or lost"
@@ -200,7 +200,7 @@ class RaftLog:
 
     def applied_to(self, index: int, size_bytes: int) -> None:
         """Mark entries up to `index` as applied; `size_bytes` is their size."""
-        assert self.applied <= index <= self.committed, "applied what is not committed"
+        assert self.applied <= index <= self.committed, "an uncommitted entry was applied"
         self.applied = index
         self.applying = max(self.applying, index)
         self._applying_bytes = max(0, self._applying_bytes - size_bytes)

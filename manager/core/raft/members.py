@@ -1,4 +1,4 @@
-"""Memberships, and the rules for changing them. Pure values.
+"""Cluster configurations (voters and learners), and the rules for changing them. Pure values.
 
 A joint configuration has two sets of voters, `voters` (incoming) and `outgoing`, and needs a
 majority of both. A simple change moves at most one voter, so that the old and new majorities always
@@ -18,16 +18,16 @@ from manager.core.raft.messages import (
     ConfState,
 )
 
-_NOBODY: frozenset[int] = frozenset()
+_EMPTY: frozenset[int] = frozenset()
 
 
 class Configuration(msgspec.Struct, frozen=True):
-    """One membership. `learners_next` become learners when the joint configuration ends."""
+    """The cluster's members. `learners_next` become learners when the joint configuration ends."""
 
-    voters: frozenset[int] = _NOBODY
-    outgoing: frozenset[int] = _NOBODY
-    learners: frozenset[int] = _NOBODY
-    learners_next: frozenset[int] = _NOBODY
+    voters: frozenset[int] = _EMPTY
+    outgoing: frozenset[int] = _EMPTY
+    learners: frozenset[int] = _EMPTY
+    learners_next: frozenset[int] = _EMPTY
     auto_leave: bool = False
 
     def is_joint(self) -> bool:
@@ -43,7 +43,7 @@ class Configuration(msgspec.Struct, frozen=True):
         return self.voters | self.outgoing | self.learners
 
     def conf_state(self) -> ConfState:
-        """Return the membership as a message."""
+        """Return the configuration as a message."""
         return ConfState(
             voters=tuple(sorted(self.voters)),
             voters_outgoing=tuple(sorted(self.outgoing)),
@@ -54,13 +54,13 @@ class Configuration(msgspec.Struct, frozen=True):
 
 
 def all_members(conf: ConfState) -> tuple[int, ...]:
-    """Return all voters and learners of a membership in message form."""
+    """Return all voters and learners of a configuration in message form."""
     return conf.voters + conf.voters_outgoing + conf.learners
 
 
 def from_conf_state(conf: ConfState) -> Configuration:
-    """Return the membership from its message form. Errors: ChangeRefused if it is inconsistent."""
-    return _checked(
+    """Convert a ConfState to a configuration. Errors: ChangeRefused if it is inconsistent."""
+    return _validate(
         Configuration(
             voters=frozenset(conf.voters),
             outgoing=frozenset(conf.voters_outgoing),
@@ -71,20 +71,22 @@ def from_conf_state(conf: ConfState) -> Configuration:
     )
 
 
-def change(members: Configuration, wanted: ConfChange) -> Configuration:
-    """Return the membership after a change. Errors: ChangeRefused."""
-    if wanted.is_leave():
+def change(members: Configuration, conf_change: ConfChange) -> Configuration:
+    """Return the configuration after a change. Errors: ChangeRefused."""
+    if conf_change.is_leave():
         return leave_joint(members)
-    if wanted.is_joint():
-        return enter_joint(members, wanted.changes, auto_leave=wanted.leaves_by_itself())
-    return simple(members, wanted.changes)
+    if conf_change.is_joint():
+        return enter_joint(members, conf_change.changes, auto_leave=conf_change.is_auto_leave())
+    return apply_simple_change(members, conf_change.changes)
 
 
-def simple(members: Configuration, steps: tuple[ConfChangeSingle, ...]) -> Configuration:
-    """Return the membership after steps that move at most one voter. Errors: ChangeRefused."""
+def apply_simple_change(
+    members: Configuration, steps: tuple[ConfChangeSingle, ...]
+) -> Configuration:
+    """Return the configuration after steps that move at most one voter. Errors: ChangeRefused."""
     if members.is_joint():
         raise ChangeRefused("can't apply simple config change in joint config")
-    changed = _checked(_apply(members, steps))
+    changed = _validate(_apply(members, steps))
     if len(members.voters ^ changed.voters) > 1:
         raise ChangeRefused("more than one voter changed without entering joint config")
     return changed
@@ -93,7 +95,7 @@ def simple(members: Configuration, steps: tuple[ConfChangeSingle, ...]) -> Confi
 def enter_joint(
     members: Configuration, steps: tuple[ConfChangeSingle, ...], *, auto_leave: bool
 ) -> Configuration:
-    """Return the joint membership that leads to the result of these steps.
+    """Return the joint configuration that leads to the result of these steps.
 
     Errors:  ChangeRefused.
     """
@@ -102,14 +104,14 @@ def enter_joint(
     if not members.voters:
         raise ChangeRefused("can't make a zero-voter config joint")
     joint = msgspec.structs.replace(members, outgoing=members.voters)
-    return _checked(msgspec.structs.replace(_apply(joint, steps), auto_leave=auto_leave))
+    return _validate(msgspec.structs.replace(_apply(joint, steps), auto_leave=auto_leave))
 
 
 def leave_joint(members: Configuration) -> Configuration:
-    """Return the membership at the end of a joint one. Errors: ChangeRefused."""
+    """Return the configuration at the end of a joint one. Errors: ChangeRefused."""
     if not members.is_joint():
         raise ChangeRefused("can't leave a non-joint config")
-    return _checked(
+    return _validate(
         Configuration(voters=members.voters, learners=members.learners | members.learners_next)
     )
 
@@ -145,7 +147,7 @@ def _with_learner(members: Configuration, id_: int) -> Configuration:
 
 
 def _without(members: Configuration, id_: int) -> Configuration:
-    """Return the membership without a member, which may still vote in the outgoing set."""
+    """Return the configuration without a member, which may still vote in the outgoing set."""
     return msgspec.structs.replace(
         members,
         voters=members.voters - {id_},
@@ -154,7 +156,7 @@ def _without(members: Configuration, id_: int) -> Configuration:
     )
 
 
-def _checked(members: Configuration) -> Configuration:
+def _validate(members: Configuration) -> Configuration:
     if members.learners & members.all_voters():
         raise ChangeRefused("a member is learner and voter at once")
     if not members.learners_next <= members.outgoing:

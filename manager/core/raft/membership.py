@@ -1,4 +1,4 @@
-"""The current membership, with each member's progress and vote."""
+"""Track the current configuration, with each member's progress and vote."""
 
 from __future__ import annotations
 
@@ -35,8 +35,9 @@ class ProgressTracker:
         before = self.peers
         self.peers = {
             # New members count as active: a quorum check could otherwise end the term before they
-            # had a chance to answer.
-            id_: before.get(id_) or self._progress(next_index=max(last_index, 1), is_active=True)
+            # had a chance to respond.
+            id_: before.get(id_)
+            or self._new_progress(next_index=max(last_index, 1), is_active=True)
             for id_ in self.ids
         }
         for id_, progress in self.peers.items():
@@ -46,7 +47,7 @@ class ProgressTracker:
         """Forget all progress and votes."""
         self.votes.clear()
         for id_ in self.ids:
-            self.peers[id_] = self._progress(next_index=last_index + 1, is_active=False)
+            self.peers[id_] = self._new_progress(next_index=last_index + 1, is_active=False)
             self.peers[id_].is_learner = id_ in self.members.learners
 
     def is_singleton(self) -> bool:
@@ -59,22 +60,22 @@ class ProgressTracker:
         return quorum.joint_committed_index(members.voters, members.outgoing, self._matched)
 
     def is_quorum_active(self) -> bool:
-        """Return whether a quorum has answered since the last check."""
+        """Return whether a quorum has responded since the last check."""
         active = {id_: peer.is_active for id_, peer in self.peers.items() if not peer.is_learner}
-        return self.verdict(active) is VoteResult.WON
+        return self.tally_votes(active) is VoteResult.WON
 
     def record_vote(self, id_: int, is_granted: bool) -> None:
         """Record a vote; only each member's first one counts."""
         self.votes.setdefault(id_, is_granted)
 
-    def verdict(self, votes: dict[int, bool]) -> VoteResult:
+    def tally_votes(self, votes: dict[int, bool]) -> VoteResult:
         """Return the result of a vote among the voters."""
         return quorum.joint_vote_result(self.members.voters, self.members.outgoing, votes)
 
     def _matched(self, id_: int) -> int:
         return self.peers[id_].match
 
-    def _progress(self, *, next_index: int, is_active: bool) -> Progress:
+    def _new_progress(self, *, next_index: int, is_active: bool) -> Progress:
         return Progress(
             next_index=next_index,
             inflights=Inflights(self._max_inflight_messages, self._max_inflight_bytes),

@@ -1,4 +1,4 @@
-"""The stored log in memory. It fulfils `Storage`; drivers use it as a mirror of the disk."""
+"""An in-memory implementation of `Storage`; drivers use it as a cache of the log on disk."""
 
 from __future__ import annotations
 

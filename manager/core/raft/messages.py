@@ -1,4 +1,4 @@
-"""The vocabulary of consensus: messages between managers, and what they store.
+"""Raft's data types: the messages between managers, and the records that they store.
 
 Member ids are 64-bit numbers; 0 means none. Two ids stand for the member's own storage workers (see
 `MessageKind.STORAGE_APPEND`). All objects are immutable, so that one object can be in the log, in a
@@ -134,7 +134,7 @@ class ConfChange(msgspec.Struct, frozen=True):
         """Return whether the change leads through a joint configuration."""
         return self.transition is not Transition.AUTO or len(self.changes) > 1
 
-    def leaves_by_itself(self) -> bool:
+    def is_auto_leave(self) -> bool:
         """Return whether the joint configuration ends without another proposal."""
         return self.transition is not Transition.EXPLICIT
 
@@ -169,11 +169,11 @@ class Message(msgspec.Struct, frozen=True, kw_only=True):
     """One message; fields that a kind does not use stay at their defaults.
 
     APPEND          entries after (log_term, index); commit of the sender
-    APPEND_REPLY    index up to which the log agrees; if reject, the index that did not fit and
-                    where to look next: (log_term, reject_hint)
+    APPEND_REPLY    index up to which the log agrees; if reject, the rejected index, and a hint
+                    where to probe next: (log_term, reject_hint)
     VOTE, PRE_VOTE  (log_term, index) of the candidate's last entry; context marks a transfer
-    HEARTBEAT       commit, never past what the receiver is known to have; context of a read
-    READ_INDEX(_REPLY)  context names the read; index is the answer
+    HEARTBEAT       commit, never above the receiver's match index; context of a read
+    READ_INDEX(_REPLY)  context names the read; index is the result
     STORAGE_APPEND  entries, snapshot and, where term is set, (term, vote, commit) to write;
                     `responses` are delivered once that is on disk
     STORAGE_APPLY   entries to apply; `responses` are delivered once that is done
@@ -206,11 +206,6 @@ def encode_change(change: ConfChange) -> bytes:
 def decode_change(data: bytes) -> ConfChange:
     """Return the change in an entry's data. Errors: msgspec.DecodeError."""
     return _CHANGE_DECODER.decode(data) if data else ConfChange()
-
-
-def entry_size(entry: Entry) -> int:
-    """Return the size of an entry for size limits, in bytes."""
-    return ENTRY_OVERHEAD_BYTES + len(entry.data) + len(entry.key)
 
 
 def entries_size(entries: tuple[Entry, ...] | list[Entry]) -> int:

@@ -1,7 +1,7 @@
 """A follower's progress as the leader knows it, which decides how the leader sends to it.
 
-PROBE      one append per heartbeat until the member answers: its log is unknown
-REPLICATE  appends without waiting for answers, up to the window
+PROBE      one append per heartbeat until the member responds: its log is unknown
+REPLICATE  appends without waiting for replies, up to the window
 SNAPSHOT   nothing but the snapshot, until the member reports its position
 """
 
@@ -13,7 +13,7 @@ from manager.core.raft.status import PeerStatus, ProgressKind
 
 
 class Inflights:
-    """The window: last index and size of each unanswered append."""
+    """The window: last index and size of each unacknowledged append."""
 
     __slots__ = ("_bytes", "_max_bytes", "_max_messages", "_sent")
 
@@ -53,9 +53,10 @@ class Inflights:
 class Progress:
     """One member's progress. Invariant: match < next.
 
-    match: last index where the logs agree · next: next index to send · is_active: has answered
-    since the last quorum check · is_paused_by_probe: wait for an answer or a heartbeat before
-    sending more.
+    match:               the last index where the logs agree.
+    next:                the next index to send.
+    is_active:           the member has responded since the last quorum check.
+    is_paused_by_probe:  wait for a reply or a heartbeat before sending more.
     """
 
     __slots__ = (
@@ -88,7 +89,7 @@ class Progress:
         return self.is_paused_by_probe or self.kind is ProgressKind.SNAPSHOT
 
     def become_probe(self) -> None:
-        """Send single appends again; after a pending snapshot, continue behind it."""
+        """Send single appends again; after a pending snapshot, continue after it."""
         after_snapshot = self.pending_snapshot + 1 if self.kind is ProgressKind.SNAPSHOT else 0
         self._enter(ProgressKind.PROBE)
         self.next = max(self.match + 1, after_snapshot)
@@ -135,13 +136,13 @@ class Progress:
         return True
 
     def back_off(self, rejected: int, hint: int) -> bool:
-        """Step back after a refused append at `rejected`; return False for an outdated answer."""
+        """Decrease `next` after a rejected append at `rejected`; return False for a stale reply."""
         if self.kind is ProgressKind.REPLICATE:
             if rejected <= self.match:
                 return False
             self.next = self.match + 1
         else:
-            # A probe has only one append in flight, so only the answer to it counts.
+            # A probe has only one append in flight, so only the reply to it counts.
             if self.next - 1 != rejected:
                 return False
             self.next = max(min(rejected, hint + 1), self.match + 1)

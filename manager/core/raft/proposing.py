@@ -27,18 +27,18 @@ def propose(state: RaftState, proposed: tuple[Entry, ...]) -> None:
     An invalid change of membership becomes an empty entry, which tells a remote proposer that it
     was refused.
     """
-    if state.id not in state.membership.peers:
+    if state.id not in state.tracker.peers:
         raise ProposalDropped("this manager is no longer a member")
     if state.transferee != NONE:
         raise ProposalDropped("leadership is being transferred")
     check_size(state, proposed)
-    if not append(state, _admitted(state, proposed)):
+    if not append(state, _blank_invalid_changes(state, proposed)):
         raise ProposalDropped("too many proposals are not committed yet")
     broadcast_append(state)
 
 
 def check_size(state: RaftState, proposed: tuple[Entry, ...]) -> None:
-    """Refuse an entry above the size limit. Errors: ProposalTooLarge."""
+    """Reject an entry above the size limit. Errors: ProposalTooLarge."""
     limit = state.config.max_entry_bytes
     for entry in proposed:
         if len(entry.data) > limit:
@@ -46,16 +46,16 @@ def check_size(state: RaftState, proposed: tuple[Entry, ...]) -> None:
 
 
 def check_change(state: RaftState, change: ConfChange) -> None:
-    """Refuse a change of membership that is invalid now. Errors: ChangeRefused."""
+    """Reject a change of membership that is invalid now. Errors: ChangeRefused."""
     if state.pending_change > state.log.applied:
         raise ChangeRefused(
             "another change of membership is in progress "
             f"(index {state.pending_change}, applied {state.log.applied})"
         )
-    now = state.membership.members
-    if now.is_joint() and not change.is_leave():
+    current = state.tracker.members
+    if current.is_joint() and not change.is_leave():
         raise ChangeRefused("the joint configuration must end first")
-    members.change(now, change)
+    members.change(current, change)
 
 
 def append(state: RaftState, proposed: list[Entry]) -> bool:
@@ -100,7 +100,7 @@ def applied_to(state: RaftState, index: int, size_bytes: int) -> None:
     state.log.applied_to(max(index, state.log.applied), size_bytes)
     if (
         state.role is RaftRole.LEADER
-        and state.membership.members.auto_leave
+        and state.tracker.members.auto_leave
         and state.log.applied >= state.pending_change
     ):
         try:
@@ -110,21 +110,21 @@ def applied_to(state: RaftState, index: int, size_bytes: int) -> None:
             return
 
 
-def _admitted(state: RaftState, proposed: tuple[Entry, ...]) -> list[Entry]:
+def _blank_invalid_changes(state: RaftState, proposed: tuple[Entry, ...]) -> list[Entry]:
     """Return the entries for the log, with refused changes replaced by empty entries."""
     admitted: list[Entry] = []
     has_change = False
     for entry in proposed:
         if entry.kind is EntryKind.CHANGE and state.config.validates_changes:
-            is_fit = not has_change and _is_fit(state, entry)
-            has_change = has_change or is_fit
-            admitted.append(entry if is_fit else Entry(key=entry.key))
+            is_valid = not has_change and _is_valid_change(state, entry)
+            has_change = has_change or is_valid
+            admitted.append(entry if is_valid else Entry(key=entry.key))
         else:
             admitted.append(entry)
     return admitted
 
 
-def _is_fit(state: RaftState, entry: Entry) -> bool:
+def _is_valid_change(state: RaftState, entry: Entry) -> bool:
     try:
         check_change(state, decode_change(entry.data))
     except (ChangeRefused, msgspec.DecodeError):

@@ -35,7 +35,7 @@ def joint_committed_index(
 
 
 def vote_result(voters: Collection[int], votes: Mapping[int, bool]) -> VoteResult:
-    """Return the result among `voters`; voters missing from `votes` have not answered."""
+    """Return the result among `voters`; voters missing from `votes` have not voted yet."""
     if not voters:
         return VoteResult.WON
     quorum = len(voters) // 2 + 1

@@ -31,7 +31,8 @@ class Raft:
     """One member of the consensus, without a clock, network or disk of its own.
 
     The driver passes in ticks and messages, and does the work that `ready` returns. Not
-    thread-safe; calls return at once. After an AssertionError (a broken invariant) the member must
+    thread-safe; calls return immediately. After an AssertionError (a broken invariant) the member
+    must
     stop: its further messages could be wrong.
     """
 
@@ -55,7 +56,7 @@ class Raft:
         )
         self._state.switch_members(from_conf_state(storage.initial_state()[1]))
         become_follower(self._state, self._state.term, NONE)
-        self._outlet = ReadyTracker(self._state)
+        self._ready_tracker = ReadyTracker(self._state)
 
     def tick(self) -> None:
         """Advance time by one tick, the unit of elections, heartbeats and the quorum check."""
@@ -101,7 +102,7 @@ class Raft:
     def read_index(self, context: bytes) -> None:
         """Request the index that a linearizable read must wait for: see `Ready.read_states`.
 
-        If leadership changes meanwhile, no answer comes: ask again after a while.
+        If leadership changes meanwhile, there is no reply: retry after a timeout.
         Errors:  ProposalDropped when no leader is known.
         """
         state = self._state
@@ -114,7 +115,7 @@ class Raft:
             follower.forward(state, request)
 
     def transfer_leader(self, to: int) -> None:
-        """Hand leadership to a voter; given up after one election time. Dropped without leader."""
+        """Transfer leadership to a voter, within one election timeout. Ignored without a leader."""
         state = self._state
         if state.role is RaftRole.LEADER:
             leader.transfer(state, to)
@@ -130,7 +131,7 @@ class Raft:
             )
 
     def forget_leader(self) -> None:
-        """Make a follower forget its leader, so that it may grant pre-votes at once."""
+        """Make a follower forget its leader, so that it may grant pre-votes immediately."""
         follower.forget_leader(self._state)
 
     def report_unreachable(self, peer: int) -> None:
@@ -147,18 +148,18 @@ class Raft:
 
     def has_ready(self) -> bool:
         """Return whether `ready` would return work."""
-        return self._outlet.has_ready()
+        return self._ready_tracker.has_ready()
 
     def ready(self) -> Ready:
         """Return the due work, and mark it as in progress.
 
         Without asynchronous storage, call `advance` before the next `ready`.
         """
-        return self._outlet.take()
+        return self._ready_tracker.take()
 
     def advance(self) -> None:
         """Report that all work of the last `ready` is stored, sent and applied."""
-        for message in self._outlet.advance():
+        for message in self._ready_tracker.advance():
             if check_term(self._state, message):
                 self._dispatch(message)
 
@@ -166,13 +167,13 @@ class Raft:
         """Install the membership after a committed change; return it.
 
         Call it for each committed entry of kind CHANGE, in order, while applying it.
-        Errors:  ChangeRefused if the change is invalid; every member refuses it alike.
+        Errors:  ChangeRefused if the change is invalid; every member then rejects it.
         """
         state = self._state
-        state.switch_members(members.change(state.membership.members, change))
+        state.switch_members(members.change(state.tracker.members, change))
         if state.role is RaftRole.LEADER:
             leader.on_members_changed(state)
-        return state.membership.members.conf_state()
+        return state.tracker.members.conf_state()
 
     def status(self) -> MemberStatus:
         """Return this member's status."""
@@ -182,12 +183,12 @@ class Raft:
             id=state.id,
             soft_state=state.soft_state(),
             hard_state=state.hard_state(),
-            conf=state.membership.members.conf_state(),
+            conf=state.tracker.members.conf_state(),
             applied=state.log.applied,
             first_index=state.log.first_index(),
             last_index=state.log.last_index(),
             transferee=state.transferee,
-            peers={i: p.status() for i, p in state.membership.peers.items()} if is_leader else {},
+            peers={i: p.status() for i, p in state.tracker.peers.items()} if is_leader else {},
         )
 
     def _propose(self, entry: Entry) -> EntryId | None:

@@ -17,16 +17,16 @@ class WaitingRead:
 
 
 class ReadQueue:
-    """Reads in order of request. Heartbeats carry a read's number, and the answers return it.
+    """Reads in order of request. Heartbeats carry a read's number, and the replies echo it.
 
     The leader numbers the reads itself: two members may use the same context.
     """
 
-    __slots__ = ("_next", "early", "waiting")
+    __slots__ = ("_next", "before_first_commit", "waiting")
 
     def __init__(self) -> None:
         self._next = 1
-        self.early: list[Message] = []
+        self.before_first_commit: list[Message] = []
         self.waiting: dict[int, WaitingRead] = {}
 
     def add(self, request: Message, index: int, leader: int) -> bytes:
@@ -41,7 +41,7 @@ class ReadQueue:
         return (self._next - 1).to_bytes(8, "big") if self.waiting else b""
 
     def acknowledge(self, context: bytes, sender: int) -> WaitingRead | None:
-        """Record a member's answer to a read's heartbeat; return the read if it still waits."""
+        """Record a member's reply to a read's heartbeat; return the read if it still waits."""
         read = self.waiting.get(int.from_bytes(context, "big"))
         if read:
             read.acks[sender] = True
@@ -50,5 +50,5 @@ class ReadQueue:
     def release(self, context: bytes) -> list[WaitingRead]:
         """Remove and return a confirmed read and all earlier ones."""
         last = int.from_bytes(context, "big")
-        done = [number for number in self.waiting if number <= last]
-        return [self.waiting.pop(number) for number in done]
+        confirmed = [number for number in self.waiting if number <= last]
+        return [self.waiting.pop(number) for number in confirmed]

@@ -11,41 +11,41 @@ from manager.core.raft.state import RaftState
 
 
 def handle_read_index(state: RaftState, request: Message) -> None:
-    """Accept a read on the leader; answer it once leadership is confirmed."""
+    """Accept a read on the leader; respond once leadership is confirmed."""
     if not state.has_committed_in_term():
         # Before this term's first commit, the commit index may be behind an earlier leader's.
-        state.reads.early.append(request)
-    elif _decides_alone(state) or _has_lease(state):
-        _answer(state, request, state.log.committed)
+        state.reads.before_first_commit.append(request)
+    elif _is_only_voter(state) or _has_lease(state):
+        _respond(state, request, state.log.committed)
     else:
         broadcast_heartbeat(state, state.reads.add(request, state.log.committed, state.id))
 
 
 def release_pending(state: RaftState) -> None:
     """Accept the reads that arrived before this term's first commit."""
-    if state.reads.early and state.has_committed_in_term():
-        early, state.reads.early = state.reads.early, []
-        for request in early:
+    if state.reads.before_first_commit and state.has_committed_in_term():
+        requests, state.reads.before_first_commit = state.reads.before_first_commit, []
+        for request in requests:
             handle_read_index(state, request)
 
 
 def confirm(state: RaftState, sender: int, context: bytes) -> None:
-    """Record that a member still follows; answer the reads that a quorum has confirmed."""
+    """Record that a member still follows; respond to reads that a quorum has confirmed."""
     read = state.reads.acknowledge(context, sender)
-    if read and state.membership.verdict(read.acks) is VoteResult.WON:
+    if read and state.tracker.tally_votes(read.acks) is VoteResult.WON:
         for confirmed in state.reads.release(context):
-            _answer(state, confirmed.request, confirmed.index)
+            _respond(state, confirmed.request, confirmed.index)
 
 
-def _decides_alone(state: RaftState) -> bool:
-    return state.membership.is_singleton() and state.id in state.membership.members.voters
+def _is_only_voter(state: RaftState) -> bool:
+    return state.tracker.is_singleton() and state.id in state.tracker.members.voters
 
 
 def _has_lease(state: RaftState) -> bool:
-    return state.config.read_mode is ReadMode.LEASE and not state.has_handed_over
+    return state.config.read_mode is ReadMode.LEASE and not state.has_transferred_leadership
 
 
-def _answer(state: RaftState, request: Message, index: int) -> None:
+def _respond(state: RaftState, request: Message, index: int) -> None:
     if request.sender in {NONE, state.id}:
         state.read_states.append(ReadState(index=index, context=request.context))
         return

@@ -9,7 +9,7 @@ from manager.core.raft.status import SoftState
 
 
 class ReadState(msgspec.Struct, frozen=True):
-    """A read that may be answered from the state at `index` or later."""
+    """A read that may be served from the state at `index` or later."""
 
     index: int
     context: bytes
@@ -24,11 +24,12 @@ class Ready(msgspec.Struct, frozen=True):
       2. send `messages`
       3. restore from `snapshot`, then apply `committed`: `Raft.apply_conf_change` for changes
       4. `Raft.advance()`
-    Nothing may be sent before the write is safe: messages may promise what was written.
+    Nothing may be sent before the write is durable: messages may acknowledge the written data.
 
-    With asynchronous storage, `messages` hold it all: those to LOCAL_APPEND and LOCAL_APPLY are
-    done in order by two workers, which step their `responses` back (or send those to others);
-    the rest leaves at once. There is no `advance`, and `ready` may be called meanwhile.
+    With asynchronous storage, `messages` carry all the work. Two workers process the messages to
+    LOCAL_APPEND and LOCAL_APPLY in order, then pass their `responses` to `step` or send them to
+    peers. All other messages are sent immediately. There is no `advance`, and `ready` may be called
+    meanwhile.
 
     soft_state, hard_state and snapshot are None when nothing changed.
     """

@@ -1,4 +1,4 @@
-"""Collect the work that steps leave for the driver."""
+"""Build `Ready` batches from the work that steps leave for the driver."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from manager.core.raft.status import SoftState
 
 
 class ReadyTracker:
-    """Tracks the work handed to the driver, and what follows once it is done."""
+    """Tracks the work handed to the driver, and the messages to deliver once it is done."""
 
-    __slots__ = ("_after", "_hard_state", "_soft_state", "_state")
+    __slots__ = ("_after_advance", "_hard_state", "_soft_state", "_state")
 
     def __init__(self, state: RaftState) -> None:
         self._state = state
         self._soft_state: SoftState = state.soft_state()
         self._hard_state: HardState = state.hard_state()
-        self._after: list[Message] = []
+        self._after_advance: list[Message] = []
 
     def has_ready(self) -> bool:
         """Return whether there is any work."""
@@ -42,7 +42,7 @@ class ReadyTracker:
 
     def take(self) -> Ready:
         """Return the work, and mark it as in progress."""
-        assert not self._after, "the work before was not advanced"
+        assert not self._after_advance, "advance() was not called for the previous Ready"
         state = self._state
         ready = self._collect()
         if state.config.is_async_storage:
@@ -63,13 +63,13 @@ class ReadyTracker:
 
     def advance(self) -> list[Message]:
         """Return the member's messages to itself, now that the work is done."""
-        after, self._after = self._after, []
+        after, self._after_advance = self._after_advance, []
         return after
 
     def _may_apply_unstable(self) -> bool:
         """Return whether entries may be applied before they are stored.
 
-        A driver that stores before it applies allows this; two workers side by side do not.
+        A driver that stores before it applies allows this; two concurrent workers do not.
         """
         return not self._state.config.is_async_storage
 
@@ -109,11 +109,11 @@ class ReadyTracker:
         """Return the messages to others; messages to itself wait for `advance`."""
         state = self._state
         others = [message for message in state.when_stored if message.to != state.id]
-        self._after = [message for message in state.when_stored if message.to == state.id]
+        self._after_advance = [message for message in state.when_stored if message.to == state.id]
         if self._needs_stored_reply(ready):
-            self._after.append(self._stored_reply(ready))
+            self._after_advance.append(self._stored_reply(ready))
         if ready.committed:
-            self._after.append(self._applied_reply(ready))
+            self._after_advance.append(self._applied_reply(ready))
         return state.outbox + others
 
     def _messages_with_storage(self, ready: Ready) -> list[Message]:

@@ -1,4 +1,4 @@
-"""Replicate a leader's log, and commit what a quorum has."""
+"""Replicate a leader's log, and commit the entries that a quorum has."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from manager.core.raft.status import ProgressKind
 
 def broadcast_append(state: RaftState) -> None:
     """Send all members the entries that they lack, or at least the commit index."""
-    for id_ in state.membership.ids:
+    for id_ in state.tracker.ids:
         if id_ != state.id:
             send_append(state, id_)
 
@@ -22,7 +22,7 @@ def send_append(state: RaftState, to: int, *, is_empty_allowed: bool = True) -> 
 
     is_empty_allowed: also send an append without entries, for the commit index or as a probe.
     """
-    peer = state.membership.peers[to]
+    peer = state.tracker.peers[to]
     if peer.is_paused():
         return False
     prev = peer.next - 1
@@ -59,14 +59,14 @@ def send_all_appends(state: RaftState, to: int) -> None:
 
 def broadcast_heartbeat(state: RaftState, context: bytes) -> None:
     """Send all members a heartbeat; `context` confirms a read."""
-    for id_ in state.membership.ids:
+    for id_ in state.tracker.ids:
         if id_ != state.id:
             _send_heartbeat(state, id_, context)
 
 
 def maybe_commit(state: RaftState) -> bool:
     """Commit this term's entries that a quorum has (raft §5.4.2); return whether there were any."""
-    index = state.membership.committed()
+    index = state.tracker.committed()
     if index <= state.log.committed or not state.log.matches(state.term, index):
         return False
     state.log.commit_to(index)
@@ -75,7 +75,7 @@ def maybe_commit(state: RaftState) -> bool:
 
 def _entries_for(state: RaftState, peer: Progress) -> list[Entry]:
     if peer.kind is ProgressKind.REPLICATE and peer.inflights.is_full():
-        # An empty append is still sent: if the whole window was lost, its answer frees the window.
+        # An empty append is still sent: if the whole window was lost, its reply frees the window.
         return []
     return state.log.entries(peer.next, state.config.max_message_bytes)
 
@@ -106,7 +106,7 @@ def _send_snapshot(state: RaftState, to: int, peer: Progress) -> bool:
 
 def _send_heartbeat(state: RaftState, to: int, context: bytes) -> None:
     # The member's log may differ beyond `match`, so do not report more than that as committed.
-    peer = state.membership.peers[to]
+    peer = state.tracker.peers[to]
     commit = min(peer.match, state.log.committed)
     state.send(
         Message(

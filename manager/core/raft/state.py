@@ -15,12 +15,12 @@ from manager.core.raft.status import RaftRole, SoftState
 class RaftState:
     """One member's state, and the two ways to send its messages.
 
-    term, vote and log.committed are hard state: they never fall, and are stored before any message
-    that depends on them is sent.
+    term, vote and log.committed are hard state: they never decrease, and are stored before any
+    message that depends on them is sent.
 
     leader:     the member that it follows, NONE if unknown
-    transferee: the member to which it is handing leadership
-    has_handed_over:  a transfer was ordered in this term, which ends the lease
+    transferee: the member to which it is transferring leadership
+    has_transferred_leadership:  a transfer was started in this term, which ends the lease
     pending_change:   no change of membership is accepted before this index is applied
     uncommitted_bytes:  data proposed in this term and not applied yet
     """
@@ -29,18 +29,18 @@ class RaftState:
         "config",
         "election_elapsed",
         "election_timeout",
-        "has_handed_over",
+        "has_transferred_leadership",
         "heartbeat_elapsed",
         "id",
         "leader",
         "log",
-        "membership",
         "outbox",
         "pending_change",
         "read_states",
         "reads",
         "role",
         "term",
+        "tracker",
         "transferee",
         "uncommitted_bytes",
         "vote",
@@ -51,7 +51,7 @@ class RaftState:
         self.config = config
         self.id = config.id
         self.log = log
-        self.membership = ProgressTracker(
+        self.tracker = ProgressTracker(
             max_inflight_messages=config.max_inflight_messages,
             max_inflight_bytes=config.max_inflight_bytes,
         )
@@ -60,7 +60,7 @@ class RaftState:
         self.role = RaftRole.FOLLOWER
         self.leader = NONE
         self.transferee = NONE
-        self.has_handed_over = False
+        self.has_transferred_leadership = False
         self.election_elapsed = 0
         self.heartbeat_elapsed = 0
         self.election_timeout = 0
@@ -90,33 +90,33 @@ class RaftState:
 
     def reset(self, term: int) -> None:
         """Enter `term` without any knowledge of the other members."""
-        assert term >= self.term, "the term would fall back"
+        assert term >= self.term, "the term would decrease"
         if term != self.term:
             self.term = term
             self.vote = NONE
         self.leader = NONE
         self.transferee = NONE
-        self.has_handed_over = False
+        self.has_transferred_leadership = False
         self.election_elapsed = 0
         self.heartbeat_elapsed = 0
-        self.draw_election_timeout()
+        self.randomize_election_timeout()
         last = self.log.last_index()
-        self.membership.reset(last)
-        me = self.membership.peers.get(self.id)
+        self.tracker.reset(last)
+        me = self.tracker.peers.get(self.id)
         if me:
             me.match = last
         self.pending_change = 0
         self.uncommitted_bytes = 0
         self.reads = ReadQueue()
 
-    def draw_election_timeout(self) -> None:
+    def randomize_election_timeout(self) -> None:
         """Choose a random timeout between one and two election times."""
         ticks = self.config.election_ticks
         self.election_timeout = ticks + self.config.random_below(ticks)
 
     def may_lead(self) -> bool:
         """Return whether this member is a voter and no snapshot is being restored."""
-        me = self.membership.peers.get(self.id)
+        me = self.tracker.peers.get(self.id)
         return me is not None and not me.is_learner and self.log.unstable.snapshot is None
 
     def has_committed_in_term(self) -> bool:
@@ -125,7 +125,7 @@ class RaftState:
 
     def switch_members(self, members: Configuration) -> None:
         """Install a membership."""
-        self.membership.switch(members, self.log.last_index())
+        self.tracker.switch(members, self.log.last_index())
 
 
 def payload_size(entries: tuple[Entry, ...] | list[Entry]) -> int:

@@ -19,7 +19,7 @@ class RaftRole(enum.Enum):
 
 
 class ProgressKind(enum.Enum):
-    """How a leader sends to a follower: carefully, at full speed, or by snapshot."""
+    """How a leader sends to a follower: by probing, by pipelining, or by snapshot."""
 
     PROBE = "probe"
     REPLICATE = "replicate"
@@ -36,8 +36,10 @@ class SoftState(msgspec.Struct, frozen=True, gc=False):
 class PeerStatus(msgspec.Struct, frozen=True):
     """A member's progress, as the leader knows it.
 
-    match: last index where the logs agree · next: next index to send · inflight: number of
-    unanswered appends · pending_snapshot: index of the snapshot being sent, 0 if none
+    match:             the last index where the logs agree.
+    next:              the next index to send.
+    inflight:          the number of unacknowledged appends.
+    pending_snapshot:  the index of the snapshot being sent, 0 if none.
     """
 
     kind: ProgressKind

@@ -8,9 +8,9 @@ from manager.core.raft.messages import ConfState, Entry, HardState, Snapshot
 
 
 class Storage(Protocol):
-    """The stored log, read-only. Answers come from memory at once.
+    """The stored log, read-only. All methods read from memory and never block.
 
-    The driver writes what `Raft.ready` returns, and the entries must be readable here before the
+    The driver writes the entries that `Raft.ready` returns. They must be readable here before the
     write is acknowledged.
     """
 

@@ -19,7 +19,7 @@ def check_term(state: RaftState, message: Message) -> bool:
     if message.term in {0, state.term}:
         return True
     if message.term < state.term:
-        _answer_stale(state, message)
+        _handle_stale_message(state, message)
         return False
     if message.kind in {MessageKind.VOTE, MessageKind.PRE_VOTE} and _is_in_lease(state, message):
         return False
@@ -45,11 +45,11 @@ def _is_in_lease(state: RaftState, message: Message) -> bool:
     )
 
 
-def _answer_stale(state: RaftState, message: Message) -> None:
+def _handle_stale_message(state: RaftState, message: Message) -> None:
     match message.kind:
         case MessageKind.APPEND | MessageKind.HEARTBEAT:
             if state.config.has_check_quorum or state.config.has_pre_vote:
-                # Answer an outdated leader. Otherwise it may never learn of the newer term: vote
+                # Reply to a stale leader. Otherwise it may never learn of the newer term: vote
                 # requests are ignored within a lease, and pre-votes raise no term.
                 state.send_when_stored(
                     Message(

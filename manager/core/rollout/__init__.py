@@ -1,10 +1,13 @@
 """Rollouts: run a new revision of a service beside the old one, with a share of the traffic.
 
-policy.py reads the labels, machine.py is the state machine, changes.py starts and ends a rollout in
-one entry with the service's change, admission.py refuses one that would cut off the old tasks, and
-traffic.py weighs the targets. During a rollout,
-`orchestrator/roll_out.py` replaces the updater, and `Draft.sides` separates old tasks from new
-ones; for a global service, `orchestrator/roll_out_global.py` does, on the nodes of nodes.py.
-The leader's loops advance it: `roll_out` takes the steps, `analyse` runs the checks, and
-`judge_connections` judges the new tasks by the connections that nodes counted.
+policy.py parses the labels, and machine.py is the state machine. changes.py starts and ends a
+rollout in the same log entry as the service's change. admission.py rejects a rollout that would cut
+off the old tasks, and traffic.py computes the targets' weights.
+
+A rollout has two sides: the stable (old) tasks and the canary (new) tasks. `ServiceDraft.sides`
+separates them. During a rollout, `orchestrator/roll_out.py` replaces the updater; for a global
+service, `orchestrator/roll_out_global.py` does, on the nodes that nodes.py selects.
+
+Three loops on the leader drive a rollout: one advances the steps, one runs the analysis, and one
+judges the new tasks by the connections that nodes counted.
 """

@@ -1,4 +1,4 @@
-"""Refuse an update whose rollout would harm the old tasks, and warn of a doubtful one."""
+"""Reject an update whose rollout would harm the old tasks, and warn of likely mistakes."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -
             "the service has no replicas: its rollout waits until you scale it up, "
             f"or run `skep rollout complete {service.spec.Name}`"
         )
-    if previous is not None and _repeats(tx, service, previous):
+    if previous is not None and _repeats_aborted(tx, service, previous):
         warnings.append(
             f"this version was aborted as revision {previous.canary}, and is tried again: "
             f"{previous.reason}"
@@ -48,7 +48,7 @@ def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -
     return [*warnings, *share_warnings(tx, service, stable, rollout)]
 
 
-def _repeats(tx: Transaction, service: Service, previous: Rollout) -> bool:
+def _repeats_aborted(tx: Transaction, service: Service, previous: Rollout) -> bool:
     """Return whether a service has the tasks of an aborted rollout again."""
     return previous.state is RolloutState.ABORTED and any(
         revision.number == previous.canary
@@ -58,13 +58,15 @@ def _repeats(tx: Transaction, service: Service, previous: Rollout) -> bool:
 
 
 def _check_shared_endpoint(tx: Transaction, stable: ServiceSpec, canary: ServiceSpec) -> None:
-    """Refuse a new spec that lacks a way to reach the old tasks.
+    """Reject a new spec that lacks a way to reach the old tasks.
 
     Both sides share the service's published ports, virtual addresses and names, and these follow
-    the new spec from the first moment.
+    the new spec from the start.
     """
-    kept = set(_entrances(tx, canary))
-    lost = next((entrance for entrance in _entrances(tx, stable) if entrance not in kept), None)
+    remaining = set(_describe_access_paths(tx, canary))
+    lost = next(
+        (path for path in _describe_access_paths(tx, stable) if path not in remaining), None
+    )
     if lost is not None:
         raise InvalidSpec(
             f"a canary or blue-green rollout cannot change or remove {lost}, because the old tasks "
@@ -72,7 +74,7 @@ def _check_shared_endpoint(tx: Transaction, stable: ServiceSpec, canary: Service
         )
 
 
-def _entrances(tx: Transaction, spec: ServiceSpec) -> Iterator[str]:
+def _describe_access_paths(tx: Transaction, spec: ServiceSpec) -> Iterator[str]:
     """Yield a description of each way by which clients reach all tasks of a service."""
     endpoint = spec.EndpointSpec or EndpointSpec()
     yield f"the endpoint mode {endpoint.Mode or ResolutionMode.VIP}"

@@ -30,19 +30,19 @@ from manager.notifications.core.queue import with_notification
 from process.times import to_api_time
 
 S = RolloutState
-_WHOLE = 100
+_FULL_SHARE = 100
 _STACK_IMAGE = "com.docker.stack.image"
 
 
 def active_rollout(view: View | Transaction, service_id: str) -> Rollout | None:
     """Return a service's rollout in progress."""
-    found = view.rollouts.get(service_id)
-    return None if found is None or found.is_over else found
+    rollout = view.rollouts.get(service_id)
+    return None if rollout is None or rollout.is_over else rollout
 
 
 def stable_service(view: View | Transaction, service: Service, rollout: Rollout) -> Service:
     """Return a service with its spec from before the rollout, but its present size and labels."""
-    return as_revision(service, _revision(view, service, rollout.stable))
+    return as_revision(service, _get_revision(view, service, rollout.stable))
 
 
 def as_revision(service: Service, revision: Revision) -> Service:
@@ -73,8 +73,10 @@ def labels_for(service: Service, revision: Revision) -> dict[str, str]:
     return others if image is None else {**others, _STACK_IMAGE: image}
 
 
-def _revision(view: View | Transaction, service: Service, number: int) -> Revision:
-    return next(each for each in revisions_of(view, service.id) if each.number == number)
+def _get_revision(view: View | Transaction, service: Service, number: int) -> Revision:
+    return next(
+        revision for revision in revisions_of(view, service.id) if revision.number == number
+    )
 
 
 def change_service(tx: Transaction, before: Service, after: Service, author: str) -> None:
@@ -83,19 +85,19 @@ def change_service(tx: Transaction, before: Service, after: Service, author: str
     if policy.strategy is not Strategy.ROLLING and tx.schema < KINDS[ROLLOUTS.kind]:
         raise NeedsNewerManagers(SERVICES.kind)
     rollout = active_rollout(tx, after.id)
-    known = revisions_of(tx, after.id)
+    old_revisions = revisions_of(tx, after.id)
     record_revision(tx, before, after, author)
-    now = revisions_of(tx, after.id)
-    if not now or (known and now[-1].number == known[-1].number):
+    revisions = revisions_of(tx, after.id)
+    if not revisions or (old_revisions and revisions[-1].number == old_revisions[-1].number):
         if rollout is not None:  # the same tasks: the rollout continues
-            _tell(tx, after, _correct_analysis(tx, rollout, policy))
+            _publish_update_status(tx, after, _update_analysis(tx, rollout, policy))
         return
-    stable = now[-2].number if rollout is None else supersede_rollout(tx, after, rollout)
+    stable = revisions[-2].number if rollout is None else supersede_rollout(tx, after, rollout)
     if policy.strategy is not Strategy.ROLLING and stable:
-        _begin(tx, after, stable, now[-1].number)
+        _start_rollout(tx, after, stable, revisions[-1].number)
 
 
-def _correct_analysis(tx: Transaction, rollout: Rollout, policy: RolloutPolicy) -> Rollout:
+def _update_analysis(tx: Transaction, rollout: Rollout, policy: RolloutPolicy) -> Rollout:
     """Give a rollout the checks of its service's present labels.
 
     The smoke test stays, because the steps depend on it.
@@ -123,22 +125,22 @@ def supersede_rollout(tx: Transaction, after: Service, rollout: Rollout) -> int:
     Returns the revision that has the traffic: the new one if it already had all of it. Returns 0 if
     the service has its spec from before the rollout again, so that nothing remains to be done.
     """
-    if _makes_same(after.spec, _revision(tx, after, rollout.stable).spec):
-        _end(tx, after, rollout, S.ABORTED, "the service was changed back")
-        _show_rolled_back(tx, after.id)
+    if _has_same_task_spec(after.spec, _get_revision(tx, after, rollout.stable).spec):
+        _end_rollout(tx, after, rollout, S.ABORTED, "the service was changed back")
+        _report_rollback_completed(tx, after.id)
         return 0
-    is_done = rollout.share == _WHOLE
+    is_done = rollout.share == _FULL_SHARE
     state = S.COMPLETED if is_done else S.ABORTED
     _stop_side(tx, after, rollout, state)
-    _store(tx, after, _ended(tx, rollout, state, "another update replaced it"))
+    _save(tx, after, _mark_ended(tx, rollout, state, "another update replaced it"))
     return rollout.canary if is_done else rollout.stable
 
 
-def _makes_same(one: ServiceSpec, other: ServiceSpec) -> bool:
-    return (one.TaskTemplate, one.EndpointSpec) == (other.TaskTemplate, other.EndpointSpec)
+def _has_same_task_spec(first: ServiceSpec, second: ServiceSpec) -> bool:
+    return (first.TaskTemplate, first.EndpointSpec) == (second.TaskTemplate, second.EndpointSpec)
 
 
-def _begin(tx: Transaction, service: Service, stable: int, canary: int) -> None:
+def _start_rollout(tx: Transaction, service: Service, stable: int, canary: int) -> None:
     policy = policy_of(service.spec)
     is_global = service.spec.Mode.Global is not None
     rollout = Rollout(
@@ -160,10 +162,10 @@ def _begin(tx: Transaction, service: Service, stable: int, canary: int) -> None:
     old = tx.rollouts.get(service.id)
     if old is not None:
         rollout = replace(rollout, meta=old.meta, history=old.history)
-    _tell(tx, service, _store(tx, service, rollout))
+    _publish_update_status(tx, service, _save(tx, service, rollout))
 
 
-def _store(tx: Transaction, service: Service, rollout: Rollout) -> Rollout:
+def _save(tx: Transaction, service: Service, rollout: Rollout) -> Rollout:
     rollout = with_notification(tx, service, rollout)
     return tx.rollouts.update(rollout) if rollout.id in tx.rollouts else tx.rollouts.create(rollout)
 
@@ -175,62 +177,62 @@ def store_rollout(tx: Transaction, rollout: Rollout) -> None:
     if service is None or before is None or before.meta != rollout.meta:
         return  # changed meanwhile: the loop checks it again
     if rollout.is_over:
-        _end(tx, service, rollout, rollout.state, rollout.reason)
+        _end_rollout(tx, service, rollout, rollout.state, rollout.reason)
     else:
-        _tell(tx, service, _store(tx, service, rollout))
+        _publish_update_status(tx, service, _save(tx, service, rollout))
 
 
 def apply_verdict(tx: Transaction, rollout: Rollout, verdict: Verdict) -> None:
     """Apply the result of an analysis, unless the rollout's state or checks have changed since."""
-    present = tx.rollouts.get(rollout.id)
-    if present and (present.since_ns, present.analysis) == (rollout.since_ns, rollout.analysis):
-        after = judge(present, verdict, tx.now_ns)
-        if after is not present:
+    current = tx.rollouts.get(rollout.id)
+    if current and (current.since_ns, current.analysis) == (rollout.since_ns, rollout.analysis):
+        after = judge(current, verdict, tx.now_ns)
+        if after is not current:
             store_rollout(tx, after)
 
 
 def abort(tx: Transaction, service: Service, rollout: Rollout, reason: str) -> None:
     """End a rollout for `docker service rollback`, and keep the tasks from before it."""
-    _end(tx, service, rollout, S.ABORTED, reason)
-    _show_rolled_back(tx, service.id)
+    _end_rollout(tx, service, rollout, S.ABORTED, reason)
+    _report_rollback_completed(tx, service.id)
 
 
-def _show_rolled_back(tx: Transaction, service_id: str) -> None:
-    """Show an abort as a success: the docker command that asked for it waits for this state."""
+def _report_rollback_completed(tx: Transaction, service_id: str) -> None:
+    """Report an abort as a success: the docker command that requested it waits for this state."""
     service = tx.services.need(service_id)
     assert service.update_status is not None
     status = replace(service.update_status, State=UpdateState.ROLLBACK_COMPLETED)
     tx.services.update(replace(service, update_status=status))
 
 
-def _end(
+def _end_rollout(
     tx: Transaction, service: Service, rollout: Rollout, state: RolloutState, reason: str
 ) -> None:
     """End a rollout; from this entry on, the tasks to stop get no traffic."""
     _stop_side(tx, service, rollout, state)
     if state is S.ABORTED:
-        back = replace(stable_service(tx, service, rollout), previous_spec=None)
-        record_revision(tx, service, back, "aborted rollout")
-        service = back
-        reason = "; ".join([reason, *describe_older_versions(tx, back.spec.TaskTemplate)])
-    _tell(tx, service, _store(tx, service, _ended(tx, rollout, state, reason)))
+        restored = replace(stable_service(tx, service, rollout), previous_spec=None)
+        record_revision(tx, service, restored, "aborted rollout")
+        service = restored
+        reason = "; ".join([reason, *describe_older_versions(tx, restored.spec.TaskTemplate)])
+    _publish_update_status(tx, service, _save(tx, service, _mark_ended(tx, rollout, state, reason)))
 
 
-def _ended(tx: Transaction, rollout: Rollout, state: RolloutState, reason: str) -> Rollout:
+def _mark_ended(tx: Transaction, rollout: Rollout, state: RolloutState, reason: str) -> Rollout:
     ended = replace(rollout, state=state, reason=reason, share=0, since_ns=tx.now_ns)
     return with_result(tx, ended)
 
 
 def _stop_side(tx: Transaction, service: Service, rollout: Rollout, state: RolloutState) -> None:
-    """Stop the tasks that remain from a rollout, whatever the service's spec is by then."""
-    canary = as_revision(service, _revision(tx, service, rollout.canary))
+    """Stop the losing side's tasks, whatever the service's spec is by then."""
+    canary = as_revision(service, _get_revision(tx, service, rollout.canary))
     new, old = split_sides(tx, canary)
     tasks = old if state is S.COMPLETED else new
     if rollout.is_global:
         # The orchestrator replaces the other tasks in turn, so that no node is left without one.
-        is_at_once = state is S.ABORTED and is_minor_side(new, old)
+        is_immediate = state is S.ABORTED and is_minor_side(new, old)
         stable = stable_service(tx, service, rollout)
-        tasks = [task for task in new if _is_replaceable(tx, stable, task)] if is_at_once else []
+        tasks = [task for task in new if _is_replaceable(tx, stable, task)] if is_immediate else []
     for task in tasks:
         if task.desired_state < TaskState.SHUTDOWN:
             tx.tasks.update(replace(task, desired_state=TaskState.SHUTDOWN))
@@ -248,15 +250,15 @@ def split_sides(view: View | Transaction, service: Service) -> tuple[list[Task],
     new: list[Task] = []
     old: list[Task] = []
     rollout = active_rollout(view, service.id)
-    stable = None if rollout is None else _revision(view, service, rollout.stable).spec
+    stable = None if rollout is None else _get_revision(view, service, rollout.stable).spec
     for task in view.tasks.by(service=service.id):
         node = view.nodes.get(task.node_id)
         (new if is_on_new_side(service, stable, task, node) else old).append(task)
     return new, old
 
 
-def _tell(tx: Transaction, service: Service, rollout: Rollout) -> None:
-    """Show a rollout as an update, for Docker's clients."""
+def _publish_update_status(tx: Transaction, service: Service, rollout: Rollout) -> None:
+    """Mirror a rollout's state in the service's UpdateStatus, for Docker's clients."""
     before = service.update_status
     now = to_api_time(tx.now_ns)
     started = before.StartedAt if before is not None and rollout.step else now
@@ -288,11 +290,11 @@ def is_latest_update(service: Service, rollout: Rollout) -> bool:
 
 
 def describe(rollout: Rollout) -> str:
-    """Return a rollout's state in words."""
-    return " ".join(_words(rollout))
+    """Return a rollout's state as text."""
+    return " ".join(_description_parts(rollout))
 
 
-def _words(rollout: Rollout) -> Iterator[str]:
+def _description_parts(rollout: Rollout) -> Iterator[str]:
     if rollout.is_over:
         yield f"rollout {rollout.state}" + (f": {rollout.reason}" if rollout.reason else "")
         return

@@ -21,9 +21,9 @@ from manager.core.objects.rollout import Check
 from manager.core.objects.task import Task
 
 MAX_OPERATORS: Final = 50
-"""Operators and brackets in one check: the parser needs time and memory by their square."""
+"""Operators and brackets in one check: the parser needs quadratic time and memory."""
 
-_HOLDS: Final[Mapping[str, Callable[[float, float], bool]]] = {
+_COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {
     "<": operator.lt,
     "<=": operator.le,
     ">": operator.gt,
@@ -64,12 +64,12 @@ def parse_check(label: str, name: str, text: str) -> Check:
     code = _STRING_OR_COMMENT.sub(lambda match: _blank(match[0]), text)
     depth, comparison = 0, None
     for token in _BRACKET_OR_COMPARISON.finditer(code):
-        if token[0] in _HOLDS:
+        if token[0] in _COMPARISONS:
             comparison = comparison if depth else token
         else:
             depth += 1 if token[0] in "([{" else -1
     if comparison is None:
-        raise _not_a_comparison(label)
+        raise _comparison_error(label)
     # Modifiers say how to match series, and each operand is a single number.
     modifiers = _MODIFIERS.match(code, comparison.end())
     assert modifiers is not None, "the pattern matches the empty text"
@@ -83,11 +83,11 @@ def _blank(token: str) -> str:
 
 
 def validate_check(label: str, text: str) -> None:
-    """Refuse a check that is not valid PromQL, or is too complex. Errors: InvalidSpec."""
-    # The parser gets stand-ins for strings. It would compile each regular expression, which takes
-    # 40 ms for `\w{100}`, and it refuses raw strings and some of Go's syntax.
+    """Reject a check that is not valid PromQL, or is too complex. Errors: InvalidSpec."""
+    # The parser gets placeholders for strings. It would compile each regular expression, which
+    # takes 40 ms for `\w{100}`, and it refuses raw strings and some of Go's syntax.
     numbers = count()
-    code = _STRING_OR_COMMENT.sub(lambda match: _stand_in(label, match, next(numbers)), text)
+    code = _STRING_OR_COMMENT.sub(lambda match: _replace_string(label, match, next(numbers)), text)
     if len(_OPERATOR.findall(_SELECTOR.sub("", code))) > MAX_OPERATORS:
         raise InvalidSpec(
             f"label {label}: a check may have at most {MAX_OPERATORS} operators and brackets: "
@@ -102,12 +102,12 @@ def validate_check(label: str, text: str) -> None:
         if type(error).__name__ != "PanicException":
             raise
         raise InvalidSpec(f"label {label}: a number is out of range: {error}") from error
-    if not isinstance(parsed, promql_parser.BinaryExpr) or str(parsed.op) not in _HOLDS:
-        raise _not_a_comparison(label)
+    if not isinstance(parsed, promql_parser.BinaryExpr) or str(parsed.op) not in _COMPARISONS:
+        raise _comparison_error(label)
 
 
-def _stand_in(label: str, match: re.Match[str], number: int) -> str:
-    """Validate a string, and return a harmless one in its place; a blank for a comment."""
+def _replace_string(label: str, match: re.Match[str], number: int) -> str:
+    """Validate a string, and return a harmless one in its place; a space for a comment."""
     quote, content = match[0][0], match[0][1:-1]
     if quote == "#":
         return " "
@@ -131,7 +131,7 @@ def _is_balanced(regex: str) -> bool:
     return operators.count("(") == operators.count(")")
 
 
-def _not_a_comparison(label: str) -> InvalidSpec:
+def _comparison_error(label: str) -> InvalidSpec:
     return InvalidSpec(
         f"label {label}: expected a comparison such as QUERY < 0.01, "
         "with any `and`, `or` or `unless` inside parentheses"
@@ -162,5 +162,5 @@ def _name_pattern(tasks: Collection[Task]) -> str:
 
 
 def evaluate_check(check: Check, left: float, right: float) -> bool:
-    """Tell whether a comparison is true."""
-    return _HOLDS[check.comparison](left, right)
+    """Return whether a comparison is true."""
+    return _COMPARISONS[check.comparison](left, right)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec import Struct
 
@@ -13,15 +13,21 @@ from manager.core.rollout.machine import Verdict
 from manager.core.rollout.results import CheckResult, CheckState
 
 CONNECTIONS: Final = "max-failed-connections"
-_GOOD: Final = Verdict()
-_WHOLE: Final = 100
+_PASSED: Final = Verdict()
+_PERCENT: Final = 100
 # The age of counts: nodes read them every two seconds and report them with heartbeats.
 _LAG_NS: Final = 10_000_000_000
 
 
-Key = tuple[str, str, int]
-"""A node, a task, and one of the task's ports."""
-_Counts = Mapping[Key, ConnectionCount]
+class CountKey(NamedTuple):
+    """A node, a task, and one of the task's ports."""
+
+    node_id: str
+    task_id: str
+    port: int
+
+
+_Counts = Mapping[CountKey, ConnectionCount]
 
 
 class ConnectionReports:
@@ -50,10 +56,10 @@ class ConnectionReports:
             self.silent.discard(node_id)
             self.nodes[node_id] = counts
 
-    def counts_for(self, tasks: Collection[str]) -> dict[Key, ConnectionCount]:
+    def counts_for(self, tasks: Collection[str]) -> dict[CountKey, ConnectionCount]:
         """Return the counts for these tasks."""
         return {
-            (node_id, task_id, port): count
+            CountKey(node_id, task_id, port): count
             for node_id, counts in self.nodes.items()
             for (task_id, port), count in counts.items()
             if task_id in tasks
@@ -63,7 +69,7 @@ class ConnectionReports:
 class TaskSides(Struct, frozen=True, kw_only=True):
     """The tasks of a service in a rollout, by id.
 
-    Young ones may not have opened their ports yet.
+    `young` are new tasks that may not have opened their ports yet.
     """
 
     new: frozenset[str]
@@ -79,7 +85,7 @@ class ConnectionTally:
         self.step_new = self.step_old = 0
         self.share = 0
         self._share_ns = 0
-        self._seen: dict[Key, ConnectionCount] = {}
+        self._last_counts: dict[CountKey, ConnectionCount] = {}
 
     def add(self, reports: ConnectionReports, sides: TaskSides, share: int, now_ns: int) -> None:
         """Add the connections that nodes have reported since the last call."""
@@ -87,10 +93,10 @@ class ConnectionTally:
             self.share, self._share_ns = share, now_ns
             self.step_new = self.step_old = 0
         counts = reports.counts_for(sides.new | sides.young | sides.old)
-        fresh = _fresh(counts, self._seen)
-        self._seen |= counts
-        new = _sum(count for key, count in fresh.items() if key[1] not in sides.old)
-        old = _sum(count for key, count in fresh.items() if key[1] in sides.old)
+        increase = _increase(counts, self._last_counts)
+        self._last_counts |= counts
+        new = _sum(count for key, count in increase.items() if key.task_id not in sides.old)
+        old = _sum(count for key, count in increase.items() if key.task_id in sides.old)
         self.new += new
         self.old += old
         if now_ns >= self._share_ns + _LAG_NS:  # earlier reports may be of the previous share
@@ -101,16 +107,16 @@ class ConnectionTally:
 class ConnectionStats:
     """Connections to the new tasks during one state of a rollout.
 
-    A turn lasts for the analysis' interval, and until there are enough connections. Only
-    connections of this turn and the previous one count, starting from each node's first report.
+    A window lasts for the analysis' interval, and until there are enough connections. Only
+    connections of this window and the previous one count, starting from each node's first report.
     """
 
     def __init__(self, since_ns: int) -> None:
         self.since_ns = since_ns
-        self._turn_ns = since_ns
+        self._window_ns = since_ns
         self._nodes: set[str] = set()
-        self._before: dict[Key, ConnectionCount] = {}
-        self._base: dict[Key, ConnectionCount] = {}
+        self._before: dict[CountKey, ConnectionCount] = {}
+        self._base: dict[CountKey, ConnectionCount] = {}
         self._has_passed = False
         self._recent = ConnectionCount()
 
@@ -119,40 +125,40 @@ class ConnectionStats:
     ) -> Verdict:
         """Return the verdict on connections to the new tasks.
 
-        Ports on which the old tasks do not answer are ignored: clients that try them fail with
+        Ports on which the old tasks do not respond are ignored: clients that try them fail with
         either version.
         """
         limit = analysis.connections
         assert limit is not None
-        now = reports.counts_for(sides.new | sides.young)
+        current = reports.counts_for(sides.new | sides.young)
         unjudged = {
             key: count
-            for key, count in now.items()
-            if key[0] not in self._nodes or key[1] in sides.young
+            for key, count in current.items()
+            if key.node_id not in self._nodes or key.task_id in sides.young
         }
         self._nodes = {*reports.nodes}
         self._before |= unjudged
         self._base |= unjudged
         closed = _closed_ports(reports.counts_for(sides.old))
-        counted = {key: count for key, count in now.items() if key[2] not in closed}
-        recent = _fresh(counted, self._before)
+        counted = {key: count for key, count in current.items() if key.port not in closed}
+        recent = _increase(counted, self._before)
         self._recent = total = _sum(recent.values())
-        if total.begun >= limit.least and _is_beyond(limit, total):
-            return Verdict(failure=_words(limit, total, recent))
-        turn = _sum(_fresh(counted, self._base).values())
-        if turn.begun >= limit.least and now_ns >= self._turn_ns + analysis.interval_ns:
-            self._before, self._base, self._turn_ns = self._base, now, now_ns
+        if total.begun >= limit.least and _exceeds(limit, total):
+            return Verdict(failure=_describe_failure(limit, total, recent))
+        window = _sum(_increase(counted, self._base).values())
+        if window.begun >= limit.least and now_ns >= self._window_ns + analysis.interval_ns:
+            self._before, self._base, self._window_ns = self._base, current, now_ns
             self._has_passed = True
         if self._has_passed or not limit.is_required:
-            return _GOOD
+            return _PASSED
         if now_ns < self.since_ns + 2 * analysis.interval_ns + _LAG_NS:
             return Verdict(is_early=True)
-        return _lack(limit, turn, len(reports.silent))
+        return _inconclusive_verdict(limit, window, len(reports.silent))
 
     def result(self, limit: ConnectionLimit) -> CheckResult:
-        """Return the state and the numbers of the last judgement."""
+        """Return the state and the counts of the last evaluation."""
         count = self._recent
-        state = CheckState.FAILING if _is_beyond(limit, count) else CheckState.PASSING
+        state = CheckState.FAILING if _exceeds(limit, count) else CheckState.PASSING
         return CheckResult(
             name=CONNECTIONS,
             state=state if count.begun >= limit.least else CheckState.PENDING,
@@ -168,8 +174,8 @@ class ConnectionStats:
         )
 
 
-def _fresh(now: _Counts, before: _Counts) -> dict[Key, ConnectionCount]:
-    return {key: count.since(before.get(key, ConnectionCount())) for key, count in now.items()}
+def _increase(current: _Counts, before: _Counts) -> dict[CountKey, ConnectionCount]:
+    return {key: count.since(before.get(key, ConnectionCount())) for key, count in current.items()}
 
 
 def _sum(counts: Iterable[ConnectionCount]) -> ConnectionCount:
@@ -177,16 +183,16 @@ def _sum(counts: Iterable[ConnectionCount]) -> ConnectionCount:
 
 
 def _closed_ports(old: _Counts) -> set[int]:
-    ports = {port: _sum(old[key] for key in old if key[2] == port) for _, _, port in old}
+    ports = {port: _sum(old[key] for key in old if key.port == port) for _, _, port in old}
     return {port for port, count in ports.items() if 0 < count.begun <= count.failed}
 
 
-def _is_beyond(limit: ConnectionLimit, count: ConnectionCount) -> bool:
-    return count.failed * _WHOLE > limit.most_percent * count.begun
+def _exceeds(limit: ConnectionLimit, count: ConnectionCount) -> bool:
+    return count.failed * _PERCENT > limit.most_percent * count.begun
 
 
-def _words(limit: ConnectionLimit, total: ConnectionCount, counts: _Counts) -> str:
-    ports = sorted({key[2] for key, count in counts.items() if count.failed})
+def _describe_failure(limit: ConnectionLimit, total: ConnectionCount, counts: _Counts) -> str:
+    ports = sorted({key.port for key, count in counts.items() if count.failed})
     return (
         f"{total.failed} of {total.begun} connections to the new tasks failed "
         f"({total.refused} refused, {total.unanswered} unanswered; "
@@ -194,7 +200,7 @@ def _words(limit: ConnectionLimit, total: ConnectionCount, counts: _Counts) -> s
     )
 
 
-def _lack(limit: ConnectionLimit, count: ConnectionCount, silent: int) -> Verdict:
-    words = f"only {count.begun} connections to the new tasks were counted, not {limit.least}"
+def _inconclusive_verdict(limit: ConnectionLimit, count: ConnectionCount, silent: int) -> Verdict:
+    message = f"only {count.begun} connections to the new tasks were counted, not {limit.least}"
     nodes = f" (nodes that count none: {silent})" if silent else ""
-    return Verdict(inconclusive=f"max-failed-connections: {words}{nodes}")
+    return Verdict(inconclusive=f"max-failed-connections: {message}{nodes}")

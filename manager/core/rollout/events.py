@@ -25,16 +25,16 @@ def to_rollout_event(view: View, event: StoreEvent) -> ObjectEvent | None:
         "share": "" if rollout.is_over else str(rollout.share),
         "reason": rollout.reason,
     }
-    told = {key: value for key, value in attributes.items() if value}
-    return ObjectEvent("service", f"rollout_{rollout.state}", rollout.id, told)
+    present = {key: value for key, value in attributes.items() if value}
+    return ObjectEvent("service", f"rollout_{rollout.state}", rollout.id, present)
 
 
 def has_progressed(before: Rollout, after: Rollout) -> bool:
     """Return whether a change of a rollout is worth an event and a notification."""
-    return _place(before) != _place(after)
+    return _progress_key(before) != _progress_key(after)
 
 
-def _place(rollout: Rollout) -> tuple[object, ...]:
+def _progress_key(rollout: Rollout) -> tuple[object, ...]:
     # While a step starts, a global service's share grows with each node.
     share = None if rollout.state is RolloutState.STARTING else rollout.share
     return rollout.canary, rollout.state, rollout.step, share, is_halted(rollout)

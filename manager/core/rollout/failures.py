@@ -1,4 +1,4 @@
-"""Tell the failures of a version from those of the nodes that run it."""
+"""Distinguish failures of a version from failures of the nodes that run it."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ MAX_RESULTS: Final = 10
 
 
 def with_result(tx: Transaction, ended: Rollout) -> Rollout:
-    """Return a rollout that has just ended, with its result; the leader adds the numbers later."""
+    """Return a rollout that has just ended, with its result; the leader adds the metrics later."""
     if tx.schema < FIELDS[Rollout]["history"]:
         return ended
     revisions = {revision.number: revision for revision in revisions_of(tx, ended.id)}
@@ -42,23 +42,25 @@ def with_result(tx: Transaction, ended: Rollout) -> Rollout:
 def store_metrics(
     tx: Transaction, ended: Rollout, sides: list[RolloutSide], checks: list[RolloutCheck]
 ) -> None:
-    """Add the final numbers to the result of a rollout, which another one may have followed."""
-    present = tx.rollouts.get(ended.id)
-    if present is None:
+    """Add the final metrics to the result of a rollout, which another one may have followed."""
+    current = tx.rollouts.get(ended.id)
+    if current is None:
         return
     history = [
         replace(result, Sides=sides, Checks=checks)
         if result.NewRevision == ended.canary and not (result.Sides or result.Checks)
         else result
-        for result in present.history
+        for result in current.history
     ]
-    if history != present.history:
-        tx.rollouts.update(replace(present, history=history))
+    if history != current.history:
+        tx.rollouts.update(replace(current, history=history))
 
 
 def result_of(rollout: Rollout) -> RolloutResult | None:
-    """Return the stored result of this very rollout."""
-    return next((each for each in rollout.history if each.NewRevision == rollout.canary), None)
+    """Return the stored result of this rollout, if it has ended."""
+    return next(
+        (result for result in rollout.history if result.NewRevision == rollout.canary), None
+    )
 
 
 def strategy_of(rollout: Rollout) -> str:

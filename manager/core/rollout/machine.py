@@ -4,9 +4,9 @@
         │                │ └─a gate─► PAUSED ─promote─┘                        │
         └────────────────┴──── failure, deadline, abort ───────────────────────┴────► ABORTED
 
-A rollout paused at a gate has traffic, so it is watched like one that holds a share. With a smoke
+A rollout paused at a gate has traffic, so it is monitored like one that holds a share. With a smoke
 test, the first step has no traffic, and holds until the test has completed.
-Pure code: the leader's loop passes in the facts, and stores the result.
+Pure code: the leader's loop passes in the task counts, and stores the result.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ from manager.core.rollout import reasons
 from manager.core.rollout.policy import FULL, MATCH
 
 S = RolloutState
-_WHOLE = 100
+_FULL_SHARE = 100
 _REQUESTS_POLL_NS = 500_000_000
 
 
 class Verdict(Struct, frozen=True, kw_only=True):
-    """The result of an analysis: why it failed, or what is still unknown; both "" for success.
+    """The result of an analysis: why it failed, or why it is inconclusive; both "" for success.
 
     is_early: there is no result yet, and the step continues until there is one.
-    is_untested: the smoke test is the part that is unknown.
+    is_untested: the smoke test is the inconclusive part.
     tolerated: the checks that failed, but not yet too often.
     """
 
@@ -43,11 +43,11 @@ class Verdict(Struct, frozen=True, kw_only=True):
 
 
 class TaskCounts(Struct, frozen=True, kw_only=True):
-    """The state of a service's tasks: the wanted number, and how many new ones can take traffic.
+    """The state of a service's tasks: the desired number, and how many new ones are ready.
 
     For a global service, both numbers count nodes.
     failure: the first failed new task and the reason; "" for none.
-    requests: the gateways' verdict on a step whose time is over; early before that time.
+    requests: the gateways' verdict on a step that has elapsed; `is_early` before that.
     """
 
     replicas: int
@@ -64,63 +64,65 @@ class RolloutCommand(StrEnum):
     PROMOTE_FULL = "promote-full"
     """Continue with the last step."""
     COMPLETE = "complete"
-    """Stop the old tasks at once, instead of keeping them for a way back."""
+    """Stop the old tasks immediately, instead of keeping them for a rollback."""
     PAUSE = "pause"
     RESUME = "resume"
     ABORT = "abort"
 
 
 class InvalidTransition(Conflict):
-    """The command does not fit the rollout's state."""
+    """The command is not valid in the rollout's state."""
 
-    def __init__(self, verb: RolloutCommand, state: RolloutState) -> None:
-        super().__init__(f"cannot {verb} a rollout that is {state}")
+    def __init__(self, command: RolloutCommand, state: RolloutState) -> None:
+        super().__init__(f"cannot {command} a rollout that is {state}")
 
 
 def desired_canaries(rollout: Rollout, replicas: int) -> int:
     """Return how many new tasks the rollout needs in its state."""
-    share = _WHOLE if rollout.state is S.BAKING else rollout.steps[rollout.step].share
-    if share >= _WHOLE or rollout.canaries == FULL:
+    share = _FULL_SHARE if rollout.state is S.BAKING else rollout.steps[rollout.step].share
+    if share >= _FULL_SHARE or rollout.canaries == FULL:
         return replicas
     count = (
-        max(ceil(share * replicas / _WHOLE), 1) if rollout.canaries == MATCH else rollout.canaries
+        max(ceil(share * replicas / _FULL_SHARE), 1)
+        if rollout.canaries == MATCH
+        else rollout.canaries
     )
     # A global service's new tasks replace old ones, and the rest of the traffic needs an old one.
     keeps_old = rollout.is_global and replicas > (1 if rollout.is_single_node else 0)
     return min(count, replicas - 1 if keeps_old else replicas)
 
 
-def advance(rollout: Rollout, facts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
+def advance(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     """Return the rollout's next state, and when to check again; 0 to wait for a change."""
     if not is_watched(rollout) and rollout.state is not S.STARTING:
         return rollout, 0
-    if facts.failure:
-        return _fail(rollout, facts.failure, now_ns), 0
+    if counts.failure:
+        return _fail(rollout, counts.failure, now_ns), 0
     if rollout.state is S.PAUSED:
-        return _resume_for_requests(rollout, facts.requests, now_ns)
+        return _resume_for_requests(rollout, counts.requests, now_ns)
     if rollout.state is S.BAKING:
-        return _bake(rollout, facts, now_ns)
-    if not desired_canaries(rollout, facts.replicas) or reasons.awaits_capacity(rollout):
-        return _await_replicas(rollout, facts, now_ns)
-    return (_start if rollout.state is S.STARTING else _hold)(rollout, facts, now_ns)
+        return _bake(rollout, counts, now_ns)
+    if not desired_canaries(rollout, counts.replicas) or reasons.awaits_capacity(rollout):
+        return _await_replicas(rollout, counts, now_ns)
+    return (_start if rollout.state is S.STARTING else _hold)(rollout, counts, now_ns)
 
 
 def _resume_for_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tuple[Rollout, int]:
     """End a pause for too few requests once they have arrived, if the rollout resumes itself."""
-    if not reasons.lacks_requests(rollout) or not _resumes(rollout):
+    if not reasons.lacks_requests(rollout) or not _auto_resumes(rollout):
         return rollout, 0
     if verdict.inconclusive or verdict.is_early:
         return rollout, now_ns + _REQUESTS_POLL_NS
     return _enter(rollout, S.STARTING, now_ns), now_ns
 
 
-def _resumes(rollout: Rollout) -> bool:
+def _auto_resumes(rollout: Rollout) -> bool:
     return rollout.analysis is not None and rollout.analysis.resumes
 
 
-def _await_replicas(rollout: Rollout, facts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
+def _await_replicas(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     """Wait while there are no tasks: steps without them would pass a version that never ran."""
-    if desired_canaries(rollout, facts.replicas):
+    if desired_canaries(rollout, counts.replicas):
         return _enter(rollout, S.STARTING, now_ns), now_ns  # the deadline counts from now
     if reasons.awaits_capacity(rollout):
         return rollout, 0
@@ -129,7 +131,7 @@ def _await_replicas(rollout: Rollout, facts: TaskCounts, now_ns: int) -> tuple[R
 
 
 def is_watched(rollout: Rollout) -> bool:
-    """Tell whether failures of the new tasks matter: not after they were kept for inspection."""
+    """Return whether failures of the new tasks matter: not after they were kept for inspection."""
     if rollout.state is S.PAUSED:
         return not is_kept_for_inspection(rollout)
     return rollout.state in (S.HOLDING, S.BAKING)
@@ -152,31 +154,31 @@ def needs_smoke_test(rollout: Rollout) -> bool:
     return has_test and rollout.step == 0 and not is_passed
 
 
-def _start(rollout: Rollout, facts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
-    if facts.ready >= desired_canaries(rollout, facts.replicas):
+def _start(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
+    if counts.ready >= desired_canaries(rollout, counts.replicas):
         step = rollout.steps[rollout.step]
         reason = reasons.SMOKE_TEST if needs_smoke_test(rollout) and not step.hold_ns else ""
         holding = _enter(rollout, S.HOLDING, now_ns, share=step.share, reason=reason)
-        return advance(holding, facts, now_ns)
+        return advance(holding, counts, now_ns)
     due_ns = rollout.since_ns + rollout.deadline_ns
     if now_ns < due_ns:
-        return _follow_nodes(rollout, facts), due_ns
-    desired = desired_canaries(rollout, facts.replicas)
-    reason = f"only {facts.ready} of {desired} new tasks became ready in time"
+        return _raise_share_with_nodes(rollout, counts), due_ns
+    desired = desired_canaries(rollout, counts.replicas)
+    reason = f"only {counts.ready} of {desired} new tasks became ready in time"
     return _fail(rollout, reason, now_ns), 0
 
 
-def _follow_nodes(rollout: Rollout, facts: TaskCounts) -> Rollout:
-    """Raise a global service's share with its new nodes, or the last old one would get it all."""
-    share = min(_WHOLE * facts.ready // facts.replicas, rollout.steps[rollout.step].share)
+def _raise_share_with_nodes(rollout: Rollout, counts: TaskCounts) -> Rollout:
+    """Raise a global service's share with its new nodes, lest the last old node get all traffic."""
+    share = min(_FULL_SHARE * counts.ready // counts.replicas, rollout.steps[rollout.step].share)
     return replace(rollout, share=share) if rollout.is_global and share > rollout.share else rollout
 
 
 def judge(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
     """Return the rollout after the result of an analysis.
 
-    A failure ends it at once. Success, or missing data, counts at the end of the step: new tasks
-    have no data at first. A planned pause shows the missing data to the user who must decide.
+    A failure ends it immediately. Success, or missing data, counts at the end of the step: new
+    tasks have no data at first. A planned pause shows the missing data to the user who must decide.
     """
     if verdict.failure and may_fail(rollout):
         return _fail(rollout, verdict.failure, now_ns)
@@ -198,45 +200,45 @@ def _judge_paused(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
     if reasons.is_planned_pause(rollout):
         reason = reasons.with_note(rollout, verdict.inconclusive)
         return rollout if reason == rollout.reason else replace(rollout, reason=reason)
-    resumes = _resumes(rollout) and not reasons.lacks_requests(rollout)
+    resumes = _auto_resumes(rollout) and not reasons.lacks_requests(rollout)
     # The step is held again, as after `resume`: nothing is known about the time without data.
     return _enter(rollout, S.STARTING, now_ns) if resumes and verdict == Verdict() else rollout
 
 
 def _is_at_gate(rollout: Rollout) -> bool:
     step = rollout.steps[rollout.step]
-    return step.hold_ns is None and step.share < _WHOLE
+    return step.hold_ns is None and step.share < _FULL_SHARE
 
 
 def _end_ns(rollout: Rollout) -> int:
-    """Return the end of a step, or of the time for which old tasks are kept."""
+    """Return the end of a step, or of the bake time."""
     if rollout.state is S.BAKING:
         return rollout.since_ns + rollout.bake_ns
     return rollout.since_ns + (rollout.steps[rollout.step].hold_ns or 0)
 
 
-def _lacks_check(rollout: Rollout) -> bool:
-    """Tell whether the final analysis of the step is still missing."""
+def _awaits_analysis(rollout: Rollout) -> bool:
+    """Return whether the final analysis of the step is still missing."""
     is_required = rollout.analysis is not None and rollout.analysis.is_required
     return is_required and rollout.checked_ns < _end_ns(rollout)
 
 
-def _bake(rollout: Rollout, facts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
+def _bake(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     due_ns = _end_ns(rollout)
     if now_ns < due_ns:
         return rollout, due_ns
-    if waiting := _await_requests(rollout, facts.requests, now_ns):
+    if waiting := _await_requests(rollout, counts.requests, now_ns):
         return waiting
-    if _lacks_check(rollout):
+    if _awaits_analysis(rollout):
         return rollout, 0  # until the analysis has a result
     return _enter(rollout, S.COMPLETED, now_ns), 0
 
 
-def _hold(rollout: Rollout, facts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
-    if facts.ready == 0 < desired_canaries(rollout, facts.replicas):
+def _hold(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
+    if counts.ready == 0 < desired_canaries(rollout, counts.replicas):
         return _enter(rollout, S.STARTING, now_ns), now_ns  # the step starts again
     step = rollout.steps[rollout.step]
-    if step.share >= _WHOLE:
+    if step.share >= _FULL_SHARE:
         return _enter(rollout, S.BAKING, now_ns), now_ns + rollout.bake_ns
     if needs_smoke_test(rollout):
         return _await_smoke_test(rollout, now_ns)
@@ -245,16 +247,16 @@ def _hold(rollout: Rollout, facts: TaskCounts, now_ns: int) -> tuple[Rollout, in
     due_ns = _end_ns(rollout)
     if now_ns < due_ns:
         return rollout, due_ns
-    after = rollout if _lacks_check(rollout) else _next(rollout, rollout.step + 1, now_ns)
-    return _await_requests(rollout, facts.requests, now_ns) or (after, 0)
+    after = rollout if _awaits_analysis(rollout) else _start_step(rollout, rollout.step + 1, now_ns)
+    return _await_requests(rollout, counts.requests, now_ns) or (after, 0)
 
 
 def has_step_elapsed(rollout: Rollout, now_ns: int) -> bool:
-    """Return whether a timed step, or the time for which old tasks are kept, is over."""
+    """Return whether a timed step, or the bake time, has elapsed."""
     if reasons.lacks_requests(rollout):
         return True
     step = rollout.steps[rollout.step]
-    is_timed = rollout.state is S.HOLDING and step.hold_ns is not None and step.share < _WHOLE
+    is_timed = rollout.state is S.HOLDING and step.hold_ns is not None and step.share < _FULL_SHARE
     return (is_timed or rollout.state is S.BAKING) and now_ns >= _end_ns(rollout)
 
 
@@ -271,7 +273,7 @@ def _await_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tuple[Ro
         reason = f"{reasons.REQUESTS} {verdict.inconclusive}"
         waiting = rollout if reason == rollout.reason else replace(rollout, reason=reason)
         return waiting, now_ns + _REQUESTS_POLL_NS
-    if rollout.reason.startswith(reasons.REQUESTS) and _lacks_check(rollout):
+    if rollout.reason.startswith(reasons.REQUESTS) and _awaits_analysis(rollout):
         return replace(rollout, reason=""), 0
     return None
 
@@ -289,10 +291,10 @@ def _gate_reason(rollout: Rollout) -> str:
     return f"{reasons.GATE}; its checks have no result yet" if has_checks else reasons.GATE
 
 
-def apply_command(rollout: Rollout, verb: RolloutCommand, now_ns: int) -> Rollout:
+def apply_command(rollout: Rollout, command: RolloutCommand, now_ns: int) -> Rollout:
     """Return the rollout after a user's command. Errors: InvalidTransition."""
     state, last = rollout.state, len(rollout.steps) - 1
-    match verb:
+    match command:
         case RolloutCommand.ABORT if not rollout.is_over:
             return _enter(rollout, S.ABORTED, now_ns, share=0, reason="aborted by hand")
         case RolloutCommand.PAUSE if state in (S.STARTING, S.HOLDING):
@@ -300,19 +302,19 @@ def apply_command(rollout: Rollout, verb: RolloutCommand, now_ns: int) -> Rollou
         case RolloutCommand.RESUME if state is S.PAUSED:
             return replace(_enter(rollout, S.STARTING, now_ns), watched_ns=now_ns, failed_checks={})
         case RolloutCommand.PROMOTE | RolloutCommand.PROMOTE_FULL if state in (S.HOLDING, S.PAUSED):
-            step = last if verb is RolloutCommand.PROMOTE_FULL else min(rollout.step + 1, last)
-            return replace(_next(rollout, step, now_ns), watched_ns=now_ns)
+            step = last if command is RolloutCommand.PROMOTE_FULL else min(rollout.step + 1, last)
+            return replace(_start_step(rollout, step, now_ns), watched_ns=now_ns)
         case RolloutCommand.COMPLETE if state is S.BAKING or (
-            state is S.PAUSED and rollout.share == _WHOLE
+            state is S.PAUSED and rollout.share == _FULL_SHARE
         ):
             return _enter(rollout, S.COMPLETED, now_ns)
         case RolloutCommand.COMPLETE if reasons.awaits_capacity(rollout):
             return _enter(rollout, S.COMPLETED, now_ns)
         case _:
-            raise InvalidTransition(verb, state)
+            raise InvalidTransition(command, state)
 
 
-def _next(rollout: Rollout, step: int, now_ns: int) -> Rollout:
+def _start_step(rollout: Rollout, step: int, now_ns: int) -> Rollout:
     return replace(_enter(rollout, S.STARTING, now_ns), step=step, failed_checks={})
 
 

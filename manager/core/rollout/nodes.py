@@ -29,13 +29,13 @@ def rollout_nodes(service: Service, nodes: Iterable[Node]) -> list[Node]:
         for node in nodes
         if is_up(node)
         and node.spec.Availability == NodeAvailability.ACTIVE
-        and pipeline.lasting([NodeInfo(_as_ready(node), 0)])
+        and pipeline.filter_static([NodeInfo(_as_ready(node), 0)])
     ]
     return sorted(suitable, key=lambda node: (node.description.Hostname, node.id))
 
 
 def sample_task(service: Service) -> Task:
-    """Return a task as the service would create it, for questions about nodes."""
+    """Return a task as the service would create it, to test nodes against."""
     return new_task(ServiceView(service=service), "", 0, desired=TaskState.RUNNING)
 
 

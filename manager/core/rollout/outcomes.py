@@ -15,7 +15,7 @@ from manager.core.rollout.results import CheckResult, CheckState
 
 WEBHOOK: Final = "webhook"
 _SMOKE: Final = "smoke"
-_GOOD: Final = Verdict()
+_PASSED: Final = Verdict()
 
 
 class CheckOutcome(Struct, frozen=True):
@@ -53,10 +53,10 @@ def comparison_outcome(check: Check, left: float, right: float) -> CheckOutcome:
 
 
 def webhook_outcome(refusal: str) -> CheckOutcome:
-    """Return the outcome of a webhook's answer; `refusal` is "" if it approves."""
+    """Return the outcome of a webhook's response; `refusal` is "" if it approves."""
     if not refusal:
         return CheckOutcome(
-            _GOOD, CheckResult(name=WEBHOOK, state=CheckState.PASSING, message="approved")
+            _PASSED, CheckResult(name=WEBHOOK, state=CheckState.PASSING, message="approved")
         )
     result = CheckResult(name=WEBHOOK, state=CheckState.FAILING, message=refusal)
     return CheckOutcome(Verdict(failure=f"the webhook refused: {refusal}"), result)
@@ -73,7 +73,7 @@ def inconclusive_outcome(name: str, reason: str) -> CheckOutcome:
 def skipped_outcome(name: str, reason: str) -> CheckOutcome:
     """Return the outcome of a check that cannot have data at this share."""
     return CheckOutcome(
-        _GOOD, CheckResult(name=name, state=CheckState.PENDING, message=f"skipped: {reason}")
+        _PASSED, CheckResult(name=name, state=CheckState.PENDING, message=f"skipped: {reason}")
     )
 
 
@@ -81,7 +81,7 @@ def smoke_result(job: str, verdict: Verdict | None) -> CheckResult:
     """Return the result of a smoke test; its verdict is None while it runs."""
     if verdict is None:
         return CheckResult(name=_SMOKE, state=CheckState.PENDING, message=f"waits for {job}")
-    if verdict == _GOOD:
+    if verdict == _PASSED:
         return CheckResult(name=_SMOKE, state=CheckState.PASSING, message=f"{job} completed")
     state = CheckState.FAILING if verdict.failure else CheckState.PENDING
     return CheckResult(name=_SMOKE, state=state, message=verdict.failure or verdict.inconclusive)
@@ -107,8 +107,8 @@ def tolerate(outcome: CheckOutcome, rollout: Rollout) -> CheckOutcome:
 
 
 def combine(verdicts: Sequence[Verdict]) -> Verdict:
-    """Return the first failure, else the first doubt, together with all tolerated failures."""
+    """Return the first failure, else the first undecided verdict, with all tolerated failures."""
     failed = next((verdict for verdict in verdicts if verdict.failure), None)
-    doubt = next((verdict for verdict in verdicts if verdict != _GOOD), _GOOD)
+    undecided = next((verdict for verdict in verdicts if verdict != _PASSED), _PASSED)
     tolerated = tuple(name for verdict in verdicts for name in verdict.tolerated)
-    return failed or replace(doubt, tolerated=tolerated)
+    return failed or replace(undecided, tolerated=tolerated)

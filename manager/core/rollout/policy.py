@@ -27,14 +27,14 @@ MAX_CHECKS_LENGTH: Final = 8192
 _SECOND_NS: Final = 10**9
 _MINUTE_NS: Final = 60 * _SECOND_NS
 _CHECK: Final = "check."
-_WHOLE: Final = 100
-_UNSEEN: Final = Step(0, 0)
+_FULL_SHARE: Final = 100
+_SMOKE_TEST_STEP: Final = Step(0, 0)
 """The step in which new tasks are tested before they get traffic."""
 _STEP = re.compile(r"([0-9]{1,3})\s*+%?\s*+(?::\s*+(.+))?")
 _GATE = "pause"
 _CONNECTIONS: Final = "max-failed-connections"
 _MAX_FAILED_CHECKS: Final = 1000
-_USUAL_LIMIT: Final = ConnectionLimit(5.0, 20)
+_DEFAULT_LIMIT: Final = ConnectionLimit(5.0, 20)
 _LIMIT = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,3})?)\s*+%?\s*+(?::\s*+([0-9]{1,9}))?")
 _OLD_DURATION: Final = r"(?:[0-9.]++(?:h|ms|us|ns|m|s))++"
 _OLD_SPELLINGS: Final = {
@@ -69,7 +69,7 @@ class RolloutPolicy(Struct, frozen=True, kw_only=True):
 
 
 def validate_labels(labels: Mapping[str, str], *stored: Mapping[str, str]) -> None:
-    """Refuse labels that exceed a limit, and checks that are not valid PromQL.
+    """Reject labels that exceed a limit, and checks that are not valid PromQL.
 
     Labels that the service has or had pass, since an earlier release may have accepted them.
     Errors:  InvalidSpec, with the name of an invalid label.
@@ -81,11 +81,13 @@ def validate_labels(labels: Mapping[str, str], *stored: Mapping[str, str]) -> No
     }
     for key, text in changed.items():
         if len(text) > MAX_LABEL_LENGTH:
-            raise _refused(key, f"it has {len(text)} characters; the limit is {MAX_LABEL_LENGTH}")
+            raise _label_error(
+                key, f"it has {len(text)} characters; the limit is {MAX_LABEL_LENGTH}"
+            )
     checks = [key for key in changed if key.startswith(_CHECK)]
     lengths = [len(text) for name, text in labels.items() if name.startswith(PREFIX + _CHECK)]
     if checks and (len(lengths) > MAX_CHECKS or sum(lengths) > MAX_CHECKS_LENGTH):
-        raise _refused(
+        raise _label_error(
             checks[-1],
             f"a service may have at most {MAX_CHECKS} checks, "
             f"with {MAX_CHECKS_LENGTH} characters together",
@@ -96,18 +98,18 @@ def validate_labels(labels: Mapping[str, str], *stored: Mapping[str, str]) -> No
 
 def has_new_spelling(spec: ServiceSpec) -> bool:
     """Return whether valid labels are spelled in a way that release 0.2.0 cannot read."""
-    given = {
+    labels = {
         name.removeprefix(PREFIX): text.strip()
         for name, text in spec.Labels.items()
         if name.startswith(PREFIX)
     }
-    if any(len(text) > MAX_LABEL_LENGTH for text in given.values()):
+    if any(len(text) > MAX_LABEL_LENGTH for text in labels.values()):
         return False
-    is_new = (given.get("strategy") == Strategy.ROLLING and len(given) > 1) or any(
+    is_new = (labels.get("strategy") == Strategy.ROLLING and len(labels) > 1) or any(
         text != unquote(text) or not re.fullmatch(_OLD_SPELLINGS.get(key, "(?s).*"), text)
-        for key, text in given.items()
+        for key, text in labels.items()
     )
-    if not is_new or len(given) > MAX_CHECKS + len(_READERS):
+    if not is_new or len(labels) > MAX_CHECKS + len(_PARSERS):
         return False
     try:
         policy_of(spec)
@@ -117,7 +119,7 @@ def has_new_spelling(spec: ServiceSpec) -> bool:
 
 
 def is_staged_global(spec: ServiceSpec) -> bool:
-    """Return whether a global service asks for rollouts, which release 0.2.0 refuses."""
+    """Return whether a global service requests rollouts, which release 0.2.0 refuses."""
     strategy = unquote(spec.Labels.get(f"{PREFIX}strategy", Strategy.ROLLING))
     return spec.Mode.Global is not None and strategy.lower() != Strategy.ROLLING
 
@@ -127,68 +129,73 @@ def policy_of(spec: ServiceSpec) -> RolloutPolicy:
 
     Errors:  InvalidSpec, with the name of an invalid label.
     """
-    given = {
+    labels = {
         name.removeprefix(PREFIX): unquote(text)
         for name, text in spec.Labels.items()
         if name.startswith(PREFIX)
     }
-    checks = {key: given.pop(key) for key in [*given] if key.startswith(_CHECK)}
+    checks = {key: labels.pop(key) for key in [*labels] if key.startswith(_CHECK)}
     # Validation refuses unknown labels, but an older release may have stored some.
-    read = {key: _READERS[key](key, text) for key, text in given.items() if key in _READERS}
-    strategy = read.pop("strategy", Strategy.ROLLING)
+    settings = {key: _PARSERS[key](key, text) for key, text in labels.items() if key in _PARSERS}
+    strategy = settings.pop("strategy", Strategy.ROLLING)
     if strategy is Strategy.ROLLING:
         # An explicit `rolling` switches the other labels off, so that they need not be removed.
-        if (read or checks) and "strategy" not in given:
-            raise _refused(
-                next(iter([*read, *checks])), "it needs skep.rollout.strategy, canary or blue-green"
+        if (settings or checks) and "strategy" not in labels:
+            raise _label_error(
+                next(iter([*settings, *checks])),
+                "it needs skep.rollout.strategy, canary or blue-green",
             )
         return RolloutPolicy()
     mode = spec.Mode
     if mode.ReplicatedJob or mode.GlobalJob:
-        raise _refused("strategy", f"{strategy} needs a replicated or global service, not a job")
-    if mode.Global and read.setdefault("replicas", MATCH) == FULL:
-        raise _refused("replicas", "a global service has no room for a full second set of tasks")
+        raise _label_error(
+            "strategy", f"{strategy} needs a replicated or global service, not a job"
+        )
+    if mode.Global and settings.setdefault("replicas", MATCH) == FULL:
+        raise _label_error(
+            "replicas", "a global service has no room for a full second set of tasks"
+        )
     names = {"replicas": "canaries", "bake": "bake_ns", "deadline": "deadline_ns"}
     names["on-fail"] = "pauses_on_failure"
-    if PORT_LABEL in spec.Labels and read.get(_CONNECTIONS) is not None:
+    if PORT_LABEL in spec.Labels and settings.get(_CONNECTIONS) is not None:
         # Connections through the gateway are not counted, so there may never be enough.
-        read[_CONNECTIONS] = replace(read[_CONNECTIONS], is_required=False)
-    analysis = _analysis(read, checks)
-    changes: dict[str, Any] = {names.get(key, key): value for key, value in read.items()}
-    found = RolloutPolicy(
+        settings[_CONNECTIONS] = replace(settings[_CONNECTIONS], is_required=False)
+    analysis = _parse_analysis(settings, checks)
+    changes: dict[str, Any] = {names.get(key, key): value for key, value in settings.items()}
+    policy = RolloutPolicy(
         **{**_DEFAULTS[strategy], **changes, "strategy": strategy}, analysis=analysis
     )
-    if analysis is not None and analysis.smoke and found.steps[0].share:
-        return replace(found, steps=(_UNSEEN, *found.steps))
-    return found
+    if analysis is not None and analysis.smoke and policy.steps[0].share:
+        return replace(policy, steps=(_SMOKE_TEST_STEP, *policy.steps))
+    return policy
 
 
 _DEFAULTS: Mapping[Strategy, Mapping[str, Any]] = {
     Strategy.CANARY: {
-        "steps": (Step(10, 5 * _MINUTE_NS), Step(50, 5 * _MINUTE_NS), Step(_WHOLE)),
+        "steps": (Step(10, 5 * _MINUTE_NS), Step(50, 5 * _MINUTE_NS), Step(_FULL_SHARE)),
         "bake_ns": 10 * _MINUTE_NS,
     },
     Strategy.BLUE_GREEN: {
-        "steps": (Step(_WHOLE),),
+        "steps": (Step(_FULL_SHARE),),
         "canaries": FULL,
         "bake_ns": 30 * _MINUTE_NS,
     },
 }
 
 
-def _analysis(read: dict[str, Any], texts: Mapping[str, str]) -> Analysis | None:
-    """Return the analysis to run during a rollout; remove its labels from `texts`."""
-    prometheus, webhook = read.pop("prometheus", ""), read.pop("webhook", "")
-    interval_ns = read.pop("interval", DEFAULT_INTERVAL_NS)
+def _parse_analysis(settings: dict[str, Any], texts: Mapping[str, str]) -> Analysis | None:
+    """Return the analysis to run during a rollout; remove its labels from `settings`."""
+    prometheus, webhook = settings.pop("prometheus", ""), settings.pop("webhook", "")
+    interval_ns = settings.pop("interval", DEFAULT_INTERVAL_NS)
     if texts and not prometheus:
-        raise _refused(next(iter(texts)), f"it needs {PREFIX}prometheus, the server's address")
-    secrets = {key: read.pop(f"{key}.secret", "") for key in ("prometheus", "webhook")}
+        raise _label_error(next(iter(texts)), f"it needs {PREFIX}prometheus, the server's address")
+    secrets = {key: settings.pop(f"{key}.secret", "") for key in ("prometheus", "webhook")}
     for key, address in (("prometheus", prometheus), ("webhook", webhook)):
         if secrets[key] and not address:
-            raise _refused(f"{key}.secret", f"it needs {PREFIX}{key}, the server's address")
-    max_failed_checks, resumes = read.pop("max-failed-checks", 0), read.pop("resume", False)
-    smoke = read.pop("smoke", "")
-    connections = read.pop(_CONNECTIONS, _USUAL_LIMIT)
+            raise _label_error(f"{key}.secret", f"it needs {PREFIX}{key}, the server's address")
+    max_failed_checks, resumes = settings.pop("max-failed-checks", 0), settings.pop("resume", False)
+    smoke = settings.pop("smoke", "")
+    connections = settings.pop(_CONNECTIONS, _DEFAULT_LIMIT)
     if not texts and not webhook and not smoke and connections is None:
         return None
     checks = [parse_check(PREFIX + key, key.removeprefix(_CHECK), t) for key, t in texts.items()]
@@ -206,126 +213,126 @@ def _analysis(read: dict[str, Any], texts: Mapping[str, str]) -> Analysis | None
     )
 
 
-def _connection_limit(key: str, text: str) -> ConnectionLimit | None:
-    """Parse `1%`, or `1%:200` with the least number of connections; None for `off`."""
+def _parse_connection_limit(key: str, text: str) -> ConnectionLimit | None:
+    """Parse `1%`, or `1%:200` with the minimum number of connections; None for `off`."""
     if text.lower() == "off":
         return None
-    found = _LIMIT.fullmatch(text)
-    if found is None:
-        raise _refused(key, f"{text!r} is not a limit: write 1%, 0.5%:200 or off")
-    most_percent, least = float(found[1]), int(found[2] or _USUAL_LIMIT.least)
-    if most_percent > _WHOLE:
-        raise _refused(key, f"a share cannot exceed 100: {text}")
+    match = _LIMIT.fullmatch(text)
+    if match is None:
+        raise _label_error(key, f"{text!r} is not a limit: write 1%, 0.5%:200 or off")
+    most_percent, least = float(match[1]), int(match[2] or _DEFAULT_LIMIT.least)
+    if most_percent > _FULL_SHARE:
+        raise _label_error(key, f"a share cannot exceed 100: {text}")
     if not least:
-        raise _refused(key, f"{text}: at least one connection is needed")
+        raise _label_error(key, f"{text}: at least one connection is needed")
     return ConnectionLimit(most_percent, least, is_required=True)
 
 
-def _url(key: str, text: str) -> str:
+def _parse_url(key: str, text: str) -> str:
     if not is_address(text):
         # The text may contain a password.
-        raise _refused(key, "this is not an address: write http://host:port")
+        raise _label_error(key, "this is not an address: write http://host:port")
     return text
 
 
-def _service(key: str, text: str) -> str:
+def _parse_service_name(key: str, text: str) -> str:
     if not text:
-        raise _refused(key, "name the service whose job is the test")
+        raise _label_error(key, "name the service whose job is the test")
     return text
 
 
-def _secret(key: str, text: str) -> str:
+def _parse_secret_name(key: str, text: str) -> str:
     if not text or "," in text:
-        raise _refused(key, "name one secret")
+        raise _label_error(key, "name one secret")
     return text
 
 
-def _failed_checks(key: str, text: str) -> int:
+def _parse_failed_checks(key: str, text: str) -> int:
     if not re.fullmatch("[0-9]{1,4}", text) or int(text) > _MAX_FAILED_CHECKS:
-        raise _refused(key, f"{text!r} is not a number from 0 to {_MAX_FAILED_CHECKS}")
+        raise _label_error(key, f"{text!r} is not a number from 0 to {_MAX_FAILED_CHECKS}")
     return int(text)
 
 
-def _resume(key: str, text: str) -> bool:
-    return _one_of(key, text, ["manual", "auto"]) == "auto"
+def _parse_resume(key: str, text: str) -> bool:
+    return _parse_choice(key, text, ["manual", "auto"]) == "auto"
 
 
-def _interval(key: str, text: str) -> int:
-    found = _duration(key, text)
-    if found < _SECOND_NS:
-        raise _refused(key, f"{text} is too short: the minimum is 1s")
-    return found
+def _parse_interval(key: str, text: str) -> int:
+    interval_ns = _parse_duration(key, text)
+    if interval_ns < _SECOND_NS:
+        raise _label_error(key, f"{text} is too short: the minimum is 1s")
+    return interval_ns
 
 
-def _strategy(key: str, text: str) -> Strategy:
-    return Strategy(_one_of(key, text, [*Strategy]))
+def _parse_strategy(key: str, text: str) -> Strategy:
+    return Strategy(_parse_choice(key, text, [*Strategy]))
 
 
-def _steps(key: str, text: str) -> tuple[Step, ...]:
+def _parse_steps(key: str, text: str) -> tuple[Step, ...]:
     """Parse `10:5m,50:pause,100`: shares in percent, each with its duration or a gate."""
-    steps = tuple(_step(key, part.strip()) for part in text.lower().rstrip(",").split(","))
+    steps = tuple(_parse_step(key, part.strip()) for part in text.lower().rstrip(",").split(","))
     shares = [step.share for step in steps]
-    if any(one >= other for one, other in pairwise(shares)):
-        raise _refused(key, f"each share must be larger than the one before: {text}")
-    if shares[-1] > _WHOLE:
-        raise _refused(key, f"a share cannot exceed 100: {text}")
-    return steps if shares[-1] == _WHOLE else (*steps, Step(_WHOLE))
+    if any(earlier >= later for earlier, later in pairwise(shares)):
+        raise _label_error(key, f"each share must be larger than the one before: {text}")
+    if shares[-1] > _FULL_SHARE:
+        raise _label_error(key, f"a share cannot exceed 100: {text}")
+    return steps if shares[-1] == _FULL_SHARE else (*steps, Step(_FULL_SHARE))
 
 
-def _step(key: str, text: str) -> Step:
-    found = _STEP.fullmatch(text)
-    if found is None:
-        raise _refused(key, f"{text!r} is not a step: write 10:5m, 50:pause or 100")
-    share, hold = int(found[1]), found[2]
+def _parse_step(key: str, text: str) -> Step:
+    match = _STEP.fullmatch(text)
+    if match is None:
+        raise _label_error(key, f"{text!r} is not a step: write 10:5m, 50:pause or 100")
+    share, hold = int(match[1]), match[2]
     if hold is None or hold == _GATE:
         return Step(share)
-    return Step(share, _duration(key, hold))
+    return Step(share, _parse_duration(key, hold))
 
 
-def _canaries(key: str, text: str) -> int:
+def _parse_canaries(key: str, text: str) -> int:
     if text.lower() in ("match", "full"):
         return MATCH if text.lower() == "match" else FULL
     if not text.isascii() or not text.isdecimal() or not int(text[:9]):
-        raise _refused(key, f"{text!r} is neither match, full nor a positive number")
+        raise _label_error(key, f"{text!r} is neither match, full nor a positive number")
     return int(text[:9])
 
 
-def _duration(key: str, text: str) -> int:
-    found = parse_duration(text)
-    if found is None:
-        raise _refused(key, f"{text!r} is not a duration: write 90s, 5m or 1h30m")
-    return found
+def _parse_duration(key: str, text: str) -> int:
+    duration_ns = parse_duration(text)
+    if duration_ns is None:
+        raise _label_error(key, f"{text!r} is not a duration: write 90s, 5m or 1h30m")
+    return duration_ns
 
 
-def _on_fail(key: str, text: str) -> bool:
-    return _one_of(key, text, ["abort", "pause"]) == "pause"
+def _parse_on_fail(key: str, text: str) -> bool:
+    return _parse_choice(key, text, ["abort", "pause"]) == "pause"
 
 
-def _one_of(key: str, text: str, known: list[str]) -> str:
-    for word in known:
-        if re.sub("[-_/ ]", "", text.lower()) == word.replace("-", ""):
-            return word
-    raise _refused(key, f"expected {' or '.join(known)}, not {text!r}")
+def _parse_choice(key: str, text: str, choices: list[str]) -> str:
+    for choice in choices:
+        if re.sub("[-_/ ]", "", text.lower()) == choice.replace("-", ""):
+            return choice
+    raise _label_error(key, f"expected {' or '.join(choices)}, not {text!r}")
 
 
-_READERS: Mapping[str, Callable[[str, str], Any]] = {
-    "strategy": _strategy,
-    "steps": _steps,
-    "replicas": _canaries,
-    "bake": _duration,
-    "deadline": _duration,
-    "on-fail": _on_fail,
-    "prometheus": _url,
-    "webhook": _url,
-    "prometheus.secret": _secret,
-    "webhook.secret": _secret,
-    "max-failed-checks": _failed_checks,
-    "resume": _resume,
-    "smoke": _service,
-    "interval": _interval,
-    _CONNECTIONS: _connection_limit,
+_PARSERS: Mapping[str, Callable[[str, str], Any]] = {
+    "strategy": _parse_strategy,
+    "steps": _parse_steps,
+    "replicas": _parse_canaries,
+    "bake": _parse_duration,
+    "deadline": _parse_duration,
+    "on-fail": _parse_on_fail,
+    "prometheus": _parse_url,
+    "webhook": _parse_url,
+    "prometheus.secret": _parse_secret_name,
+    "webhook.secret": _parse_secret_name,
+    "max-failed-checks": _parse_failed_checks,
+    "resume": _parse_resume,
+    "smoke": _parse_service_name,
+    "interval": _parse_interval,
+    _CONNECTIONS: _parse_connection_limit,
 }
 
 
-def _refused(key: str, why: str) -> InvalidSpec:
-    return InvalidSpec(f"label {PREFIX}{key}: {why}")
+def _label_error(key: str, reason: str) -> InvalidSpec:
+    return InvalidSpec(f"label {PREFIX}{key}: {reason}")

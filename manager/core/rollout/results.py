@@ -22,7 +22,7 @@ class CheckState(StrEnum):
 
 
 class CheckResult(Struct, frozen=True, kw_only=True):
-    """The latest result of one check, with its numbers in words (`message`) and as `values`.
+    """The latest result of one check, with its metrics as text (`message`) and as `values`.
 
     name: unique in a rollout, such as `webhook`, `smoke` or `check.errors`.
     """
@@ -53,16 +53,16 @@ class CheckResultCache:
 
     def discard(self, rollout: Rollout, name: str) -> None:
         """Remove the result of a check that the service no longer has."""
-        self._of(rollout).pop(name, None)
+        self._results_of(rollout).pop(name, None)
 
     def results(self, rollout: Rollout) -> list[CheckResult]:
         """Return a rollout's results, in the order of their first recording."""
-        return [*self._of(rollout).values()]
+        return [*self._results_of(rollout).values()]
 
     def keep_only(self, service_ids: Collection[str]) -> None:
         """Forget the results of all other services."""
         self._results = {key: self._results[key] for key in self._results if key in service_ids}
 
-    def _of(self, rollout: Rollout) -> dict[str, CheckResult]:
+    def _results_of(self, rollout: Rollout) -> dict[str, CheckResult]:
         revision, results = self._results.get(rollout.id, (0, {}))
         return results if revision == rollout.canary else {}

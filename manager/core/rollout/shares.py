@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-_MOST_SLOTS: Final = 5100
+_MAX_SLOTS: Final = 5100
 """The limit for the sum of a service's weights: nodes keep one slot per unit of weight."""
-_CLOSE: Final = 0.002
+_TOLERANCE: Final = 0.002
 
 
 def side_weights(share: int, canaries: int, stables: int) -> tuple[int, int]:
@@ -19,16 +19,16 @@ def side_weights(share: int, canaries: int, stables: int) -> tuple[int, int]:
         return 0, 1
     if not stables or share >= 100:
         return 1, 0
-    wanted = share / 100
+    target = share / 100
     best, best_error = (1, 1), 2.0
-    for canary in range(1, _MOST_SLOTS):
-        stable = max(round(canary * canaries * (1 - wanted) / (wanted * stables)), 1)
+    for canary in range(1, _MAX_SLOTS):
+        stable = max(round(canary * canaries * (1 - target) / (target * stables)), 1)
         total = canary * canaries + stable * stables
-        if total > _MOST_SLOTS and best_error < 1:
+        if total > _MAX_SLOTS and best_error < 1:
             break
-        error = abs(canary * canaries / total - wanted)
+        error = abs(canary * canaries / total - target)
         if error < best_error:
             best, best_error = (canary, stable), error
-        if error <= _CLOSE:
+        if error <= _TOLERANCE:
             break
     return best

@@ -23,7 +23,7 @@ class SmokeTestIncomplete(Conflict):
 
 
 def check_passed(tx: Transaction, rollout: Rollout) -> None:
-    """Refuse to promote a rollout past its smoke test. Errors: SmokeTestIncomplete."""
+    """Reject to promote a rollout past its smoke test. Errors: SmokeTestIncomplete."""
     if rollout.analysis is None or not needs_smoke_test(rollout):
         return
     name = rollout.analysis.smoke
@@ -35,8 +35,8 @@ def check_passed(tx: Transaction, rollout: Rollout) -> None:
 
 def start_smoke_test(tx: Transaction, rollout: Rollout, name: str) -> None:
     """Start the job for this attempt of the rollout."""
-    present, job = tx.rollouts.get(rollout.id), _job(tx, rollout, name)
-    if present is None or present.meta != rollout.meta or job is None or job.job is None:
+    current, job = tx.rollouts.get(rollout.id), _find_job(tx, rollout, name)
+    if current is None or current.meta != rollout.meta or job is None or job.job is None:
         return  # the loop checks it again
     iteration = job.job.iteration + 1
     tx.services.update(replace(job, job=JobRun(iteration=iteration, started_ns=tx.now_ns)))
@@ -44,13 +44,13 @@ def start_smoke_test(tx: Transaction, rollout: Rollout, name: str) -> None:
 
 
 def has_started(rollout: Rollout) -> bool:
-    """Tell whether the job was started for this attempt: each user command starts a new one."""
+    """Return whether the job was started for this attempt: each user command starts a new one."""
     return rollout.smoke is not None and rollout.smoke.watched_ns == rollout.watched_ns
 
 
 def judge_smoke_test(view: View | Transaction, rollout: Rollout, name: str) -> Verdict | None:
     """Return the verdict of the job; None while it runs."""
-    job = _job(view, rollout, name)
+    job = _find_job(view, rollout, name)
     if job is None or job.job is None:
         return _untested(f"there is no job {name}")
     if not has_started(rollout):
@@ -65,8 +65,8 @@ def _judge_run(view: View | Transaction, job: Service, iteration: int) -> Verdic
     tasks = [task for task in view.tasks.by(service=job.id) if task.job_iteration == iteration]
     failed = next(iter(failed_tasks(tasks, 0)), None)
     if failed is not None:
-        why = failed.status.Err or failed.status.Message
-        return Verdict(failure=f"smoke test {failed.name} failed: {why}")
+        reason = failed.status.Err or failed.status.Message
+        return Verdict(failure=f"smoke test {failed.name} failed: {reason}")
     if is_met(view, job, Condition.COMPLETE):
         return Verdict()
     if any(map(died_with_node, tasks)):
@@ -78,5 +78,5 @@ def _untested(reason: str) -> Verdict:
     return Verdict(inconclusive=f"smoke test: {reason}", is_untested=True)
 
 
-def _job(view: View | Transaction, rollout: Rollout, name: str) -> Service | None:
+def _find_job(view: View | Transaction, rollout: Rollout, name: str) -> Service | None:
     return find_service(view, view.services.need(rollout.id).spec, name)

@@ -13,7 +13,7 @@ from manager.core.rollout.shares import side_weights
 from manager.core.store.query import View
 
 _SEPARATOR: Final = "+"
-_WHOLE: Final = 100
+_FULL_SHARE: Final = 100
 _NEW, _OLD = "new", "old"
 
 
@@ -31,7 +31,7 @@ def weights_of(view: View, service: Service, targets: Collection[Task]) -> Mappi
 
 def share_in_effect(rollout: Rollout, stables: int) -> int:
     """Return the new side's share: 100 once it has replaced a global service's only task."""
-    return _WHOLE if rollout.is_single_node and not stables else rollout.share
+    return _FULL_SHARE if rollout.is_single_node and not stables else rollout.share
 
 
 def side_ids(service_id: str) -> tuple[str, str]:
@@ -51,10 +51,10 @@ def side_of(view: View, service: Service, side: str) -> tuple[str, list[Task]]:
     if rollout is None:
         return "", []
     new, old = split_sides(view, service)
-    return f"{service.spec.Name}-{_word(rollout, side)}", new if side == _NEW else old
+    return f"{service.spec.Name}-{_side_suffix(rollout, side)}", new if side == _NEW else old
 
 
-def _word(rollout: Rollout, side: str) -> str:
+def _side_suffix(rollout: Rollout, side: str) -> str:
     if side == _OLD:
         return "stable"
     return "preview" if rollout.is_blue_green else "canary"

@@ -17,15 +17,15 @@ _LAYOUT_LIMIT = 64
 
 
 class ClusterView:
-    """Nodes by id, nodes by the services that know them, and layouts by placement.
+    """Nodes by id, nodes by the services that have tasks or failures there, and cached layouts.
 
-    A service's index may include nodes that no longer know it; a lookup removes them.
+    A service's index may include stale nodes; a lookup removes them.
     """
 
     def __init__(self) -> None:
         self._infos: dict[str, NodeInfo] = {}
-        self._made = 0
-        self._places: dict[str, str] = {}
+        self._last_order = 0
+        self._node_ids: dict[str, str] = {}
         self._by_service: dict[str, dict[int, NodeInfo]] = {}
         self._by_failure: dict[ServiceVersion, dict[int, NodeInfo]] = {}
         self._layouts: dict[tuple[object, ...], Layout] = {}
@@ -45,14 +45,14 @@ class ClusterView:
 
     def set_node(self, node: Node) -> bool:
         """Add or update a node; return False if nothing relevant to tasks has changed."""
-        known = self._infos.get(node.id)
-        if known is None:
-            self._made += 1
-            self._infos[node.id] = NodeInfo(node, self._made)
-        elif _is_same(known.node, node):
+        info = self._infos.get(node.id)
+        if info is None:
+            self._last_order += 1
+            self._infos[node.id] = NodeInfo(node, self._last_order)
+        elif _is_same(info.node, node):
             return False
         else:
-            known.replace(node)
+            info.replace(node)
         self._layouts.clear()
         return True
 
@@ -63,33 +63,33 @@ class ClusterView:
             return
         self._layouts.clear()
         for task_id in info.task_ids():
-            del self._places[task_id]
+            del self._node_ids[task_id]
             info.remove(task_id)
 
-    def hold(self, task: Task, needs: Requirements) -> None:
+    def hold(self, task: Task, requirements: Requirements) -> None:
         """Add or update a task on its node."""
         info = self._infos.get(task.node_id)
-        if info is None or info.holds(task, needs):
+        if info is None or info.holds(task, requirements):
             return
         before = info.active
-        info.add(task, needs)
+        info.add(task, requirements)
         if info.active < before:
-            self._outdate()
+            self._invalidate_loads()
         self.note_assigned(task.service_id, task.id, task.node_id)
 
     def note_assigned(self, service_id: str, task_id: str, node_id: str) -> None:
         """Record the node of a task that the node already counts."""
         info = self._infos[node_id]
-        self._places[task_id] = node_id
+        self._node_ids[task_id] = node_id
         self._by_service.setdefault(service_id, {})[info.order] = info
 
     def free(self, task_id: str) -> bool:
         """Release a task's resources; return False if it held none."""
-        node_id = self._places.pop(task_id, None)
+        node_id = self._node_ids.pop(task_id, None)
         info = self._infos.get(node_id) if node_id is not None else None
         if info is None:
             return False
-        self._outdate()
+        self._invalidate_loads()
         return info.remove(task_id)
 
     def note_failure(self, node_id: str, version: ServiceVersion, now_ns: int) -> None:
@@ -99,36 +99,38 @@ class ClusterView:
             info.note_failure(version, now_ns)
             self._by_failure.setdefault(version, {})[info.order] = info
 
-    def known(self, needs: Requirements, now_ns: int) -> list[ServiceNode]:
-        """Return the nodes that have tasks of the service, or that failed it recently."""
-        version = (needs.service_id, needs.spec_version)
-        nodes = self._by_service.get(needs.service_id, {}) | self._by_failure.get(version, {})
-        found = []
+    def service_nodes(self, requirements: Requirements, now_ns: int) -> list[ServiceNode]:
+        """Return the nodes that have tasks of the service, or recent failures of it."""
+        version = (requirements.service_id, requirements.spec_version)
+        nodes = self._by_service.get(requirements.service_id, {}) | self._by_failure.get(
+            version, {}
+        )
+        service_nodes = []
         for order, info in nodes.items():
-            tasks = info.by_service.get(needs.service_id, 0)
+            tasks = info.by_service.get(requirements.service_id, 0)
             failures = info.recent_failures(version, now_ns)
             if self._infos.get(info.node.id) is info and (tasks or failures):
-                found.append(ServiceNode(info, tasks, failures))
+                service_nodes.append(ServiceNode(info, tasks, failures))
             else:
-                self._by_service.get(needs.service_id, {}).pop(order, None)
+                self._by_service.get(requirements.service_id, {}).pop(order, None)
         self._drop_old_failures(version)
-        return found
+        return service_nodes
 
-    def layout(self, needs: Requirements) -> Layout:
+    def layout(self, requirements: Requirements) -> Layout:
         """Return the nodes that suit the tasks, with their present loads."""
-        key = (needs.placement_key, needs.preferences)
+        key = (requirements.placement_key, requirements.preferences)
         layout = self._layouts.get(key)
         if layout is None:
             if len(self._layouts) >= _LAYOUT_LIMIT:
                 self._layouts.clear()
-            candidates = FilterPipeline(needs).lasting(self._infos.values())
-            layout = self._layouts[key] = Layout(candidates, needs.preferences)
+            candidates = FilterPipeline(requirements).filter_static(self._infos.values())
+            layout = self._layouts[key] = Layout(candidates, requirements.preferences)
         elif key in self._stale:
             layout.refresh()
         self._stale.discard(key)
         return layout
 
-    def _outdate(self) -> None:
+    def _invalidate_loads(self) -> None:
         """Mark layouts as outdated, since some nodes have fewer tasks."""
         self._stale.update(self._layouts)
 

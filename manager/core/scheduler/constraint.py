@@ -1,7 +1,7 @@
 """Placement constraints: `node.labels.zone==a`, `node.role != manager`.
 
-Keys and values are compared without case, label names with it. A missing label is "". An unknown
-key matches no node.
+Keys and values are case-insensitive; label names are case-sensitive. A missing label is "". An
+unknown key matches no node.
 Source:  docker service create, `--constraint`; Engine API 1.56, Placement.
 """
 
@@ -47,8 +47,8 @@ def parse_constraints(texts: Iterable[str]) -> list[Constraint]:
 def parse_constraint(text: str) -> Constraint:
     """Parse a constraint. Errors: InvalidSpec."""
     for operator in Operator:
-        key, found, value = text.partition(operator.value)
-        if not found:
+        key, separator, value = text.partition(operator.value)
+        if not separator:
             continue
         key, value = key.strip(), value.strip()
         if not _KEY.fullmatch(key):
@@ -61,7 +61,7 @@ def parse_constraint(text: str) -> Constraint:
 
 def is_met(constraints: Sequence[Constraint], node: Node) -> bool:
     """Return whether a node meets all constraints."""
-    return all(_fits(constraint, node) for constraint in constraints)
+    return all(_matches(constraint, node) for constraint in constraints)
 
 
 def label_of(node: Node, descriptor: str) -> str:
@@ -71,18 +71,18 @@ def label_of(node: Node, descriptor: str) -> str:
     return labels.get(name, "") if labels is not None else ""
 
 
-def _fits(constraint: Constraint, node: Node) -> bool:
+def _matches(constraint: Constraint, node: Node) -> bool:
     key = constraint.key.lower()
     if key == "node.ip":
-        return _fits_address(constraint, node.status.Addr)
-    actual = _actual(constraint.key, key, node)
+        return _matches_address(constraint, node.status.Addr)
+    actual = _node_value(constraint.key, key, node)
     if actual is None:
         return False
     is_equal = actual.casefold() == constraint.value.casefold()
     return is_equal is (constraint.operator is Operator.EQUAL)
 
 
-def _actual(spelled: str, key: str, node: Node) -> str | None:
+def _node_value(original_key: str, key: str, node: Node) -> str | None:
     """Return the node's value for a key, None for an unknown key."""
     description = node.description
     match key:
@@ -97,7 +97,7 @@ def _actual(spelled: str, key: str, node: Node) -> str | None:
         case "node.platform.arch":
             return description.Platform.Architecture
         case _:
-            return label_of(node, spelled) if _labels(node, key) is not None else None
+            return label_of(node, original_key) if _labels(node, key) is not None else None
 
 
 def _labels(node: Node, key: str) -> dict[str, str] | None:
@@ -108,23 +108,23 @@ def _labels(node: Node, key: str) -> dict[str, str] | None:
     return None
 
 
-def _fits_address(constraint: Constraint, actual: str) -> bool:
-    wanted = _network(constraint.value)
-    if wanted is None:
+def _matches_address(constraint: Constraint, actual: str) -> bool:
+    network = _parse_network(constraint.value)
+    if network is None:
         return False
-    address = _address(actual)
-    is_within = address is not None and address in wanted
+    address = _parse_address(actual)
+    is_within = address is not None and address in network
     return is_within is (constraint.operator is Operator.EQUAL)
 
 
-def _network(text: str) -> IPv4Network | IPv6Network | None:
+def _parse_network(text: str) -> IPv4Network | IPv6Network | None:
     try:
         return ip_network(text, strict=False)
     except ValueError:
         return None
 
 
-def _address(text: str) -> IPv4Address | IPv6Address | None:
+def _parse_address(text: str) -> IPv4Address | IPv6Address | None:
     try:
         return ip_address(text)
     except ValueError:

@@ -1,7 +1,7 @@
-"""Reasons why a node does not suit a task, one class each, in the words of `docker service ps`.
+"""Node filters, one class each, with the messages that `docker service ps` shows.
 
-A lasting reason is the same for all tasks of a service until the node itself changes; other reasons
-depend on the tasks that the node has.
+A static filter has the same result for all tasks of a service until the node itself changes. The
+other filters depend on the tasks that the node has.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ Fits = Callable[[NodeInfo], bool]
 
 
 class Filter:
-    """One reason. `fits` tests a node; `is_asked` is False for tasks that need no test."""
+    """Base of all filters. `fits` tests a node; `is_enabled` is False if the task needs no test."""
 
-    is_lasting: ClassVar[bool]
+    is_static: ClassVar[bool]
     reason: ClassVar[str]
     """The message; {nodes} is the number of nodes that it excludes."""
 
-    def __init__(self, fits: Fits, *, is_asked: bool) -> None:
+    def __init__(self, fits: Fits, *, is_enabled: bool) -> None:
         self.fits = fits
-        self.is_asked = is_asked
+        self.is_enabled = is_enabled
 
     def explain(self, nodes: int) -> str:
         """Return the message for this many nodes."""
@@ -41,108 +41,112 @@ class Filter:
 class ReadyFilter(Filter):
     """The node is up and accepts new tasks."""
 
-    is_lasting = True
+    is_static = True
     reason = "{nodes} not available for new tasks"
 
     def __init__(self, _: Requirements) -> None:
-        super().__init__(_is_ready, is_asked=True)
+        super().__init__(_is_ready, is_enabled=True)
 
 
 class VersionFilter(Filter):
     """The node's release can read everything in the task."""
 
-    is_lasting = True
+    is_static = True
     reason = "this task is too new for the Skep version of {nodes}"
 
-    def __init__(self, needs: Requirements) -> None:
-        wanted = needs.wire_version
+    def __init__(self, requirements: Requirements) -> None:
+        version = requirements.wire_version
         super().__init__(
-            lambda info: version_read(info.node.description) >= wanted, is_asked=wanted > 1
+            lambda info: version_read(info.node.description) >= version, is_enabled=version > 1
         )
 
 
 class ResourceFilter(Filter):
     """The node has enough free CPUs, memory and generic resources."""
 
-    is_lasting = False
+    is_static = False
     reason = "insufficient resources on {nodes}"
 
-    def __init__(self, needs: Requirements) -> None:
-        demand = needs.demand
-        super().__init__(lambda info: info.free.has(demand), is_asked=demand != NO_RESERVATION)
+    def __init__(self, requirements: Requirements) -> None:
+        reservation = requirements.reservation
+        super().__init__(
+            lambda info: info.free.has(reservation), is_enabled=reservation != NO_RESERVATION
+        )
 
 
 class PluginFilter(Filter):
     """The node has the volume and log drivers. A node that reports no log driver has them all."""
 
-    is_lasting = True
+    is_static = True
     reason = "missing plugin on {nodes}"
 
-    def __init__(self, needs: Requirements) -> None:
-        wanted = needs.plugins
+    def __init__(self, requirements: Requirements) -> None:
+        plugins = requirements.plugins
         super().__init__(
-            lambda info: all(_has_plugin(info, kind, name) for kind, name in wanted),
-            is_asked=bool(wanted),
+            lambda info: all(_has_plugin(info, kind, name) for kind, name in plugins),
+            is_enabled=bool(plugins),
         )
 
 
 class ConstraintFilter(Filter):
     """The node meets the placement constraints."""
 
-    is_lasting = True
+    is_static = True
     reason = "scheduling constraints not satisfied on {nodes}"
 
-    def __init__(self, needs: Requirements) -> None:
-        constraints = needs.constraints
-        super().__init__(lambda info: is_met(constraints, info.node), is_asked=bool(constraints))
+    def __init__(self, requirements: Requirements) -> None:
+        constraints = requirements.constraints
+        super().__init__(lambda info: is_met(constraints, info.node), is_enabled=bool(constraints))
 
 
 class PlatformFilter(Filter):
     """The image supports the node's platform; an empty part of a platform matches any."""
 
-    is_lasting = True
+    is_static = True
     reason = "unsupported platform on {nodes}"
 
-    def __init__(self, needs: Requirements) -> None:
-        wanted = needs.platforms
+    def __init__(self, requirements: Requirements) -> None:
+        platforms = requirements.platforms
         super().__init__(
-            lambda info: any(_runs_on(each, info.node.description.Platform) for each in wanted),
-            is_asked=bool(wanted),
+            lambda info: any(
+                _runs_on(platform, info.node.description.Platform) for platform in platforms
+            ),
+            is_enabled=bool(platforms),
         )
 
 
 class HostPortFilter(Filter):
     """No other task uses the host's ports."""
 
-    is_lasting = False
+    is_static = False
     reason = "host-mode port already in use on {nodes}"
 
-    def __init__(self, needs: Requirements) -> None:
-        ports = needs.ports
-        super().__init__(lambda info: ports.isdisjoint(info.ports), is_asked=bool(ports))
+    def __init__(self, requirements: Requirements) -> None:
+        ports = requirements.ports
+        super().__init__(lambda info: ports.isdisjoint(info.ports), is_enabled=bool(ports))
 
 
 class MaxReplicasFilter(Filter):
     """The node has fewer tasks of the service than its maximum."""
 
-    is_lasting = False
+    is_static = False
     reason = "max replicas per node limit exceed"
 
-    def __init__(self, needs: Requirements) -> None:
-        limit, service_id = needs.max_replicas, needs.service_id
+    def __init__(self, requirements: Requirements) -> None:
+        limit, service_id = requirements.max_replicas, requirements.service_id
         super().__init__(
-            lambda info: info.by_service.get(service_id, 0) < limit, is_asked=limit > 0
+            lambda info: info.by_service.get(service_id, 0) < limit, is_enabled=limit > 0
         )
 
 
 class VolumesFilter(Filter):
     """Volumes of storage plugins (CSI) are not supported, so no node has any."""
 
-    is_lasting = True
+    is_static = True
     reason = "cannot fulfill requested CSI volume mounts on {nodes}"
 
-    def __init__(self, needs: Requirements) -> None:
-        super().__init__(lambda _: False, is_asked=needs.needs_cluster_volume)
+    def __init__(self, requirements: Requirements) -> None:
+        super().__init__(lambda _: False, is_enabled=requirements.needs_cluster_volume)
 
 
 def _is_ready(info: NodeInfo) -> bool:
@@ -155,13 +159,13 @@ def _is_ready(info: NodeInfo) -> bool:
 def _has_plugin(info: NodeInfo, kind: str, name: str) -> bool:
     if (kind, name) in info.plugins or (kind, f"{name}:latest") in info.plugins:
         return True
-    return kind == "Log" and not any(each == "Log" for each, _ in info.plugins)
+    return kind == "Log" and not any(plugin_kind == "Log" for plugin_kind, _ in info.plugins)
 
 
-def _runs_on(wanted: Platform, actual: Platform) -> bool:
-    return wanted.OS in ("", actual.OS) and (
-        not wanted.Architecture
-        or _architecture(wanted.Architecture) == _architecture(actual.Architecture)
+def _runs_on(required: Platform, actual: Platform) -> bool:
+    return required.OS in ("", actual.OS) and (
+        not required.Architecture
+        or _architecture(required.Architecture) == _architecture(actual.Architecture)
     )
 
 

@@ -1,7 +1,7 @@
 """Suitable nodes, grouped by the labels over which tasks are spread.
 
-All services with the same placement share a layout. Only nodes that have tasks of a service, or
-failed it, are examined for each service. A fork stands for one preference, with a branch per value
+All services with the same placement share a layout. Only nodes that have tasks or failures of a
+service are examined for each service. A fork stands for one preference, with a branch per value
 of its label; a pool holds the nodes with the same values for all preferred labels, the least loaded
 first.
 """
@@ -54,7 +54,7 @@ class Fork:
 
     __slots__ = ("branches",)
 
-    def __init__(self, branches: dict[str, Shape]) -> None:
+    def __init__(self, branches: dict[str, LayoutNode]) -> None:
         self.branches = branches
 
     @property
@@ -63,7 +63,7 @@ class Fork:
         return sum(branch.load for branch in self.branches.values()) / len(self.branches)
 
 
-Shape = Pool | Fork
+LayoutNode = Pool | Fork
 
 
 class Layout:
@@ -78,13 +78,13 @@ class Layout:
         for info in candidates:
             self._orders.add(info.order)
             groups.setdefault(self.path_of(info), []).append(info)
-        self.root = self._shape(groups, 0) if groups else None
+        self.root = self._build_tree(groups, 0) if groups else None
 
     def path_of(self, info: NodeInfo) -> Path:
         """Return a node's values of the preferred labels."""
         path = self._paths.get(info.order)
         if path is None:
-            path = tuple(label_of(info.node, each) for each in self._preferences)
+            path = tuple(label_of(info.node, descriptor) for descriptor in self._preferences)
             self._paths[info.order] = path
         return path
 
@@ -96,7 +96,7 @@ class Layout:
         for pool in self._pools:
             pool.refresh()
 
-    def _shape(self, groups: dict[Path, list[NodeInfo]], depth: int) -> Shape:
+    def _build_tree(self, groups: dict[Path, list[NodeInfo]], depth: int) -> LayoutNode:
         if depth == len(self._preferences):
             (infos,) = groups.values()
             self._pools.append(Pool(infos))
@@ -104,4 +104,4 @@ class Layout:
         parts: dict[str, dict[Path, list[NodeInfo]]] = {}
         for path, infos in sorted(groups.items(), key=lambda item: item[0]):
             parts.setdefault(path[depth], {})[path] = infos
-        return Fork({value: self._shape(part, depth + 1) for value, part in parts.items()})
+        return Fork({value: self._build_tree(part, depth + 1) for value, part in parts.items()})

@@ -13,7 +13,7 @@ FAILURE_WINDOW_NS = 5 * 60 * 10**9
 MAX_FAILURES = 5
 """With this many failures of a service within the window, a node is its last choice."""
 
-_MEMORY = 20
+_MAX_RECORDED_FAILURES = 20
 """Failures remembered per service and node."""
 
 
@@ -40,7 +40,7 @@ class NodeInfo:
         self.order = order
         self.by_service: dict[str, int] = {}
         self.active = 0
-        self._held: dict[str, _Held] = {}
+        self._held: dict[str, _HeldTask] = {}
         self._failures: dict[ServiceVersion, list[int]] = {}
         self.replace(node)
 
@@ -53,30 +53,30 @@ class NodeInfo:
             (plugin.Type, plugin.Name) for plugin in node.description.Engine.Plugins
         )
         for held in self._held.values():
-            self.free.reclaim(held.needs.demand, held.given)
-            self._count_ports(held.needs, 1)
+            self.free.reclaim(held.requirements.reservation, held.generic_resources)
+            self._count_ports(held.requirements, 1)
 
-    def assign(self, task_id: str, needs: Requirements) -> list[GenericResource]:
+    def assign(self, task_id: str, requirements: Requirements) -> list[GenericResource]:
         """Add a newly placed task; return its generic resources."""
-        given = self.free.claim(needs.demand)
-        self._hold(task_id, _Held(needs, given))
-        return given
+        generic_resources = self.free.claim(requirements.reservation)
+        self._hold(task_id, _HeldTask(requirements, generic_resources))
+        return generic_resources
 
-    def holds(self, task: Task, needs: Requirements) -> bool:
+    def holds(self, task: Task, requirements: Requirements) -> bool:
         """Return whether the record already has the task in this form."""
         held = self._held.get(task.id)
         return (
             held is not None
-            and held.needs is needs
+            and held.requirements is requirements
             and held.is_active is (task.desired_state <= TaskState.COMPLETE)
-            and held.given == task.generic_resources
+            and held.generic_resources == task.generic_resources
         )
 
-    def add(self, task: Task, needs: Requirements) -> None:
+    def add(self, task: Task, requirements: Requirements) -> None:
         """Add or update a task."""
         self.remove(task.id)
-        self.free.reclaim(needs.demand, task.generic_resources)
-        held = _Held(needs, task.generic_resources)
+        self.free.reclaim(requirements.reservation, task.generic_resources)
+        held = _HeldTask(requirements, task.generic_resources)
         held.is_active = task.desired_state <= TaskState.COMPLETE
         self._hold(task.id, held)
 
@@ -85,23 +85,25 @@ class NodeInfo:
         held = self._held.pop(task_id, None)
         if held is None:
             return False
-        self.free.release(held.needs.demand, held.given)
-        self._count_ports(held.needs, -1)
+        self.free.release(held.requirements.reservation, held.generic_resources)
+        self._count_ports(held.requirements, -1)
         if held.is_active:
-            self._count_active(held.needs.service_id, -1)
+            self._count_active(held.requirements.service_id, -1)
         return True
 
     def note_failure(self, version: ServiceVersion, now_ns: int) -> None:
         """Record the failure of a task."""
-        moments = self._failures.setdefault(version, [])
-        moments.append(now_ns)
-        del moments[:-_MEMORY]
+        times_ns = self._failures.setdefault(version, [])
+        times_ns.append(now_ns)
+        del times_ns[:-_MAX_RECORDED_FAILURES]
 
     def recent_failures(self, version: ServiceVersion, now_ns: int) -> int:
         """Return the number of the service's recent failures here, 0 while there are only a few."""
         if not self._failures or version not in self._failures:
             return 0
-        recent = [each for each in self._failures[version] if each > now_ns - FAILURE_WINDOW_NS]
+        recent = [
+            time_ns for time_ns in self._failures[version] if time_ns > now_ns - FAILURE_WINDOW_NS
+        ]
         if not recent:
             del self._failures[version]
         return len(recent) if len(recent) >= MAX_FAILURES else 0
@@ -114,11 +116,11 @@ class NodeInfo:
         """Return the tasks that hold resources here."""
         return list(self._held)
 
-    def _hold(self, task_id: str, held: _Held) -> None:
+    def _hold(self, task_id: str, held: _HeldTask) -> None:
         self._held[task_id] = held
-        self._count_ports(held.needs, 1)
+        self._count_ports(held.requirements, 1)
         if held.is_active:
-            self._count_active(held.needs.service_id, 1)
+            self._count_active(held.requirements.service_id, 1)
 
     def _count_active(self, service_id: str, change: int) -> None:
         self.active += change
@@ -128,8 +130,8 @@ class NodeInfo:
         else:
             del self.by_service[service_id]
 
-    def _count_ports(self, needs: Requirements, change: int) -> None:
-        for port in needs.ports:
+    def _count_ports(self, requirements: Requirements, change: int) -> None:
+        for port in requirements.ports:
             count = self.ports.get(port, 0) + change
             if count:
                 self.ports[port] = count
@@ -137,12 +139,14 @@ class NodeInfo:
                 del self.ports[port]
 
 
-class _Held:
-    """A task on a node: its needs, its generic resources, and whether it should run."""
+class _HeldTask:
+    """A task on a node: its requirements, its generic resources, and whether it should run."""
 
-    __slots__ = ("given", "is_active", "needs")
+    __slots__ = ("generic_resources", "is_active", "requirements")
 
-    def __init__(self, needs: Requirements, given: list[GenericResource]) -> None:
-        self.needs = needs
-        self.given = given
+    def __init__(
+        self, requirements: Requirements, generic_resources: list[GenericResource]
+    ) -> None:
+        self.requirements = requirements
+        self.generic_resources = generic_resources
         self.is_active = True

@@ -32,50 +32,56 @@ FILTERS: tuple[Callable[[Requirements], Filter], ...] = (
     MaxReplicasFilter,
     VolumesFilter,
 )
-"""In the order of testing: a node counts under the first reason that excludes it."""
+"""In the order of testing: a node counts under the first filter that excludes it."""
 
 
 class FilterPipeline:
-    """The filters that matter for tasks with the same needs."""
+    """The filters that matter for tasks with the same requirements."""
 
-    def __init__(self, needs: Requirements) -> None:
-        made = [make(needs) for make in FILTERS]
-        self._filters = [each for each in made if each.is_asked]
-        self._lasting = [each for each in self._filters if each.is_lasting]
-        self._passing = [each for each in self._filters if not each.is_lasting]
+    def __init__(self, requirements: Requirements) -> None:
+        filters = [create(requirements) for create in FILTERS]
+        self._filters = [node_filter for node_filter in filters if node_filter.is_enabled]
+        self._static = [node_filter for node_filter in self._filters if node_filter.is_static]
+        self._dynamic = [node_filter for node_filter in self._filters if not node_filter.is_static]
 
-    def lasting(self, infos: Iterable[NodeInfo]) -> list[NodeInfo]:
-        """Return the nodes that no lasting reason excludes."""
-        return [info for info in infos if all(each.fits(info) for each in self._lasting)]
+    def filter_static(self, infos: Iterable[NodeInfo]) -> list[NodeInfo]:
+        """Return the nodes that pass all static filters."""
+        return [
+            info for info in infos if all(node_filter.fits(info) for node_filter in self._static)
+        ]
 
     @property
     def has_limits(self) -> bool:
         """Return whether the service's tasks can fill up a node."""
-        return bool(self._passing)
+        return bool(self._dynamic)
 
     def has_room(self, info: NodeInfo) -> bool:
         """Return whether a suitable node can take another task."""
-        return all(each.fits(info) for each in self._passing)
+        return all(node_filter.fits(info) for node_filter in self._dynamic)
 
     def fits(self, info: NodeInfo) -> bool:
         """Return whether a node suits a task now."""
-        return all(each.fits(info) for each in self._filters)
+        return all(node_filter.fits(info) for node_filter in self._filters)
 
     def explain(self, infos: Iterable[NodeInfo]) -> str:
         """Return why no node suits a task: `no suitable node (...)`, the main reason first."""
         counts = [0] * len(self._filters)
         for info in infos:
-            for order, each in enumerate(self._filters):
-                if not each.fits(info):
+            for order, node_filter in enumerate(self._filters):
+                if not node_filter.fits(info):
                     counts[order] += 1
                     break
-        found = [(count, each) for count, each in zip(counts, self._filters, strict=True) if count]
-        found.sort(key=lambda item: -item[0])
-        reasons = "; ".join(each.explain(count) for count, each in found)
+        exclusions = [
+            (count, node_filter)
+            for count, node_filter in zip(counts, self._filters, strict=True)
+            if count
+        ]
+        exclusions.sort(key=lambda item: -item[0])
+        reasons = "; ".join(node_filter.explain(count) for count, node_filter in exclusions)
         return f"no suitable node ({reasons})" if reasons else "no suitable node"
 
 
 def fits_any(task: Task, nodes: Mapping[str, Node]) -> bool:
-    """Return whether no lasting reason excludes some node for a task."""
+    """Return whether any node passes the static filters for a task."""
     pipeline = FilterPipeline(requirements_of(task))
-    return any(pipeline.lasting([NodeInfo(node, 0)]) for node in nodes.values())
+    return any(pipeline.filter_static([NodeInfo(node, 0)]) for node in nodes.values())

@@ -38,7 +38,7 @@ Decision = Assignment | Unplaced
 
 def place(
     task_ids: Sequence[str],
-    needs: Requirements,
+    requirements: Requirements,
     layout: Layout,
     service_nodes: Iterable[ServiceNode],
     infos: Iterable[NodeInfo],
@@ -48,31 +48,33 @@ def place(
     `layout` has the nodes that pass the static filters; `service_nodes` are the nodes with tasks or
     failures of the service.
     `infos` are all nodes, to explain why a task was not placed.
-    Cost: (tasks + known nodes) x log(nodes).
+    Cost: (tasks + service nodes) x log(nodes).
     """
-    tree = DecisionTree(needs, layout, service_nodes)
+    tree = DecisionTree(requirements, layout, service_nodes)
     decisions: list[Decision] = []
     for placed, task_id in enumerate(task_ids):
         info = tree.take()
         if info is None:
-            reason = FilterPipeline(needs).explain(infos)
-            decisions.extend(Unplaced(each, reason) for each in task_ids[placed:])
+            reason = FilterPipeline(requirements).explain(infos)
+            decisions.extend(Unplaced(unplaced_id, reason) for unplaced_id in task_ids[placed:])
             break
-        given = info.assign(task_id, needs)
-        decisions.append(Assignment(task_id=task_id, node_id=info.node.id, generic_resources=given))
+        generic_resources = info.assign(task_id, requirements)
+        decisions.append(
+            Assignment(task_id=task_id, node_id=info.node.id, generic_resources=generic_resources)
+        )
     tree.close()
     return decisions
 
 
-def confirm(task_id: str, needs: Requirements, info: NodeInfo | None) -> Decision:
+def confirm(task_id: str, requirements: Requirements, info: NodeInfo | None) -> Decision:
     """Return the decision for a task bound to a node, as in global services."""
     infos: Iterable[NodeInfo] = () if info is None else (info,)
-    pipeline = FilterPipeline(needs)
+    pipeline = FilterPipeline(requirements)
     if info is None or not pipeline.fits(info):
         return Unplaced(task_id, pipeline.explain(infos))
     return Assignment(
         task_id=task_id,
         node_id=info.node.id,
-        generic_resources=info.assign(task_id, needs),
+        generic_resources=info.assign(task_id, requirements),
         message=CONFIRMED,
     )

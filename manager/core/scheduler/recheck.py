@@ -13,11 +13,11 @@ from manager.core.scheduler.requirements import ServiceVersion, requirements_of
 
 
 class Recheck:
-    """Checks the decisions of one transaction; what a service's tasks share is checked once."""
+    """Checks the decisions of one transaction; each service version and node is checked once."""
 
-    def __init__(self, known: Callable[[str], Node | None] = lambda _: None) -> None:
-        """Create the check; `known` returns nodes in the state in which they were chosen."""
-        self._known = known
+    def __init__(self, get_node: Callable[[str], Node | None] = lambda _: None) -> None:
+        """Create the check; `get_node` returns nodes in the state in which they were chosen."""
+        self._get_node = get_node
         self._pipelines: dict[ServiceVersion, FilterPipeline] = {}
         self._fits: dict[tuple[ServiceVersion, str], bool] = {}
 
@@ -30,16 +30,18 @@ class Recheck:
             return False
         if task.status.State is not TaskState.PENDING or task.desired_state > TaskState.COMPLETE:
             return False
-        if self._known(node.id) is node:
+        if self._get_node(node.id) is node:
             return True
         key = (task.service_id or task.id, task.spec_version), node.id
         fits = self._fits.get(key)
         if fits is None:
-            fits = self._fits[key] = bool(self._pipeline(key[0], task).lasting([NodeInfo(node, 0)]))
+            fits = self._fits[key] = bool(
+                self._get_pipeline(key[0], task).filter_static([NodeInfo(node, 0)])
+            )
         return fits
 
-    def _pipeline(self, version: ServiceVersion, task: Task) -> FilterPipeline:
-        found = self._pipelines.get(version)
-        if found is None:
-            found = self._pipelines[version] = FilterPipeline(requirements_of(task))
-        return found
+    def _get_pipeline(self, version: ServiceVersion, task: Task) -> FilterPipeline:
+        pipeline = self._pipelines.get(version)
+        if pipeline is None:
+            pipeline = self._pipelines[version] = FilterPipeline(requirements_of(task))
+        return pipeline

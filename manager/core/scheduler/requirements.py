@@ -30,7 +30,7 @@ _LABELS = ("node.labels.", "engine.labels.")
 
 
 class Requirements(Struct, frozen=True, kw_only=True):
-    """What tasks need from a node. `placement_key` identifies the needs that tasks cannot use up.
+    """A task's requirements on a node. `placement_key` covers those that tasks cannot use up.
 
     plugins are (type, name) pairs; preferences are label names, the most important first;
     wire_version is the oldest version that can read the task.
@@ -38,7 +38,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
 
     service_id: str
     spec_version: int
-    demand: Reservation
+    reservation: Reservation
     ports: frozenset[Port]
     max_replicas: int
     constraints: tuple[Constraint, ...]
@@ -68,7 +68,7 @@ def requirements_of(task: Task) -> Requirements:
     return Requirements(
         service_id=task.service_id,
         spec_version=task.spec_version,
-        demand=reservation_of(spec),
+        reservation=reservation_of(spec),
         ports=host_ports(task.endpoint.Ports),
         max_replicas=placement.MaxReplicas,
         constraints=tuple(parse_constraints(placement.Constraints)),
@@ -85,8 +85,12 @@ def preferences_of(placement: Placement | None) -> tuple[str, ...]:
 
     Omits node.id and node.hostname, since tasks are always spread over nodes.
     """
-    over = () if placement is None else placement.Preferences
-    names = (each.Spread.SpreadDescriptor for each in over if each.Spread is not None)
+    preferences = () if placement is None else placement.Preferences
+    names = (
+        preference.Spread.SpreadDescriptor
+        for preference in preferences
+        if preference.Spread is not None
+    )
     return tuple(name for name in names if name.lower().startswith(_LABELS))[:PREFERENCE_LIMIT]
 
 

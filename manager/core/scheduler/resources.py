@@ -1,4 +1,4 @@
-"""Resources that tasks reserve, and the rest that a node has free."""
+"""Resources that tasks reserve, and the resources that remain available on a node."""
 
 from __future__ import annotations
 
@@ -32,23 +32,25 @@ _NO_RESOURCES: list[GenericResource] = []
 
 def reservation_of(spec: TaskSpec) -> Reservation:
     """Return the reservations in a spec."""
-    wanted = spec.Resources.Reservations if spec.Resources is not None else None
-    if wanted is None:
+    reservations = spec.Resources.Reservations if spec.Resources is not None else None
+    if reservations is None:
         return NO_RESERVATION
     generic: dict[str, int] = {}
     named: list[tuple[str, str]] = []
-    for resource in wanted.GenericResources:
+    for resource in reservations.GenericResources:
         if resource.NamedResourceSpec is not None:
             named.append((resource.NamedResourceSpec.Kind, resource.NamedResourceSpec.Value))
             continue
-        kind, count = _counted(resource)
+        kind, count = _kind_and_count(resource)
         generic[kind] = generic.get(kind, 0) + count
     counts = tuple(sorted(generic.items()))
-    return Reservation(wanted.NanoCPUs, wanted.MemoryBytes, counts, tuple(sorted(named)))
+    return Reservation(
+        reservations.NanoCPUs, reservations.MemoryBytes, counts, tuple(sorted(named))
+    )
 
 
 class AvailableResources:
-    """A node's free resources. They can be negative if the node shrank below its tasks' needs."""
+    """A node's free resources. They can be negative if the node has shrunk."""
 
     __slots__ = ("_counts", "_names", "memory_bytes", "nano_cpus")
 
@@ -60,15 +62,15 @@ class AvailableResources:
         for resource in total.GenericResources:
             self._put(resource)
 
-    def has(self, demand: Reservation) -> bool:
-        """Return whether the demand can be met."""
+    def has(self, reservation: Reservation) -> bool:
+        """Return whether the reservation fits."""
         return (
-            demand.nano_cpus <= self.nano_cpus
-            and demand.memory_bytes <= self.memory_bytes
-            and all(name in self._names.get(kind, ()) for kind, name in demand.named)
+            reservation.nano_cpus <= self.nano_cpus
+            and reservation.memory_bytes <= self.memory_bytes
+            and all(name in self._names.get(kind, ()) for kind, name in reservation.named)
             and all(
-                count + sum(kind == other for other, _ in demand.named) <= self.count(kind)
-                for kind, count in demand.generic
+                count + sum(kind == other for other, _ in reservation.named) <= self.count(kind)
+                for kind, count in reservation.generic
             )
         )
 
@@ -76,54 +78,57 @@ class AvailableResources:
         """Return the free number of a generic resource."""
         return self._counts.get(kind, 0) + len(self._names.get(kind, ()))
 
-    def claim(self, demand: Reservation) -> list[GenericResource]:
-        """Reserve a demand; return the assigned generic resources."""
-        self.nano_cpus -= demand.nano_cpus
-        self.memory_bytes -= demand.memory_bytes
-        if not demand.generic and not demand.named:
+    def claim(self, reservation: Reservation) -> list[GenericResource]:
+        """Reserve resources; return the assigned generic resources."""
+        self.nano_cpus -= reservation.nano_cpus
+        self.memory_bytes -= reservation.memory_bytes
+        if not reservation.generic and not reservation.named:
             return _NO_RESOURCES
-        given = [
-            GenericResource(NamedResourceSpec=NamedGenericResource(*each)) for each in demand.named
+        resources = [
+            GenericResource(NamedResourceSpec=NamedGenericResource(*pair))
+            for pair in reservation.named
         ]
-        for resource in given:
+        for resource in resources:
             self._take(resource)
-        for kind, count in demand.generic:
-            given += self._choose(kind, count)
-        return given
+        for kind, count in reservation.generic:
+            resources += self._choose(kind, count)
+        return resources
 
-    def reclaim(self, demand: Reservation, given: Iterable[GenericResource]) -> None:
+    def reclaim(self, reservation: Reservation, resources: Iterable[GenericResource]) -> None:
         """Reserve the resources of a task that already has them."""
-        self.nano_cpus -= demand.nano_cpus
-        self.memory_bytes -= demand.memory_bytes
-        for resource in given:
+        self.nano_cpus -= reservation.nano_cpus
+        self.memory_bytes -= reservation.memory_bytes
+        for resource in resources:
             self._take(resource)
 
-    def release(self, demand: Reservation, given: Iterable[GenericResource]) -> None:
+    def release(self, reservation: Reservation, resources: Iterable[GenericResource]) -> None:
         """Release a task's resources."""
-        self.nano_cpus += demand.nano_cpus
-        self.memory_bytes += demand.memory_bytes
-        for resource in given:
+        self.nano_cpus += reservation.nano_cpus
+        self.memory_bytes += reservation.memory_bytes
+        for resource in resources:
             self._put(resource)
 
     def _choose(self, kind: str, count: int) -> list[GenericResource]:
         """Reserve and return `count` generic resources of a kind, named ones first."""
         names = self._names.get(kind, [])
         named, self._names[kind] = names[:count], names[count:]
-        chosen = [
+        selected = [
             GenericResource(NamedResourceSpec=NamedGenericResource(kind, name)) for name in named
         ]
         rest = count - len(named)
         if rest:
             self._counts[kind] = self._counts.get(kind, 0) - rest
-            chosen.append(GenericResource(DiscreteResourceSpec=DiscreteGenericResource(kind, rest)))
-        return chosen
+            selected.append(
+                GenericResource(DiscreteResourceSpec=DiscreteGenericResource(kind, rest))
+            )
+        return selected
 
     def _put(self, resource: GenericResource) -> None:
         named = resource.NamedResourceSpec
         if named is not None:
             self._names.setdefault(named.Kind, []).append(named.Value)
         elif resource.DiscreteResourceSpec is not None:
-            kind, count = _counted(resource)
+            kind, count = _kind_and_count(resource)
             self._counts[kind] = self._counts.get(kind, 0) + count
 
     def _take(self, resource: GenericResource) -> None:
@@ -133,12 +138,12 @@ class AvailableResources:
             if named.Value in names:
                 names.remove(named.Value)
         elif resource.DiscreteResourceSpec is not None:
-            kind, count = _counted(resource)
+            kind, count = _kind_and_count(resource)
             self._counts[kind] = self._counts.get(kind, 0) - count
 
 
-def _counted(resource: GenericResource) -> tuple[str, int]:
+def _kind_and_count(resource: GenericResource) -> tuple[str, int]:
     if resource.NamedResourceSpec is not None:
         return resource.NamedResourceSpec.Kind, 1
-    counted = resource.DiscreteResourceSpec
-    return (counted.Kind, counted.Value) if counted is not None else ("", 0)
+    discrete = resource.DiscreteResourceSpec
+    return (discrete.Kind, discrete.Value) if discrete is not None else ("", 0)

@@ -1,7 +1,7 @@
 """The scheduler's state: nodes, their tasks, and tasks that wait for a node.
 
-It receives every change, and returns decisions on request. It records a decision at once, as if it
-were committed; `forget` undoes one that was not. It has no clock or store: the loop around it
+It receives every change, and returns decisions on request. It records a decision immediately, as if
+it were committed; `forget` undoes one that was not. It has no clock or store: the loop around it
 commits decisions in batches, and checks each again at the commit.
 """
 
@@ -21,13 +21,13 @@ from manager.core.scheduler.pending import PendingTasks
 from manager.core.scheduler.place import Decision, Unplaced, confirm, place
 from manager.core.scheduler.requirements import Requirements, ServiceVersion, requirements_of
 
-_SLICE = 512
+_MIN_BATCH_SIZE = 512
 """The minimum number of a service's tasks to place before other services have their turn."""
 
-_FEW = 100
+_MAX_REPLACEMENTS = 100
 """An update usually replaces at most this many tasks at once."""
 
-_REMEMBERED_SPECS = 20_000
+_MAX_CACHED_SPECS = 20_000
 _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 
 
@@ -57,7 +57,7 @@ class Scheduler:
         self._slot_of = slot_of
         self._view = ClusterView()
         self._pending = PendingTasks()
-        self._needs: dict[ServiceVersion, Requirements] = {}
+        self._requirements: dict[ServiceVersion, Requirements] = {}
 
     @property
     def has_work(self) -> bool:
@@ -91,7 +91,7 @@ class Scheduler:
             return
         self._pending.remove(task.id)
         if task.node_id and TaskState.PENDING < state <= TaskState.RUNNING:
-            self._view.hold(task, self._needs_of(task))
+            self._view.hold(task, self._get_requirements(task))
         elif self._free(task.id) and state in _FAILED:
             self._view.note_failure(task.node_id, version, now_ns)
 
@@ -115,7 +115,7 @@ class Scheduler:
         for version in versions:
             if decisions := self._isolate(version, partial(self._confirm, version)):
                 yield decisions
-        size = max(_SLICE, len(self._view) // 2)
+        size = max(_MIN_BATCH_SIZE, len(self._view) // 2)
         turns = versions
         while turns:
             later = []
@@ -123,9 +123,11 @@ class Scheduler:
                 decisions = self._isolate(version, partial(self._place, version, size, now_ns))
                 if decisions and not isinstance(decisions[-1], Unplaced):
                     later.append(version)
-                news = [each for each in decisions if not self._is_known(each)]
-                if news:
-                    yield news
+                unreported = [
+                    decision for decision in decisions if not self._is_already_reported(decision)
+                ]
+                if unreported:
+                    yield unreported
             turns = later
 
     def _isolate(
@@ -145,42 +147,44 @@ class Scheduler:
         tasks = self._pending.bound(version)
         if not tasks:
             return []
-        needs = self._needs_of(tasks[0])
-        decisions = [confirm(task.id, needs, self._view.info(task.node_id)) for task in tasks]
-        self._enter(version, decisions)
-        if any(isinstance(each, Unplaced) for each in decisions):
+        requirements = self._get_requirements(tasks[0])
+        decisions = [
+            confirm(task.id, requirements, self._view.info(task.node_id)) for task in tasks
+        ]
+        self._record_assignments(version, decisions)
+        if any(isinstance(decision, Unplaced) for decision in decisions):
             self._pending.mark_unplaceable(version)
-        return [each for each in decisions if not self._is_known(each)]
+        return [decision for decision in decisions if not self._is_already_reported(decision)]
 
     def _place(self, version: ServiceVersion, size: int, now_ns: int) -> list[Decision]:
         """Return decisions on a version's next tasks, or on all of them if one found no node."""
         sample = self._pending.any_free(version)
         if sample is None:
             return []
-        needs, view = self._needs_of(sample), self._view
-        chosen = self._pending.free(version, size)
-        leaving = self._leaving(chosen)
-        layout, known = view.layout(needs), view.known(needs, now_ns)
+        requirements, view = self._get_requirements(sample), self._view
+        task_ids = self._pending.free(version, size)
+        leaving = self._count_leaving(task_ids)
+        layout, service_nodes = view.layout(requirements), view.service_nodes(requirements, now_ns)
         if leaving:
-            known = [
-                replace(each, tasks=each.tasks - gone, leaving=gone)
-                if (gone := leaving[each.info.node.id])
-                else each
-                for each in known
+            service_nodes = [
+                replace(entry, tasks=entry.tasks - count, leaving=count)
+                if (count := leaving[entry.info.node.id])
+                else entry
+                for entry in service_nodes
             ]
-        decisions = place(chosen, needs, layout, known, view.infos)
-        self._enter(version, decisions)
+        decisions = place(task_ids, requirements, layout, service_nodes, view.infos)
+        self._record_assignments(version, decisions)
         last = decisions[-1]
         if isinstance(last, Unplaced):
             self._pending.mark_unplaceable(version)
-            decided = {each.task_id for each in decisions}
-            rest = [each for each in self._pending.free(version) if each not in decided]
+            decided = {decision.task_id for decision in decisions}
+            rest = [task_id for task_id in self._pending.free(version) if task_id not in decided]
             decisions += [Unplaced(task_id, last.reason) for task_id in rest]
         return decisions
 
-    def _leaving(self, task_ids: Sequence[str]) -> Counter[str]:
+    def _count_leaving(self, task_ids: Sequence[str]) -> Counter[str]:
         """Return the number of tasks on each node that will stop once these tasks run."""
-        if len(task_ids) > _FEW:
+        if len(task_ids) > _MAX_REPLACEMENTS:
             return Counter()
         waiting = filter(None, map(self._pending.task, task_ids))
         return Counter(
@@ -192,30 +196,30 @@ class Scheduler:
             and TaskState.PENDING < other.status.State <= TaskState.RUNNING
         )
 
-    def _enter(self, version: ServiceVersion, decisions: list[Decision]) -> None:
+    def _record_assignments(self, version: ServiceVersion, decisions: list[Decision]) -> None:
         for decision in decisions:
             if not isinstance(decision, Unplaced):
                 self._view.note_assigned(version[0], decision.task_id, decision.node_id)
                 self._pending.remove(decision.task_id)
 
-    def _is_known(self, decision: Decision) -> bool:
+    def _is_already_reported(self, decision: Decision) -> bool:
         """Return whether a task that stays pending already has this reason."""
         if not isinstance(decision, Unplaced):
             return False
         task = self._pending.task(decision.task_id)
         return task is not None and task.status.Err == decision.reason
 
-    def _needs_of(self, task: Task) -> Requirements:
+    def _get_requirements(self, task: Task) -> Requirements:
         """Return a task's requirements, which all tasks of a version share in memory."""
         if not task.service_id:
             return requirements_of(task)
         version = (task.service_id, task.spec_version)
-        known = self._needs.get(version)
-        if known is None:
-            if len(self._needs) >= _REMEMBERED_SPECS:
-                self._needs.clear()
-            known = self._needs[version] = requirements_of(task)
-        return known
+        requirements = self._requirements.get(version)
+        if requirements is None:
+            if len(self._requirements) >= _MAX_CACHED_SPECS:
+                self._requirements.clear()
+            requirements = self._requirements[version] = requirements_of(task)
+        return requirements
 
     def _free(self, task_id: str) -> bool:
         """Release a task's resources; return False if it held none."""

@@ -14,14 +14,14 @@ from heapq import heapify, heappop, heappush, heapreplace
 
 from msgspec import Struct
 
-from manager.core.scheduler.layout import Layout, Path, Pool, Shape
+from manager.core.scheduler.layout import Layout, LayoutNode, Path, Pool
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements
 
 
 class ServiceNode(Struct, frozen=True):
-    """A node that has tasks of the service, or failed it so often that it is avoided.
+    """A node that has tasks of the service, or so many of its failures that it is avoided.
 
     Its tasks count even if it has no room for more, except those that are `leaving` for a
     successor.
@@ -34,27 +34,29 @@ class ServiceNode(Struct, frozen=True):
 
 
 class DecisionTree:
-    """The choice among nodes for tasks with equal needs. Close it, since layouts are shared."""
+    """Chooses nodes for tasks with equal requirements. Close it, since layouts are shared."""
 
-    def __init__(self, needs: Requirements, layout: Layout, known: Iterable[ServiceNode]) -> None:
-        self._needs = needs
-        self._pipeline = FilterPipeline(needs)
+    def __init__(
+        self, requirements: Requirements, layout: Layout, service_nodes: Iterable[ServiceNode]
+    ) -> None:
+        self._needs = requirements
+        self._pipeline = FilterPipeline(requirements)
         self._leaves: list[_Leaf] = []
         self._counts: dict[Path, int] = {}
-        self._known: dict[Path, list[ServiceNode]] = {}
-        for each in known:
-            path = layout.path_of(each.info)
-            if each.info in layout:
-                self._known.setdefault(path, []).append(each)
+        self._service_nodes: dict[Path, list[ServiceNode]] = {}
+        for entry in service_nodes:
+            path = layout.path_of(entry.info)
+            if entry.info in layout:
+                self._service_nodes.setdefault(path, []).append(entry)
             for depth in range(len(path) + 1):
                 prefix = path[:depth]
-                self._counts[prefix] = self._counts.get(prefix, 0) + each.tasks
-        self._root = self._grow(layout.root, ()) if layout.root is not None else None
+                self._counts[prefix] = self._counts.get(prefix, 0) + entry.tasks
+        self._root = self._build(layout.root, ()) if layout.root is not None else None
 
     def take(self) -> NodeInfo | None:
         """Return the best node with room, None if all are full.
 
-        The caller must assign a task at once.
+        The caller must assign a task immediately.
         """
         return self._root.take() if self._root is not None else None
 
@@ -63,16 +65,22 @@ class DecisionTree:
         for leaf in self._leaves:
             leaf.close()
 
-    def _grow(self, shape: Shape, path: Path) -> _Branch | _Leaf:
+    def _build(self, layout_node: LayoutNode, path: Path) -> _Branch | _Leaf:
         tasks = self._counts.get(path, 0)
-        if isinstance(shape, Pool):
+        if isinstance(layout_node, Pool):
             leaf = _Leaf(
-                self._needs.service_id, self._pipeline, shape, tasks, self._known.get(path, [])
+                self._needs.service_id,
+                self._pipeline,
+                layout_node,
+                tasks,
+                self._service_nodes.get(path, []),
             )
             self._leaves.append(leaf)
             return leaf
-        children = [self._grow(inner, (*path, value)) for value, inner in shape.branches.items()]
-        return _Branch(tasks, shape.load, children)
+        children = [
+            self._build(inner, (*path, value)) for value, inner in layout_node.branches.items()
+        ]
+        return _Branch(tasks, layout_node.load, children)
 
 
 class _Branch:
@@ -102,17 +110,17 @@ class _Branch:
 
 
 class _Leaf:
-    """The nodes of one pool: those unknown to the service come first, by load."""
+    """The nodes of one pool: nodes without tasks or failures of the service come first, by load."""
 
     __slots__ = (
-        "_aside",
         "_has_limits",
         "_heap",
-        "_known",
         "_leaving",
         "_pipeline",
         "_pool",
+        "_popped",
         "_service_id",
+        "_service_nodes",
         "tasks",
     )
 
@@ -122,19 +130,21 @@ class _Leaf:
         pipeline: FilterPipeline,
         pool: Pool,
         tasks: int,
-        known: list[ServiceNode],
+        service_nodes: list[ServiceNode],
     ) -> None:
         self.tasks = tasks
         self._service_id = service_id
         self._pipeline = pipeline
         self._has_limits = pipeline.has_limits
         self._pool = pool
-        self._aside: list[NodeInfo] = []
-        self._known = {each.info.order for each in known}
-        self._leaving = {each.info.order: each.leaving for each in known if each.leaving}
+        self._popped: list[NodeInfo] = []
+        self._service_nodes = {entry.info.order for entry in service_nodes}
+        self._leaving = {
+            entry.info.order: entry.leaving for entry in service_nodes if entry.leaving
+        }
         self._heap = [
-            (each.failures, each.tasks, each.info.active, each.info.order, each.info)
-            for each in known
+            (entry.failures, entry.tasks, entry.info.active, entry.info.order, entry.info)
+            for entry in service_nodes
         ]
         heapify(self._heap)
 
@@ -143,15 +153,15 @@ class _Leaf:
         return self._pool.load
 
     def take(self) -> NodeInfo | None:
-        info = self._take_new() or self._take_known()
+        info = self._take_new() or self._take_service_node()
         if info is not None:
             self.tasks += 1
             self._pool.active += 1
         return info
 
     def close(self) -> None:
-        self._pool.put_back(self._aside)
-        self._aside = []
+        self._pool.put_back(self._popped)
+        self._popped = []
 
     def _take_new(self) -> NodeInfo | None:
         heap = self._pool.heap
@@ -161,22 +171,22 @@ class _Leaf:
                 heapreplace(heap, (info.active, order, info))
                 continue
             heappop(heap)
-            self._aside.append(info)
-            if order in self._known:
+            self._popped.append(info)
+            if order in self._service_nodes:
                 continue
-            self._known.add(order)
+            self._service_nodes.add(order)
             if not self._has_limits or self._pipeline.has_room(info):
                 heappush(self._heap, (0, 1, active + 1, order, info))
                 return info
         return None
 
-    def _take_known(self) -> NodeInfo | None:
+    def _take_service_node(self) -> NodeInfo | None:
         heap, service_id = self._heap, self._service_id
         while heap:
             failures, tasks, active, order, info = heap[0]
-            now = info.by_service.get(service_id, 0) - self._leaving.get(order, 0)
-            if now != tasks or info.active != active:
-                heapreplace(heap, (failures, now, info.active, order, info))
+            current = info.by_service.get(service_id, 0) - self._leaving.get(order, 0)
+            if current != tasks or info.active != active:
+                heapreplace(heap, (failures, current, info.active, order, info))
             elif self._has_limits and not self._pipeline.has_room(info):
                 heappop(heap)
             else:

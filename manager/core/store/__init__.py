@@ -1,30 +1,30 @@
-"""The cluster's objects, equal on every manager: tables, transactions, commands, events, dumps.
+"""The replicated store of cluster objects: tables, transactions, commands, events, snapshots.
 
     update(change), batch(changes) ─► queue ─► EntryBuilder: runs changes on one draft,
                                                  │           encodes and decodes each
                                                  ▼
-            propose(command) ─► log ─► apply, on every manager ─► State ─► View
+            propose(command) ─► log ─► apply, on every manager ─► StoreState ─► View
                                                                     └────► events ─► Watchers
 
-A `View` is an immutable snapshot and costs nothing. A change is a function of a `Transaction` and
+A `View` is an immutable state, created in O(1). A change is a function of a `Transaction` and
 runs on the leader. One log entry (a *command*) holds several changes.
 
-Laws:
+Invariants:
 - Objects, and lists and maps inside them, are never changed in place.
-- A command names its predecessor, and is void after any other. So changes that a deposed leader
+- A command names its predecessor, and is a no-op after any other. So changes that a deposed leader
   computed from an old state have no effect, and run again on the present one.
 - A change may run more than once, so it only reads and writes its transaction. Its caller gets the
   result, or error, only when the change has certainly seen the present state: after the commit, or
   after a read barrier if it wrote nothing.
 - An object's version is the index of its entry; an update names the version that it is based on.
-- Commands and dumps are written in the state's schema, not in this release's. The leader raises it
+- Commands and snapshots are written in the state's schema, not this release's. The leader raises it
   when all managers can read the next one (`loops/raise_schema.py`). Until then, changes that need
   it are refused, and managers can be downgraded.
 - A change that cannot be decoded fails. A committed entry that cannot be decoded stops the manager:
   skipping it would make managers diverge.
 - The store never waits for a watcher: a slow one learns that it missed events, and reads the state
   again.
-- Dumps of every schema are in tests/data/store, and must stay readable.
+- Snapshots of every schema are in tests/data/store, and must stay readable.
 - The garbage collector examines objects only once (`collector.py`). They have no cycles, and a full
   collection over a million objects would stop the process for a second. Stored Structs have
   `gc=False`.

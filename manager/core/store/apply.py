@@ -46,25 +46,29 @@ def apply(state: StoreState, command: Command, index: int, reader: FieldReader) 
         return ApplyResult(state, (), is_void=True)
     draft = StoreDraft(state)
     draft.schema = max(state.schema, command.schema)
-    touched: OldObjects = {}
+    old_objects: OldObjects = {}
     for change in command.changes:
         codec = codec_of(change.kind)
         table = draft.table(codec.table)
         old = _apply_change(table, codec, change, command, index, reader)
-        touched.setdefault((change.kind, change.id), old)
-    return freeze(draft, touched, index)
+        old_objects.setdefault((change.kind, change.id), old)
+    return freeze(draft, old_objects, index)
 
 
 OldObjects: TypeAlias = dict[tuple[str, str], StoredObject | None]
 """Former values of changed objects, by kind and id."""
 
 
-def freeze(draft: StoreDraft, touched: OldObjects, index: int) -> ApplyResult:
+def freeze(draft: StoreDraft, old_objects: OldObjects, index: int) -> ApplyResult:
     """Return the draft as a state at `index`, and an event for each changed object."""
     events = tuple(
         event
-        for (kind, object_id), old in touched.items()
-        if (event := _event(kind, old, draft.table(codec_of(kind).table).get(object_id), index))
+        for (kind, object_id), old in old_objects.items()
+        if (
+            event := _build_event(
+                kind, old, draft.table(codec_of(kind).table).get(object_id), index
+            )
+        )
     )
     sequence = draft.base.sequence + 1
     return ApplyResult(draft.freeze(version=index, sequence=sequence), events)
@@ -94,7 +98,7 @@ def _apply_change(
     return old
 
 
-def _event(
+def _build_event(
     kind: str, old: StoredObject | None, new: StoredObject | None, version: int
 ) -> StoreEvent | None:
     if new is not None:

@@ -21,7 +21,7 @@ from manager.core.store.errors import UnreadableState
 from manager.core.store.tables import TABLES, T, Table
 
 MAX_CACHED_VALUES: Final = 4096
-"""Shared values that a codec remembers. Beyond this, equal values may be duplicated."""
+"""Shared values that a reader caches. Beyond this, equal values may be duplicated."""
 
 _ENCODER: Final = Encoder()
 
@@ -29,15 +29,15 @@ _ENCODER: Final = Encoder()
 class FieldCodec:
     """The codec of one kind of objects."""
 
-    __slots__ = ("_blank", "_decoders", "_lean", "table")
+    __slots__ = ("_blank", "_decoders", "_interners", "table")
 
     def __init__(self, table: Table[Any]) -> None:
         self.table = table
         self._blank = table.type(id="")
-        known = {f.name: f.type for f in structs.fields(table.type) if f.name in table.fields}
-        self._decoders: Mapping[str, Decoder[Any]] = {n: Decoder(t) for n, t in known.items()}
-        texts = {name: intern for name, kind in known.items() if kind is str}
-        self._lean: Mapping[str, Callable[[Any], Any]] = {**texts, **table.lean}
+        types = {f.name: f.type for f in structs.fields(table.type) if f.name in table.fields}
+        self._decoders: Mapping[str, Decoder[Any]] = {n: Decoder(t) for n, t in types.items()}
+        interned = {name: intern for name, kind in types.items() if kind is str}
+        self._interners: Mapping[str, Callable[[Any], Any]] = {**interned, **table.interners}
 
     def changes(self, old: StoredObject | None, new: StoredObject) -> dict[str, Any]:
         """Return the fields that differ from the former object, or from a blank one."""
@@ -60,8 +60,8 @@ class FieldCodec:
             value = decoder.decode(raw)
         except msgspec.MsgspecError as error:
             raise UnreadableState(f"{self.table.kind}.{name}: {error}") from error
-        lean = self._lean.get(name)
-        return value if lean is None else lean(value)
+        interner = self._interners.get(name)
+        return value if interner is None else interner(value)
 
     def build(
         self, old: StoredObject | None, object_id: str, meta: Meta, values: Mapping[str, Any]
@@ -79,10 +79,10 @@ CODECS: Final[Mapping[str, FieldCodec]] = {
 
 def codec_of(kind: str) -> FieldCodec:
     """Return the codec of a kind. Errors: UnreadableState if the kind is unknown."""
-    found = CODECS.get(kind)
-    if found is None:
+    codec = CODECS.get(kind)
+    if codec is None:
         raise UnreadableState(f"unknown kind of objects {kind!r}")
-    return found
+    return codec
 
 
 class FieldWriter:
@@ -94,8 +94,8 @@ class FieldWriter:
     def __init__(self) -> None:
         self.shared: list[Raw] = []
         self.size_bytes = 0
-        self._places: dict[bytes, int] = {}
-        self._known: dict[int, tuple[Any, int]] = {}
+        self._positions: dict[bytes, int] = {}
+        self._by_identity: dict[int, tuple[Any, int]] = {}
 
     def write(
         self, table: Table[T], values: Mapping[str, Any]
@@ -105,70 +105,75 @@ class FieldWriter:
         The size is an upper limit for the own fields, including names and headers.
         """
         own: dict[str, Raw] = {}
-        places: dict[str, int] = {}
+        positions: dict[str, int] = {}
         size_bytes = 0
         for name, value in values.items():
             if name in table.shared:
-                places[name] = self._place(value)
+                positions[name] = self._position_of(value)
             else:
                 data = _ENCODER.encode(value)
                 own[name] = Raw(data)
                 size_bytes += len(name) + len(data) + 8
-        return own, places, size_bytes
+        return own, positions, size_bytes
 
     def mark(self) -> tuple[int, int]:
-        """Return the current position for `back_to`."""
+        """Return the current position for `rollback_to`."""
         return len(self.shared), self.size_bytes
 
-    def back_to(self, mark: tuple[int, int]) -> None:
+    def rollback_to(self, mark: tuple[int, int]) -> None:
         """Drop the shared values added since the mark."""
         count, self.size_bytes = mark
         for raw in self.shared[count:]:
-            del self._places[bytes(raw)]
+            del self._positions[bytes(raw)]
         del self.shared[count:]
-        self._known.clear()
+        self._by_identity.clear()
 
-    def _place(self, value: Any) -> int:
-        known = self._known.get(id(value))
-        if known is not None:
-            return known[1]
+    def _position_of(self, value: Any) -> int:
+        cached = self._by_identity.get(id(value))
+        if cached is not None:
+            return cached[1]
         data = _ENCODER.encode(value)
-        place = self._places.get(data)
-        if place is None:
-            place = self._places[data] = len(self.shared)
+        position = self._positions.get(data)
+        if position is None:
+            position = self._positions[data] = len(self.shared)
             self.shared.append(Raw(data))
             self.size_bytes += len(data)
-        self._known[id(value)] = (value, place)  # the reference keeps Python from reusing the id
-        return place
+        self._by_identity[id(value)] = (
+            value,
+            position,
+        )  # the reference keeps Python from reusing the id
+        return position
 
 
 class FieldReader:
     """Decodes fields, and remembers shared values so that equal ones are one object."""
 
     def __init__(self) -> None:
-        self._kept: OrderedDict[tuple[str, str, bytes], Any] = OrderedDict()
+        self._cache: OrderedDict[tuple[str, str, bytes], Any] = OrderedDict()
         self._last: dict[tuple[str, str], tuple[bytes, Any]] = {}
 
     def read(
         self,
         codec: FieldCodec,
         own: Mapping[str, Raw],
-        places: Mapping[str, int],
+        positions: Mapping[str, int],
         shared: Sequence[Raw],
     ) -> dict[str, Any]:
         """Return the values by field. Errors: UnreadableState."""
-        runs = codec.table.runs
+        repeated = codec.table.repeated
         values = {
-            name: self._run(codec, name, raw) if name in runs else codec.decode(name, raw)
+            name: self._decode_repeated(codec, name, raw)
+            if name in repeated
+            else codec.decode(name, raw)
             for name, raw in own.items()
         }
-        for name, place in places.items():
-            if not 0 <= place < len(shared):
-                raise UnreadableState(f"{codec.table.kind}.{name}: no shared value {place}")
-            values[name] = self._shared(codec, name, shared[place])
+        for name, position in positions.items():
+            if not 0 <= position < len(shared):
+                raise UnreadableState(f"{codec.table.kind}.{name}: no shared value {position}")
+            values[name] = self._decode_shared(codec, name, shared[position])
         return values
 
-    def _run(self, codec: FieldCodec, name: str, raw: Raw) -> Any:
+    def _decode_repeated(self, codec: FieldCodec, name: str, raw: Raw) -> Any:
         """Return a value; reuse the previous object's if it is equal."""
         key, data = (codec.table.kind, name), bytes(raw)
         last = self._last.get(key)
@@ -176,12 +181,12 @@ class FieldReader:
             last = self._last[key] = data, codec.decode(name, raw)
         return last[1]
 
-    def _shared(self, codec: FieldCodec, name: str, raw: Raw) -> Any:
+    def _decode_shared(self, codec: FieldCodec, name: str, raw: Raw) -> Any:
         key = (codec.table.kind, name, bytes(raw))
-        if key in self._kept:
-            self._kept.move_to_end(key)
-            return self._kept[key]
-        value = self._kept[key] = codec.decode(name, raw)
-        if len(self._kept) > MAX_CACHED_VALUES:
-            self._kept.popitem(last=False)
+        if key in self._cache:
+            self._cache.move_to_end(key)
+            return self._cache[key]
+        value = self._cache[key] = codec.decode(name, raw)
+        if len(self._cache) > MAX_CACHED_VALUES:
+            self._cache.popitem(last=False)
         return value

@@ -106,27 +106,27 @@ class CommandWriter:
         return self._writer.shared
 
     def mark(self) -> tuple[int, int, tuple[int, int]]:
-        """Return the current position for `back_to`."""
+        """Return the current position for `rollback_to`."""
         return len(self._changes), self._own_bytes, self._writer.mark()
 
-    def back_to(self, mark: tuple[int, int, tuple[int, int]]) -> None:
+    def rollback_to(self, mark: tuple[int, int, tuple[int, int]]) -> None:
         """Drop the changes added since the mark."""
-        count, self._own_bytes, place = mark
+        count, self._own_bytes, writer_mark = mark
         del self._changes[count:]
-        self._writer.back_to(place)
+        self._writer.rollback_to(writer_mark)
 
     def add(
         self, table: Table[Any], old: StoredObject | None, new: StoredObject | None
     ) -> ObjectChange:
         """Add the change from `old` to `new`: a creation without `old`, a removal without `new`."""
-        change, size_bytes = self._change(table, old, new)
+        change, size_bytes = self._encode_change(table, old, new)
         self._changes.append(change)
         self._own_bytes += (
             size_bytes + 24 * len(change.places) + len(change.id) + _CHANGE_OVERHEAD_BYTES
         )
         return change
 
-    def _change(
+    def _encode_change(
         self, table: Table[Any], old: StoredObject | None, new: StoredObject | None
     ) -> tuple[ObjectChange, int]:
         """Return the change and the size of its own fields."""
@@ -151,17 +151,17 @@ def decode_command(data: bytes) -> Command:
 
     Errors:  NewerSchema, UnreadableState.
     """
-    schema, body = open_envelope(data)
+    schema, body = decode_envelope(data)
     try:
-        found = _BODY.decode(body)
+        decoded = _BODY.decode(body)
     except msgspec.MsgspecError as error:
         raise UnreadableState(f"no command: {error}") from error
     if not needs_steps(schema):
-        return Command(schema, found.sequence, found.time_ns, found.shared, found.changes)
-    return _migrated(found, schema)
+        return Command(schema, decoded.sequence, decoded.time_ns, decoded.shared, decoded.changes)
+    return _migrate(decoded, schema)
 
 
-def open_envelope(data: bytes) -> tuple[int, Raw]:
+def decode_envelope(data: bytes) -> tuple[int, Raw]:
     """Return the schema and the encoded content. Errors: NewerSchema, UnreadableState."""
     try:
         envelope = _ENVELOPE.decode(data)
@@ -172,10 +172,13 @@ def open_envelope(data: bytes) -> tuple[int, Raw]:
     return envelope.schema, envelope.body
 
 
-def _migrated(command: _Body, schema: int) -> Command:
+def _migrate(command: _Body, schema: int) -> Command:
     changes = []
     for change in command.changes:
-        own = {**change.own, **{name: command.shared[at] for name, at in change.places.items()}}
+        own = {
+            **change.own,
+            **{name: command.shared[position] for name, position in change.places.items()},
+        }
         changes.append(
             ObjectChange(
                 change.action,

@@ -57,28 +57,28 @@ class _IndexDraft:
         self._open: dict[str, MapMutation[str, None]] = {}
 
     def add(self, key: str, object_id: str) -> None:
-        found = self._open.get(key)
-        if found is not None:
-            found[object_id] = None
+        mutation = self._open.get(key)
+        if mutation is not None:
+            mutation[object_id] = None
             return
         ids = self._sets.get(key)
         if ids is None:
             self._sets.put(key, (object_id,))
         elif isinstance(ids, tuple) and len(ids) < MAX_TUPLE_IDS:
-            self._sets.put(key, _with(ids, object_id))
+            self._sets.put(key, _insert_sorted(ids, object_id))
         else:
-            self._opened(key, ids)[object_id] = None
+            self._start_mutation(key, ids)[object_id] = None
 
     def discard(self, key: str, object_id: str) -> None:
-        found = self._open.get(key)
-        if found is None:
+        mutation = self._open.get(key)
+        if mutation is None:
             ids = self._sets.get(key)
             assert ids is not None
             if isinstance(ids, tuple):
-                self._keep(key, tuple(each for each in ids if each != object_id))
+                self._store(key, tuple(other_id for other_id in ids if other_id != object_id))
                 return
-            found = self._opened(key, ids)
-        del found[object_id]
+            mutation = self._start_mutation(key, ids)
+        del mutation[object_id]
 
     def move(self, before: Sequence[str], after: Sequence[str], object_id: str) -> None:
         if before != after:
@@ -89,35 +89,35 @@ class _IndexDraft:
 
     def ids(self, key: str) -> Collection[str]:
         if key in self._open:
-            self._close(key)
+            self._finish_mutation(key)
         return ids_of(self._sets.get(key))
 
     def freeze(self) -> Map[str, Ids]:
         for key in list(self._open):
-            self._close(key)
+            self._finish_mutation(key)
         return self._sets.freeze()
 
-    def _opened(self, key: str, ids: Ids) -> MapMutation[str, None]:
+    def _start_mutation(self, key: str, ids: Ids) -> MapMutation[str, None]:
         base: Map[str, None] = Map(dict.fromkeys(ids)) if isinstance(ids, tuple) else ids
-        found = self._open[key] = base.mutate()
-        return found
+        mutation = self._open[key] = base.mutate()
+        return mutation
 
-    def _close(self, key: str) -> None:
+    def _finish_mutation(self, key: str) -> None:
         ids = self._open.pop(key).finish()
-        self._keep(key, ids if len(ids) > MAX_TUPLE_IDS else tuple(sorted(ids)))
+        self._store(key, ids if len(ids) > MAX_TUPLE_IDS else tuple(sorted(ids)))
 
-    def _keep(self, key: str, ids: Ids) -> None:
+    def _store(self, key: str, ids: Ids) -> None:
         if ids:
             self._sets.put(key, ids)
         else:
             self._sets.drop(key)
 
 
-def _with(ids: tuple[str, ...], object_id: str) -> tuple[str, ...]:
-    place = bisect_left(ids, object_id)
-    if ids[place : place + 1] == (object_id,):
+def _insert_sorted(ids: tuple[str, ...], object_id: str) -> tuple[str, ...]:
+    position = bisect_left(ids, object_id)
+    if ids[position : position + 1] == (object_id,):
         return ids
-    return (*ids[:place], object_id, *ids[place:])
+    return (*ids[:position], object_id, *ids[position:])
 
 
 class TableDraft(Generic[T]):
@@ -135,11 +135,11 @@ class TableDraft(Generic[T]):
         return self._objects.get(object_id)
 
     def ids(self, index: str, key: str) -> Collection[str]:
-        """Return the ids of the objects with this key, in no order."""
+        """Return the ids of the objects with this key, in no particular order."""
         return self._indexes[index].ids(key)
 
     def all(self) -> Iterable[T]:
-        """Return all objects; in no order."""
+        """Return all objects, in no particular order."""
         return self._objects.freeze().values()
 
     def size(self) -> int:
@@ -168,7 +168,12 @@ class TableDraft(Generic[T]):
         if before == after:
             return
         changed = zip(table.indexes_by_field, before, after, strict=True)
-        moved = {name: None for names, one, other in changed if one != other for name in names}
+        moved = {
+            name: None
+            for names, old_value, new_value in changed
+            if old_value != new_value
+            for name in names
+        }
         for name in moved:
             keys = table.indexes[name].keys
             self._indexes[name].move(keys(old), keys(item), item.id)
@@ -206,10 +211,10 @@ class StoreDraft:
 
     def table(self, table: Table[T]) -> TableDraft[T]:
         """Return the draft of one table."""
-        found = self._tables.get(table.kind)
-        if found is None:
-            found = self._tables[table.kind] = TableDraft(self._base.tables[table.kind])
-        return cast("TableDraft[T]", found)
+        draft = self._tables.get(table.kind)
+        if draft is None:
+            draft = self._tables[table.kind] = TableDraft(self._base.tables[table.kind])
+        return cast("TableDraft[T]", draft)
 
     def freeze(self, *, version: int, sequence: int) -> StoreState:
         """Return the present state."""

@@ -41,8 +41,8 @@ class EntryLimits:
 class EntryBuilder:
     """Collects changes on top of a state.
 
-    Each change is encoded and decoded at once. So a value that no manager could read fails its own
-    change, instead of stopping every manager after the commit.
+    Each change is encoded and decoded immediately. So a value that no manager could read fails its
+    own change, instead of stopping every manager after the commit.
     """
 
     def __init__(
@@ -53,7 +53,7 @@ class EntryBuilder:
         self._writer = CommandWriter(state.sequence + 1, now_ns, state.schema)
         self._limits = limits
         self._reader = reader
-        self._touched: OldObjects = {}
+        self._old_objects: OldObjects = {}
         self._data = b""
 
     @property
@@ -76,13 +76,13 @@ class EntryBuilder:
         transaction.begin()
         try:
             result = change(transaction)
-            touched = self._write()
+            old_objects = self._write()
         except BaseException:
             transaction.undo()
-            self._writer.back_to(mark)
+            self._writer.rollback_to(mark)
             raise
-        for key, old in touched.items():
-            self._touched.setdefault(key, old)
+        for key, old in old_objects.items():
+            self._old_objects.setdefault(key, old)
         return result
 
     def encode(self) -> bytes:
@@ -98,12 +98,12 @@ class EntryBuilder:
         draft, pending = self._draft, self._transaction.pending_version
         if state is not draft.base or index != pending or data != self._data:
             return None
-        return freeze(draft, self._touched, index)
+        return freeze(draft, self._old_objects, index)
 
     def _write(self) -> OldObjects:
         """Encode the writes of the last change; return the former objects."""
         was_empty, limit_bytes = self.is_empty, self._limits.max_bytes
-        touched: OldObjects = {}
+        old_objects: OldObjects = {}
         for table, old, new in self._transaction.changes():
             wire = self._writer.add(table, old, new)
             if self._writer.size_bytes > limit_bytes:
@@ -111,8 +111,8 @@ class EntryBuilder:
                 raise ChangeTooLarge(size_bytes, limit_bytes) if was_empty else EntryFull
             if new is not None:
                 self._read_back(table, old, new, wire)
-            touched[table.kind, wire.id] = old
-        return touched
+            old_objects[table.kind, wire.id] = old
+        return old_objects
 
     def _read_back(
         self, table: Table[Any], old: StoredObject | None, new: StoredObject, wire: WireChange

@@ -39,17 +39,17 @@ class LaggedBehind(Internal):
 
 
 class UnreadableState(Internal):
-    """The manager cannot read a command or dump. It must stop: skipping it would diverge."""
+    """The manager cannot read a command or snapshot. It must stop, or it would diverge."""
 
-    def __init__(self, what: str) -> None:
-        super().__init__(f"the replicated state cannot be read: {what}")
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"the replicated state cannot be read: {reason}")
 
 
 class NewerSchema(UnreadableState):
     """A newer manager wrote the content."""
 
-    def __init__(self, found: int, known: int) -> None:
+    def __init__(self, schema: int, newest_schema: int) -> None:
         super().__init__(
-            f"it has schema {found}, written by a newer version of Skep; this one reads up to "
-            f"schema {known}: upgrade this manager"
+            f"it has schema {schema}, written by a newer version of Skep; this one reads up to "
+            f"schema {newest_schema}: upgrade this manager"
         )

@@ -1,10 +1,10 @@
-"""The schemas of commands and dumps.
+"""The schemas of commands and snapshots.
 
 SCHEMA is the newest schema that this version reads and writes. Managers write in the state's
 schema, which the leader raises once every manager can read the next one (`loops/raise_schema.py`).
 So a schema only adds fields with defaults and kinds of objects, each with its line in
 `additions.py`. To change a field's form, add a new field beside the old one, and fill it by a step
-here when an older entry is read. tests/data/store keeps a dump of each schema.
+here when an older entry is read. tests/data/store keeps a snapshot of each schema.
 """
 
 from __future__ import annotations

@@ -41,11 +41,11 @@ class RowSource(Protocol[T_co]):
         ...
 
     def ids(self, index: str, key: str) -> Collection[str]:
-        """Return the ids of the objects with this key, in no order."""
+        """Return the ids of the objects with this key, in no particular order."""
         ...
 
     def all(self) -> Iterable[T_co]:
-        """Return all objects; in no order."""
+        """Return all objects, in no particular order."""
         ...
 
     def size(self) -> int:
@@ -78,18 +78,20 @@ class Rows(Generic[T]):
 
     def need(self, object_id: str) -> T:
         """Return the object with this full id. Errors: the kind's NotFound."""
-        found = self._source.get(object_id)
-        if found is None:
+        item = self._source.get(object_id)
+        if item is None:
             raise self._table.not_found(object_id)
-        return found
+        return item
 
     def by(self, **keys: str) -> list[T]:
         """Return the objects that match all keys: `by(service=id, node=id)`.
 
         The arguments are names of the table's indexes (`tables.py`). Object names are compared
-        without case; labels are `key` or `key=value`.
+        case-insensitively; labels are `key` or `key=value`.
         """
-        return [found for i in sorted(self._ids(keys)) if (found := self._source.get(i))]
+        return [
+            item for object_id in sorted(self._ids(keys)) if (item := self._source.get(object_id))
+        ]
 
     def find(self, **keys: str) -> T | None:
         """Return the first object that `by` would return, or None."""
@@ -103,35 +105,35 @@ class Rows(Generic[T]):
     def prefixed(self, prefix: str) -> list[T]:
         """Return the objects whose ids start with `prefix`."""
         if len(prefix) < ID_BUCKET_CHARACTERS:
-            return [found for found in self if found.id.startswith(prefix)]
+            return [item for item in self if item.id.startswith(prefix)]
         bucket = self._source.ids("bucket", prefix[:ID_BUCKET_CHARACTERS])
-        ids = sorted(i for i in bucket if i.startswith(prefix))
-        return [found for i in ids if (found := self._source.get(i))]
+        ids = sorted(object_id for object_id in bucket if object_id.startswith(prefix))
+        return [item for object_id in ids if (item := self._source.get(object_id))]
 
     def lookup(self, ref: str) -> list[T]:
         """Return the matches for a user's reference: by id, else by name, else by id prefix.
 
         Several results mean that the reference is ambiguous.
         """
-        if (found := self._source.get(ref)) is not None:
-            return [found]
+        if (item := self._source.get(ref)) is not None:
+            return [item]
         if "name" in self._table.indexes and (named := self.by(name=ref)):
             return named
         return self.prefixed(ref) if ref else []
 
     def _ids(self, keys: dict[str, str]) -> Collection[str]:
-        found = [self._source.ids(name, self._key(name, key)) for name, key in keys.items()]
-        assert found, "by() without a key: iterate instead"
-        if len(found) == 1:
-            return found[0]
-        smallest, *others = sorted(found, key=len)
-        return [i for i in smallest if all(i in other for other in others)]
+        id_sets = [self._source.ids(name, self._key(name, key)) for name, key in keys.items()]
+        assert id_sets, "by() without a key: iterate instead"
+        if len(id_sets) == 1:
+            return id_sets[0]
+        smallest, *others = sorted(id_sets, key=len)
+        return [object_id for object_id in smallest if all(object_id in other for other in others)]
 
     def _key(self, name: str, key: str) -> str:
         return key.lower() if self._table.indexes[name].is_folded else key
 
 
-class _Read(Generic[T]):
+class _RowsAttribute(Generic[T]):
     """A view's attribute for the rows of one table."""
 
     __slots__ = ("_table",)
@@ -148,20 +150,20 @@ class View:
 
     __slots__ = ("_state",)
 
-    clusters = _Read(CLUSTERS)
-    nodes = _Read(NODES)
-    services = _Read(SERVICES)
-    tasks = _Read(TASKS)
-    networks = _Read(NETWORKS)
-    secrets = _Read(SECRETS)
-    configs = _Read(CONFIGS)
-    volumes = _Read(VOLUMES)
-    extensions = _Read(EXTENSIONS)
-    resources = _Read(RESOURCES)
-    revisions = _Read(REVISIONS)
-    rollouts = _Read(ROLLOUTS)
-    certificates = _Read(CERTIFICATES)
-    acme_accounts = _Read(ACME_ACCOUNTS)
+    clusters = _RowsAttribute(CLUSTERS)
+    nodes = _RowsAttribute(NODES)
+    services = _RowsAttribute(SERVICES)
+    tasks = _RowsAttribute(TASKS)
+    networks = _RowsAttribute(NETWORKS)
+    secrets = _RowsAttribute(SECRETS)
+    configs = _RowsAttribute(CONFIGS)
+    volumes = _RowsAttribute(VOLUMES)
+    extensions = _RowsAttribute(EXTENSIONS)
+    resources = _RowsAttribute(RESOURCES)
+    revisions = _RowsAttribute(REVISIONS)
+    rollouts = _RowsAttribute(ROLLOUTS)
+    certificates = _RowsAttribute(CERTIFICATES)
+    acme_accounts = _RowsAttribute(ACME_ACCOUNTS)
 
     def __init__(self, state: StoreState) -> None:
         self._state = state

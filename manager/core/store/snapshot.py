@@ -1,8 +1,8 @@
-"""Dumps: the whole state in small pieces, in the state's own schema.
+"""Encode and decode snapshots of the store: the whole state in small frames, in its own schema.
 
-Layout: each piece is a 4-byte length (big-endian) and an envelope as in commands. The first piece
-is the head; the last is the tail with the number of objects; the pieces between hold rows of one
-kind each. Rows are sorted by kind and id, so equal states have equal dumps.
+Layout: each frame is a 4-byte length (big-endian) and an envelope as in commands. The first frame
+is the header; the last is the trailer with the number of objects; the frames between are chunks
+with rows of one kind each. Rows are sorted by kind and id, so equal states have equal snapshots.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from msgspec.msgpack import Decoder, Encoder
 
 from manager.core.objects.meta import Meta, StoredObject
 from manager.core.store.codec import CODECS, FieldCodec, FieldReader, FieldWriter, codec_of
-from manager.core.store.command import open_envelope
+from manager.core.store.command import decode_envelope
 from manager.core.store.draft import StoreDraft
 from manager.core.store.errors import UnreadableState
 from manager.core.store.migrate import migrate_fields, needs_steps
@@ -41,7 +41,7 @@ class Row(Struct, frozen=True, array_like=True, gc=False):
 
 
 class SnapshotHeader(Struct, frozen=True, tag="head", kw_only=True):
-    """The position of the dumped state in the log."""
+    """The position of the snapshot's state in the log."""
 
     format: str
     version: int
@@ -57,39 +57,39 @@ class RowChunk(Struct, frozen=True, tag="rows", kw_only=True):
 
 
 class SnapshotTrailer(Struct, frozen=True, tag="tail", kw_only=True):
-    """The end of the dump; a dump without it is incomplete."""
+    """The end of the snapshot; a snapshot without it is incomplete."""
 
     objects: int
 
 
 _ENCODER: Final = Encoder()
-_PART: Final[Decoder[SnapshotHeader | RowChunk | SnapshotTrailer]] = Decoder(
+_FRAME_DECODER: Final[Decoder[SnapshotHeader | RowChunk | SnapshotTrailer]] = Decoder(
     SnapshotHeader | RowChunk | SnapshotTrailer
 )
 
 
 def encode_snapshot(state: StoreState) -> Iterator[bytes]:
-    """Yield the dump of a state piece by piece; each takes a few milliseconds.
+    """Yield the snapshot of a state frame by frame; each takes a few milliseconds.
 
     A state never changes, so this can run in its own thread.
     """
     schema = state.schema
-    yield _framed(
+    yield _encode_frame(
         schema, SnapshotHeader(format=FORMAT, version=state.version, sequence=state.sequence)
     )
     count = 0
     for kind, table in state.tables.items():
-        pieces = _Pieces(CODECS[kind], schema)
-        for object_id in _in_order(table):
-            if pieces.add(table.objects[object_id]):
-                yield pieces.take()
-        if pieces.rows:
-            yield pieces.take()
+        writer = _ChunkWriter(CODECS[kind], schema)
+        for object_id in _sorted_ids(table):
+            if writer.add(table.objects[object_id]):
+                yield writer.take()
+        if writer.rows:
+            yield writer.take()
         count += len(table.objects)
-    yield _framed(schema, SnapshotTrailer(objects=count))
+    yield _encode_frame(schema, SnapshotTrailer(objects=count))
 
 
-def _in_order(table: TableState[Any]) -> Iterator[str]:
+def _sorted_ids(table: TableState[Any]) -> Iterator[str]:
     """Yield the ids in order. Sorting all at once would block other threads."""
     buckets = table.indexes["bucket"]
     for key in sorted(buckets):
@@ -97,44 +97,44 @@ def _in_order(table: TableState[Any]) -> Iterator[str]:
 
 
 def decode_snapshot(chunks: Iterable[bytes], reader: FieldReader) -> StoreState:
-    """Return the state of a dump in this schema or an older one, cut into any chunks.
+    """Return the state of a snapshot in this schema or an older one, split into arbitrary chunks.
 
-    Errors:  NewerSchema; UnreadableState for an incomplete or damaged dump.
+    Errors:  NewerSchema; UnreadableState for an incomplete or damaged snapshot.
     """
-    loader = _Loader(reader)
+    loader = _SnapshotLoader(reader)
     buffer = bytearray()
     for chunk in chunks:
         buffer += chunk
-        at = 0
-        while (end := _end_of_piece(buffer, at)) <= len(buffer):
-            loader.read(bytes(buffer[at + _LENGTH_BYTES : end]))
-            at = end
-        del buffer[:at]
+        offset = 0
+        while (end := _frame_end(buffer, offset)) <= len(buffer):
+            loader.read(bytes(buffer[offset + _LENGTH_BYTES : end]))
+            offset = end
+        del buffer[:offset]
     if buffer:
-        raise UnreadableState("the dump is incomplete")
+        raise UnreadableState("the snapshot is incomplete")
     return loader.finish()
 
 
-def _end_of_piece(buffer: bytearray, at: int) -> int:
-    length = int.from_bytes(buffer[at : at + _LENGTH_BYTES], "big")
-    return at + _LENGTH_BYTES + length
+def _frame_end(buffer: bytearray, offset: int) -> int:
+    length = int.from_bytes(buffer[offset : offset + _LENGTH_BYTES], "big")
+    return offset + _LENGTH_BYTES + length
 
 
-class _Pieces:
-    """Groups objects of one kind into pieces of limited size."""
+class _ChunkWriter:
+    """Groups objects of one kind into chunks of limited size."""
 
     def __init__(self, codec: FieldCodec, schema: int) -> None:
         self._codec = codec
         self._schema = schema
-        self._begin()
+        self._reset()
 
-    def _begin(self) -> None:
+    def _reset(self) -> None:
         self._writer = FieldWriter()
         self._bytes = 0
         self.rows: list[Row] = []
 
     def add(self, item: StoredObject) -> bool:
-        """Add an object; return whether the piece is full."""
+        """Add an object; return whether the chunk is full."""
         values = self._codec.changes(None, item)
         own, places, _ = self._writer.write(self._codec.table, values)
         meta = item.meta
@@ -146,36 +146,36 @@ class _Pieces:
         return len(self.rows) >= CHUNK_OBJECTS or size_bytes >= CHUNK_BYTES
 
     def take(self) -> bytes:
-        """Return the piece and start the next one."""
+        """Return the chunk and start the next one."""
         kind = self._codec.table.kind
-        piece = RowChunk(kind=kind, shared=self._writer.shared, rows=self.rows)
-        self._begin()
-        return _framed(self._schema, piece)
+        chunk = RowChunk(kind=kind, shared=self._writer.shared, rows=self.rows)
+        self._reset()
+        return _encode_frame(self._schema, chunk)
 
 
-class _Loader:
-    """Builds a state from the pieces of a dump."""
+class _SnapshotLoader:
+    """Builds a state from the frames of a snapshot."""
 
     def __init__(self, reader: FieldReader) -> None:
         self._reader = reader
         self._draft = StoreDraft(empty_state())
-        self._head: SnapshotHeader | None = None
+        self._header: SnapshotHeader | None = None
         self._count = 0
         self._is_complete = False
 
-    def read(self, piece: bytes) -> None:
-        schema, body = open_envelope(piece)
+    def read(self, frame: bytes) -> None:
+        schema, body = decode_envelope(frame)
         try:
-            part = _PART.decode(body)
+            part = _FRAME_DECODER.decode(body)
         except msgspec.MsgspecError as error:
-            raise UnreadableState(f"not a piece of a dump: {error}") from error
-        if isinstance(part, SnapshotHeader) != (self._head is None) or self._is_complete:
-            raise UnreadableState("the pieces of the dump are in the wrong order")
+            raise UnreadableState(f"not a snapshot frame: {error}") from error
+        if isinstance(part, SnapshotHeader) != (self._header is None) or self._is_complete:
+            raise UnreadableState("the frames of the snapshot are in the wrong order")
         match part:
             case SnapshotHeader():
                 if part.format != FORMAT:
-                    raise UnreadableState(f"this is a dump of {part.format!r}")
-                self._head = part
+                    raise UnreadableState(f"this is a snapshot of {part.format!r}")
+                self._header = part
                 self._draft.schema = schema
             case RowChunk():
                 self._add(part, schema)
@@ -183,32 +183,32 @@ class _Loader:
                 self._is_complete = part.objects == self._count
 
     def finish(self) -> StoreState:
-        if self._head is None or not self._is_complete:
-            raise UnreadableState("the dump is incomplete")
-        return self._draft.freeze(version=self._head.version, sequence=self._head.sequence)
+        if self._header is None or not self._is_complete:
+            raise UnreadableState("the snapshot is incomplete")
+        return self._draft.freeze(version=self._header.version, sequence=self._header.sequence)
 
-    def _add(self, piece: RowChunk, schema: int) -> None:
-        codec = codec_of(piece.kind)
-        table = self._draft.table(TABLES[piece.kind])
-        for row in piece.rows:
-            own, places = self._fields(row, piece, schema)
-            values = self._reader.read(codec, own, places, piece.shared)
+    def _add(self, chunk: RowChunk, schema: int) -> None:
+        codec = codec_of(chunk.kind)
+        table = self._draft.table(TABLES[chunk.kind])
+        for row in chunk.rows:
+            own, places = self._fields(row, chunk, schema)
+            values = self._reader.read(codec, own, places, chunk.shared)
             meta = Meta(row.version_index, row.created_ns, row.updated_ns)
             if table.put(codec.build(None, row.id, meta, values)) is not None:
-                raise UnreadableState(f"{piece.kind} {row.id} comes twice")
-        self._count += len(piece.rows)
+                raise UnreadableState(f"{chunk.kind} {row.id} occurs twice")
+        self._count += len(chunk.rows)
 
     @staticmethod
     def _fields(
-        row: Row, piece: RowChunk, schema: int
+        row: Row, chunk: RowChunk, schema: int
     ) -> tuple[Mapping[str, Raw], Mapping[str, int]]:
         if not needs_steps(schema):
             return row.own, row.places
-        own = {**row.own, **{name: piece.shared[at] for name, at in row.places.items()}}
-        return migrate_fields(schema, piece.kind, own), {}
+        own = {**row.own, **{name: chunk.shared[offset] for name, offset in row.places.items()}}
+        return migrate_fields(schema, chunk.kind, own), {}
 
 
-def _framed(schema: int, part: SnapshotHeader | RowChunk | SnapshotTrailer) -> bytes:
+def _encode_frame(schema: int, part: SnapshotHeader | RowChunk | SnapshotTrailer) -> bytes:
     body: Any = [schema, Raw(_ENCODER.encode(part))]
     data = _ENCODER.encode(body)
     return len(data).to_bytes(_LENGTH_BYTES, "big") + data

@@ -1,4 +1,4 @@
-"""The cluster's whole state at one version: immutable, so that a view costs nothing."""
+"""The cluster's whole state at one version. It is immutable, so views need no copy."""
 
 from __future__ import annotations
 
@@ -40,11 +40,11 @@ class TableState(Generic[T]):
         return self.objects.get(object_id)
 
     def ids(self, index: str, key: str) -> Collection[str]:
-        """Return the ids of the objects with this key, in no order."""
+        """Return the ids of the objects with this key, in no particular order."""
         return ids_of(self.indexes[index].get(key))
 
     def all(self) -> Iterable[T]:
-        """Return all objects; in no order."""
+        """Return all objects, in no particular order."""
         return self.objects.values()
 
     def size(self) -> int:

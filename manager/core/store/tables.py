@@ -1,7 +1,8 @@
 """The stored kinds of objects and their indexes.
 
-To add a kind: its Struct in `manager/core/objects`, one `Table(...)` here and in TABLES, one line
-each in `query.View` and `transaction.Transaction`. Apply, watch, dump and restore follow.
+To add a kind: write its Struct in `manager/core/objects`, add a `Table(...)` here and to TABLES,
+and add a line each to `query.View` and `transaction.Transaction`. Apply, watch, snapshot and
+restore need no change.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ class TableIndex(Generic[T]):
     """An index of a table; `keys` returns any number of keys for an object.
 
     `fields` are the fields that the keys depend on: if these values are the same objects, the keys
-    are unchanged. A folded index compares keys without case, as Docker compares names.
+    are unchanged. A folded index compares keys case-insensitively, as Docker compares names.
     """
 
     keys: Callable[[T], Sequence[str]]
@@ -65,9 +66,9 @@ class Table(Generic[T]):
     """One kind of objects.
 
     `name` returns an object's unique name; None for kinds without unique names. Fields in `shared`
-    have equal values in many objects, and are written and kept once. Fields in `runs` often repeat
-    the value of the previous object. `lean` returns a field's value in a form that shares memory
-    with others.
+    have equal values in many objects, and are written and kept once. Fields in `repeated` often
+    repeat the value of the previous object. `interners` returns a field's value in a form that
+    shares memory with others.
     """
 
     kind: str
@@ -75,10 +76,10 @@ class Table(Generic[T]):
     indexes: Mapping[str, TableIndex[T]]
     name: Callable[[T], str] | None = None
     shared: frozenset[str] = frozenset()
-    runs: frozenset[str] = frozenset()
-    lean: Mapping[str, Callable[[Any], Any]] = field(default_factory=dict)
-    taken: Callable[[str], NameConflict] = lambda _: NameConflict()
-    missing: Callable[[str], NotFound] | None = None
+    repeated: frozenset[str] = frozenset()
+    interners: Mapping[str, Callable[[Any], Any]] = field(default_factory=dict)
+    conflict_error: Callable[[str], NameConflict] = lambda _: NameConflict()
+    not_found_error: Callable[[str], NotFound] | None = None
     fields: tuple[str, ...] = field(init=False)
     values: Callable[[T], tuple[Any, ...]] = field(init=False)
     indexed_values: Callable[[T], tuple[Any, ...]] = field(init=False)
@@ -88,7 +89,7 @@ class Table(Generic[T]):
         """Derive the list of fields and two getters: for these fields, and for the indexed ones.
 
         Each getter has an extra last attribute, so that it always returns a tuple. The names of the
-        indexes stand in the same order as the indexed values.
+        indexes are in the same order as the indexed values.
         """
         fields = tuple(f.name for f in structs.fields(self.type) if f.name not in {"id", "meta"})
         indexes = {"bucket": _BUCKET, **self.indexes}
@@ -102,8 +103,8 @@ class Table(Generic[T]):
 
     def not_found(self, object_id: str) -> NotFound:
         """Return the error for a missing object."""
-        if self.missing is not None:
-            return self.missing(object_id)
+        if self.not_found_error is not None:
+            return self.not_found_error(object_id)
         return NoSuchObject(self.kind, object_id)
 
 
@@ -114,18 +115,18 @@ def _bucket(item: StoredObject) -> tuple[str]:
 _BUCKET: TableIndex[Any] = TableIndex(_bucket, ("id",))
 
 
-def _attribute(name: str) -> TableIndex[Any]:
+def _attribute_index(name: str) -> TableIndex[Any]:
     """Index by a text field; "" is no key."""
     get = attrgetter(name)
 
     def keys(item: StoredObject) -> tuple[str, ...]:
-        found: str = get(item)
-        return (found,) if found else ()
+        value: str = get(item)
+        return (value,) if value else ()
 
     return TableIndex(keys, (name,))
 
 
-def _name(get: Callable[[T], str], field_name: str) -> TableIndex[T]:
+def _name_index(get: Callable[[T], str], field_name: str) -> TableIndex[T]:
     def keys(item: T) -> tuple[str, ...]:
         name = get(item)
         return (name.lower(),) if name else ()
@@ -133,7 +134,7 @@ def _name(get: Callable[[T], str], field_name: str) -> TableIndex[T]:
     return TableIndex(keys, (field_name,), is_folded=True)
 
 
-def _labels(get: Callable[[T], Mapping[str, str]], field_name: str) -> TableIndex[T]:
+def _label_index(get: Callable[[T], Mapping[str, str]], field_name: str) -> TableIndex[T]:
     """Index by labels, as `key` and as `key=value`."""
 
     def keys(item: T) -> list[str]:
@@ -163,18 +164,18 @@ def _annotated_labels(item: Any) -> Mapping[str, str]:
     return labels
 
 
-_SPECIFIED: dict[str, TableIndex[Any]] = {
-    "name": _name(_spec_name, "spec"),
-    "label": _labels(_spec_labels, "spec"),
+_SPEC_INDEXES: dict[str, TableIndex[Any]] = {
+    "name": _name_index(_spec_name, "spec"),
+    "label": _label_index(_spec_labels, "spec"),
 }
-_ANNOTATED: dict[str, TableIndex[Any]] = {
-    "name": _name(_annotated_name, "annotations"),
-    "label": _labels(_annotated_labels, "annotations"),
+_ANNOTATION_INDEXES: dict[str, TableIndex[Any]] = {
+    "name": _name_index(_annotated_name, "annotations"),
+    "label": _label_index(_annotated_labels, "annotations"),
 }
 
 
 def _service_name(service: Service) -> str:
-    """Return a service's name, None once it is removed, even if tasks are still ending."""
+    """Return a service's name, "" once it is removed, even if tasks are still ending."""
     return "" if service.is_removed else service.spec.Name
 
 
@@ -193,7 +194,7 @@ def _https_hosts(service: Service) -> tuple[str, ...]:
 
 def _networks_of_task(task: Task) -> list[str]:
     """Return the cluster networks of a task; node-local networks need no index."""
-    return [each.network_id for each in task.networks if each.network_id not in NODE_LOCAL]
+    return [network.network_id for network in task.networks if network.network_id not in NODE_LOCAL]
 
 
 def _slot(task: Task) -> tuple[str, ...]:
@@ -205,24 +206,24 @@ def slot_key(service_id: str, slot: int) -> str:
     return f"{service_id}.{slot}"
 
 
-CLUSTERS: Table[Cluster] = Table("cluster", Cluster, _SPECIFIED, name=_spec_name)
+CLUSTERS: Table[Cluster] = Table("cluster", Cluster, _SPEC_INDEXES, name=_spec_name)
 NODES: Table[Node] = Table(
     "node",
     Node,
     {
-        "name": _name(lambda node: node.description.Hostname, "description"),
-        "label": _labels(_spec_labels, "spec"),
+        "name": _name_index(lambda node: node.description.Hostname, "description"),
+        "label": _label_index(_spec_labels, "spec"),
         "role": TableIndex(lambda node: (node.role.value,), ("role",)),
         "wanted_role": TableIndex(lambda node: (node.spec.Role,), ("spec",)),
         "membership": TableIndex(lambda node: ("manager",) if node.manager else (), ("manager",)),
     },
-    missing=NoSuchNode,
+    not_found_error=NoSuchNode,
 )
 SERVICES: Table[Service] = Table(
     "service",
     Service,
     {
-        **_SPECIFIED,
+        **_SPEC_INDEXES,
         "name": TableIndex(_service_names, ("spec", "is_removed"), is_folded=True),
         "runtime": TableIndex(lambda service: (service.spec.TaskTemplate.Runtime,), ("spec",)),
         "host": TableIndex(_hosts, ("spec", "is_removed")),
@@ -230,40 +231,55 @@ SERVICES: Table[Service] = Table(
     },
     name=_service_name,
     shared=frozenset({"spec", "previous_spec"}),  # with its revision
-    taken=ServiceExists,
-    missing=NoSuchService,
+    conflict_error=ServiceExists,
+    not_found_error=NoSuchService,
 )
 TASKS: Table[Task] = Table(
     "task",
     Task,
     {
-        "service": _attribute("service_id"),
-        "node": _attribute("node_id"),
+        "service": _attribute_index("service_id"),
+        "node": _attribute_index("node_id"),
         "slot": TableIndex(_slot, ("service_id", "slot")),
         "network": TableIndex(_networks_of_task, ("networks",)),
     },
     shared=frozenset({"spec", "service_labels", "endpoint", "log_driver"}),
-    runs=frozenset({"networks", "generic_resources", "volumes"}),
-    lean={"status": intern_status},
-    missing=NoSuchTask,
+    repeated=frozenset({"networks", "generic_resources", "volumes"}),
+    interners={"status": intern_status},
+    not_found_error=NoSuchTask,
 )
 NETWORKS: Table[Network] = Table(
-    "network", Network, _SPECIFIED, name=_spec_name, missing=NoSuchNetwork
+    "network", Network, _SPEC_INDEXES, name=_spec_name, not_found_error=NoSuchNetwork
 )
 SECRETS: Table[Secret] = Table(
-    "secret", Secret, _SPECIFIED, name=_spec_name, taken=SecretExists, missing=NoSuchSecret
+    "secret",
+    Secret,
+    _SPEC_INDEXES,
+    name=_spec_name,
+    conflict_error=SecretExists,
+    not_found_error=NoSuchSecret,
 )
 CONFIGS: Table[Config] = Table(
-    "config", Config, _SPECIFIED, name=_spec_name, taken=ConfigExists, missing=NoSuchConfig
+    "config",
+    Config,
+    _SPEC_INDEXES,
+    name=_spec_name,
+    conflict_error=ConfigExists,
+    not_found_error=NoSuchConfig,
 )
-VOLUMES: Table[Volume] = Table("volume", Volume, _ANNOTATED, name=_annotated_name)
-EXTENSIONS: Table[Extension] = Table("extension", Extension, _ANNOTATED, name=_annotated_name)
+VOLUMES: Table[Volume] = Table("volume", Volume, _ANNOTATION_INDEXES, name=_annotated_name)
+EXTENSIONS: Table[Extension] = Table(
+    "extension", Extension, _ANNOTATION_INDEXES, name=_annotated_name
+)
 RESOURCES: Table[Resource] = Table(
-    "resource", Resource, {**_ANNOTATED, "kind": _attribute("kind")}, name=_annotated_name
+    "resource",
+    Resource,
+    {**_ANNOTATION_INDEXES, "kind": _attribute_index("kind")},
+    name=_annotated_name,
 )
 
 REVISIONS: Table[Revision] = Table(
-    "revision", Revision, {"service": _attribute("service_id")}, shared=frozenset({"spec"})
+    "revision", Revision, {"service": _attribute_index("service_id")}, shared=frozenset({"spec"})
 )
 
 ROLLOUTS: Table[Rollout] = Table("rollout", Rollout, {})

@@ -1,4 +1,4 @@
-"""Transactions: a change of several objects that happens as one and reads its own writes.
+"""Transactions: atomic changes of several objects, which read their own writes.
 
 Changes run on the leader, one after another, on one draft; a failed change is undone. The `changes`
 of each successful one become part of a command.
@@ -37,7 +37,7 @@ from manager.core.store.tables import (
 
 
 class _Journal:
-    """The former values of objects touched by the running change, and the stamp of its writes."""
+    """The former values of objects touched by the running change, and its writes' metadata."""
 
     __slots__ = ("now_ns", "originals", "pending_version", "schema")
 
@@ -102,11 +102,11 @@ class EditableRows(Rows[T]):
     def _check_name(self, item: T) -> None:
         name = self._table.name(item) if self._table.name is not None else ""
         if name and any(other != item.id for other in self._draft.ids("name", name.lower())):
-            taken: NameConflict = self._table.taken(name)
-            raise taken
+            error: NameConflict = self._table.conflict_error(name)
+            raise error
 
 
-class _Edit(Generic[T]):
+class _EditableRowsAttribute(Generic[T]):
     """A transaction's attribute for the editable rows of one table."""
 
     __slots__ = ("_table",)
@@ -121,26 +121,26 @@ class _Edit(Generic[T]):
 class Transaction:
     """The state that a change reads and writes; valid only while the change runs.
 
-    `now_ns` stamps all writes. Written objects have a provisional version until the command is
+    `now_ns` dates all writes. Written objects have a provisional version until the command is
     committed. One transaction serves all changes of an entry: `begin` starts each of them.
     """
 
     __slots__ = ("_draft", "_journal", "_rows", "now_ns")
 
-    clusters = _Edit(CLUSTERS)
-    nodes = _Edit(NODES)
-    services = _Edit(SERVICES)
-    tasks = _Edit(TASKS)
-    networks = _Edit(NETWORKS)
-    secrets = _Edit(SECRETS)
-    configs = _Edit(CONFIGS)
-    volumes = _Edit(VOLUMES)
-    extensions = _Edit(EXTENSIONS)
-    resources = _Edit(RESOURCES)
-    revisions = _Edit(REVISIONS)
-    rollouts = _Edit(ROLLOUTS)
-    certificates = _Edit(CERTIFICATES)
-    acme_accounts = _Edit(ACME_ACCOUNTS)
+    clusters = _EditableRowsAttribute(CLUSTERS)
+    nodes = _EditableRowsAttribute(NODES)
+    services = _EditableRowsAttribute(SERVICES)
+    tasks = _EditableRowsAttribute(TASKS)
+    networks = _EditableRowsAttribute(NETWORKS)
+    secrets = _EditableRowsAttribute(SECRETS)
+    configs = _EditableRowsAttribute(CONFIGS)
+    volumes = _EditableRowsAttribute(VOLUMES)
+    extensions = _EditableRowsAttribute(EXTENSIONS)
+    resources = _EditableRowsAttribute(RESOURCES)
+    revisions = _EditableRowsAttribute(REVISIONS)
+    rollouts = _EditableRowsAttribute(ROLLOUTS)
+    certificates = _EditableRowsAttribute(CERTIFICATES)
+    acme_accounts = _EditableRowsAttribute(ACME_ACCOUNTS)
 
     def __init__(self, draft: StoreDraft, now_ns: int) -> None:
         self._draft = draft
@@ -169,10 +169,10 @@ class Transaction:
 
     def rows(self, table: Table[T]) -> EditableRows[T]:
         """Return the objects of one table."""
-        found = self._rows.get(table.kind)
-        if found is None:
-            found = self._rows[table.kind] = EditableRows(self._draft.table(table), self._journal)
-        return found
+        rows = self._rows.get(table.kind)
+        if rows is None:
+            rows = self._rows[table.kind] = EditableRows(self._draft.table(table), self._journal)
+        return rows
 
     def changes(self) -> Iterator[Difference]:
         """Yield each touched object in order: table, former object, new object."""

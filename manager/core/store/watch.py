@@ -82,29 +82,29 @@ class Mailbox:
         self, matches: Sequence[WatchFilter[Any]], wake: Callable[[], None], limit: int
     ) -> None:
         self.matches = tuple(matches)
-        self._whole_kinds = frozenset(each.table.kind for each in matches if each.is_whole)
-        self._is_whole = all(each.is_whole for each in matches)
+        self._whole_kinds = frozenset(match.table.kind for match in matches if match.is_whole)
+        self._is_whole = all(match.is_whole for match in matches)
         self._wake = wake
         self._limit = limit
         self._pending: deque[list[StoreEvent]] = deque()
         self._count = 0
-        self._lost: str | None = None
+        self._lag_reason: str | None = None
 
     def put(self, events: list[StoreEvent]) -> None:
         """Add a command's events. If the mailbox overflows, drop all; the next read reports it."""
-        if self._lost is not None:
+        if self._lag_reason is not None:
             return
         if self._count + len(events) > self._limit:
-            self.lose(f"more than {self._limit} events are unread")
+            self.mark_lagged(f"more than {self._limit} events are unread")
             return
         self._pending.append(events)
         self._count += len(events)
         if len(self._pending) == 1:
             self._wake()
 
-    def lose(self, reason: str) -> None:
+    def mark_lagged(self, reason: str) -> None:
         """Drop all unread events; the next read raises LaggedBehind."""
-        self._lost = reason
+        self._lag_reason = reason
         self._pending.clear()
         self._count = 0
         self._wake()
@@ -114,15 +114,15 @@ class Mailbox:
 
         Errors:  LaggedBehind.
         """
-        if self._lost is not None:
-            raise LaggedBehind(self._lost)
+        if self._lag_reason is not None:
+            raise LaggedBehind(self._lag_reason)
         while self._pending:
             events = self._pending.popleft()
             self._count -= len(events)
             if self._is_whole:
                 return events
-            if wanted := [event for event in events if self._accepts(event)]:
-                return wanted
+            if matching := [event for event in events if self._accepts(event)]:
+                return matching
         return []
 
     def _accepts(self, event: StoreEvent) -> bool:
@@ -135,12 +135,12 @@ class Watchers:
     """All mailboxes and the latest events. `start` is the version where the history begins."""
 
     def __init__(self, start: int, history_events: int = HISTORY_EVENTS) -> None:
-        self._floor = start
+        self._oldest_version = start
         self._history: deque[tuple[int, Sequence[StoreEvent]]] = deque()
         self._history_events = history_events
-        self._kept = 0
-        self._broad: dict[frozenset[str], dict[Mailbox, None]] = {}
-        self._narrow: dict[Key, dict[Mailbox, None]] = {}
+        self._history_size = 0
+        self._by_kind: dict[frozenset[str], dict[Mailbox, None]] = {}
+        self._by_key: dict[Key, dict[Mailbox, None]] = {}
         self._indexes: dict[str, dict[str, int]] = {}
 
     def add(
@@ -155,33 +155,33 @@ class Watchers:
 
         Errors:  LaggedBehind if the history begins later.
         """
-        assert matches, "a watcher watches something"
+        assert matches, "a watcher needs at least one filter"
         mailbox = Mailbox(matches, wake, limit)
         if since is not None:
             self._replay(mailbox, since)
         routes = [match.route() for match in matches]
         if None in routes:
-            self._broad.setdefault(_kinds(mailbox), {})[mailbox] = None
+            self._by_kind.setdefault(_kinds(mailbox), {})[mailbox] = None
         else:
             for route in routes:
                 assert route is not None
-                self._narrow.setdefault(route, {})[mailbox] = None
+                self._by_key.setdefault(route, {})[mailbox] = None
                 self._count_index(route, 1)
         return mailbox
 
     def remove(self, mailbox: Mailbox) -> None:
         """Remove a mailbox."""
         kinds = _kinds(mailbox)
-        if self._broad.get(kinds, {}).pop(mailbox, mailbox) is None:
-            if not self._broad[kinds]:
-                del self._broad[kinds]
+        if self._by_kind.get(kinds, {}).pop(mailbox, mailbox) is None:
+            if not self._by_kind[kinds]:
+                del self._by_kind[kinds]
             return
         for match in mailbox.matches:
             route = match.route()
-            if route is not None and mailbox in self._narrow.get(route, {}):
-                del self._narrow[route][mailbox]
-                if not self._narrow[route]:
-                    del self._narrow[route]
+            if route is not None and mailbox in self._by_key.get(route, {}):
+                del self._by_key[route][mailbox]
+                if not self._by_key[route]:
+                    del self._by_key[route]
             if route is not None:
                 self._count_index(route, -1)
 
@@ -189,22 +189,22 @@ class Watchers:
         """Deliver a command's events to the matching watchers, without waiting for them."""
         if not events:
             return
-        self._remember(version, events)
-        for kinds, mailboxes in self._broad.items():
-            if found := [event for event in events if event.kind in kinds]:
+        self._add_to_history(version, events)
+        for kinds, mailboxes in self._by_kind.items():
+            if matching := [event for event in events if event.kind in kinds]:
                 for mailbox in mailboxes:
-                    mailbox.put(found)
-        if self._narrow:
-            self._publish_narrow(events)
+                    mailbox.put(matching)
+        if self._by_key:
+            self._publish_by_key(events)
 
     def restart(self, version: int) -> None:
-        """Continue from a state received from elsewhere; every watcher has missed events."""
-        self._floor = version
+        """Continue from a restored snapshot; every watcher has missed events."""
+        self._oldest_version = version
         self._history.clear()
-        self._kept = 0
-        everyone = [*self._broad.values(), *self._narrow.values()]
-        for mailbox in {mailbox: None for group in everyone for mailbox in group}:
-            mailbox.lose("the state was replaced as a whole")
+        self._history_size = 0
+        groups = [*self._by_kind.values(), *self._by_key.values()]
+        for mailbox in {mailbox: None for group in groups for mailbox in group}:
+            mailbox.mark_lagged("the state was replaced as a whole")
 
     def replaced_since(self, table: Table[T], object_id: str, version: int) -> list[T]:
         """Return the states of an object that the history's changes after `version` replaced."""
@@ -216,16 +216,16 @@ class Watchers:
             if event.kind == table.kind and event.old is not None and event.old.id == object_id
         ]
 
-    def _publish_narrow(self, events: Sequence[StoreEvent]) -> None:
-        found: dict[Mailbox, list[StoreEvent]] = {}
+    def _publish_by_key(self, events: Sequence[StoreEvent]) -> None:
+        by_mailbox: dict[Mailbox, list[StoreEvent]] = {}
         for event in events:
             for route in self._routes(event):
-                for mailbox in self._narrow.get(route, ()):
-                    wanted = found.setdefault(mailbox, [])
-                    if not wanted or wanted[-1] is not event:
-                        wanted.append(event)
-        for mailbox, wanted in found.items():
-            mailbox.put(wanted)
+                for mailbox in self._by_key.get(route, ()):
+                    matching = by_mailbox.setdefault(mailbox, [])
+                    if not matching or matching[-1] is not event:
+                        matching.append(event)
+        for mailbox, matching in by_mailbox.items():
+            mailbox.put(matching)
 
     def _routes(self, event: StoreEvent) -> Iterable[Key]:
         table = TABLES[event.kind]
@@ -243,20 +243,20 @@ class Watchers:
         if not used[name]:
             del used[name]
 
-    def _remember(self, version: int, events: Sequence[StoreEvent]) -> None:
+    def _add_to_history(self, version: int, events: Sequence[StoreEvent]) -> None:
         self._history.append((version, events))
-        self._kept += len(events)
-        while self._kept > self._history_events:
-            self._floor, forgotten = self._history.popleft()
-            self._kept -= len(forgotten)
+        self._history_size += len(events)
+        while self._history_size > self._history_events:
+            self._oldest_version, evicted = self._history.popleft()
+            self._history_size -= len(evicted)
 
     def _replay(self, mailbox: Mailbox, since: int) -> None:
-        if since < self._floor:
+        if since < self._oldest_version:
             raise LaggedBehind(f"changes after version {since} are no longer available")
         kinds = _kinds(mailbox)
         for version, events in self._history:
-            if version > since and (found := [each for each in events if each.kind in kinds]):
-                mailbox.put(found)
+            if version > since and (matching := [event for event in events if event.kind in kinds]):
+                mailbox.put(matching)
 
 
 def _kinds(mailbox: Mailbox) -> frozenset[str]:

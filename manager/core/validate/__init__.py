@@ -2,5 +2,5 @@
 
 `check_<kind>(spec)` returns nothing or raises InvalidArgument, usually `InvalidSpec`, in Docker's
 words, which users and tools know. Checks that need the store (taken names, missing secrets, ports
-in use) belong to the verbs, in their transactions.
+in use) belong to the operations, in their transactions.
 """

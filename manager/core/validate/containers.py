@@ -1,4 +1,4 @@
-"""Containers of a service: image, placeholders, mounts, health, privileges."""
+"""Validate a service's container spec: image, templates, mounts, health check, privileges."""
 
 from __future__ import annotations
 
@@ -34,18 +34,18 @@ SAMPLE = TemplateContext(
 def check_container(
     spec: ContainerSpec, context: TemplateContext = SAMPLE, budget: Budget | None = None
 ) -> None:
-    """Refuse a container that no node could run. Errors: InvalidSpec."""
+    """Reject a container that no node could run. Errors: InvalidSpec."""
     try:
-        filled = expand_container(spec, context, budget or Budget())
+        expanded = expand_container(spec, context, budget or Budget())
     except TemplateError as error:
         raise InvalidSpec(error.message) from error
-    check_image(filled.Image)
-    for each in filled.Env:
-        if not each or each.startswith("=") or "\0" in each:
-            raise InvalidSpec(f"ContainerSpec: invalid environment variable: {quoted(each)}")
+    check_image(expanded.Image)
+    for variable in expanded.Env:
+        if not variable or variable.startswith("=") or "\0" in variable:
+            raise InvalidSpec(f"ContainerSpec: invalid environment variable: {quoted(variable)}")
     if "{{" not in spec.Hostname and len(spec.Hostname.encode()) > _HOST_NAME_BYTES:
         raise InvalidSpec(f"ContainerSpec: Hostname is longer than {_HOST_NAME_BYTES} bytes")
-    check_mounts(filled.Mounts)
+    check_mounts(expanded.Mounts)
     if spec.Healthcheck is not None:
         _check_health(spec.Healthcheck)
     if spec.StopGracePeriod is not None and spec.StopGracePeriod < 0:
@@ -61,7 +61,7 @@ def check_container(
 
 
 def check_image(image: str) -> None:
-    """Refuse an invalid image name. Errors: InvalidSpec."""
+    """Reject an invalid image name. Errors: InvalidSpec."""
     if not image:
         raise InvalidSpec("ContainerSpec: image reference must be provided")
     try:

@@ -12,7 +12,7 @@ MAX_PORT = 65535
 
 
 def check_endpoint_spec(spec: EndpointSpec | None) -> None:
-    """Refuse ports that cannot be published together. Errors: InvalidArgument."""
+    """Reject ports that cannot be published together. Errors: InvalidArgument."""
     if spec is None:
         return
     if spec.Mode and spec.Mode not in set(ResolutionMode):

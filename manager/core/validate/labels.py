@@ -48,7 +48,10 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
         try:
             check(spec)
         except InvalidSpec as error:
-            if all(_family(old, prefix) != _family(spec, prefix) for old in stored):
+            if all(
+                _labels_with_prefix(old, prefix) != _labels_with_prefix(spec, prefix)
+                for old in stored
+            ):
                 raise
             warnings.append(error.reason)
     if cron_schedule.has_seconds(spec):
@@ -61,5 +64,5 @@ def _container_labels(spec: ServiceSpec) -> Mapping[str, str]:
     return {} if container is None else container.Labels
 
 
-def _family(spec: ServiceSpec, prefix: str) -> dict[str, str]:
+def _labels_with_prefix(spec: ServiceSpec, prefix: str) -> dict[str, str]:
     return {key: value for key, value in spec.Labels.items() if key.startswith(prefix)}

@@ -1,4 +1,4 @@
-"""Mounts of a service's containers."""
+"""Validate the mounts of a service's containers."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _SOURCE_RULES = {
 
 
 def check_mounts(mounts: Sequence[Mount]) -> None:
-    """Refuse invalid mounts; placeholders are already filled in. Errors: InvalidSpec."""
+    """Reject invalid mounts; placeholders are already filled in. Errors: InvalidSpec."""
     targets = set()
     for mount in mounts:
         if mount.Target in targets:

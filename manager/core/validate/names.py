@@ -14,7 +14,7 @@ _FILE_NAME = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9-_.]{0,62}[a-zA-Z0-9])?")
 
 
 def check_dns_name(name: str) -> None:
-    """Refuse a name that is no valid DNS label. Errors: InvalidSpec."""
+    """Reject a name that is not a valid DNS label. Errors: InvalidSpec."""
     if not name:
         raise InvalidSpec("meta: name must be provided")
     if not _DNS_NAME.fullmatch(name):
@@ -24,7 +24,7 @@ def check_dns_name(name: str) -> None:
 
 
 def check_file_name(name: str) -> None:
-    """Refuse an invalid name of a secret or config. Errors: InvalidSpec."""
+    """Reject an invalid name of a secret or config. Errors: InvalidSpec."""
     if not name:
         raise InvalidSpec("name must be provided")
     if not _FILE_NAME.fullmatch(name):

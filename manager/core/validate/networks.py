@@ -20,7 +20,7 @@ INTERNAL_LABEL = "com.docker.swarm.internal"
 NODE_LOCAL_DRIVERS = frozenset(("bridge", "host", "ipvlan", "macvlan"))
 
 _MTU = "com.docker.network.driver.mtu"
-_SMALLEST_MTU, _LARGEST_MTU = 68, 65535
+_MIN_MTU, _MAX_MTU = 68, 65535
 
 _IPV4 = 4
 # A subnet needs an address besides the gateway, the network and the broadcast address.
@@ -39,7 +39,7 @@ class InternalLabel(Forbidden):
 
 
 def check_network_spec(spec: NetworkSpec) -> None:
-    """Refuse an invalid network. Errors: InvalidSpec, InternalLabel, Unimplemented."""
+    """Reject an invalid network. Errors: InvalidSpec, InternalLabel, Unimplemented."""
     check_dns_name(spec.Name)
     for label in (INTERNAL_LABEL, PREDEFINED_LABEL):
         if label in spec.Labels:
@@ -72,14 +72,14 @@ def _check_driver(driver: Driver | None) -> None:
 
 def _check_vnis(text: str) -> None:
     vnis = parse_vnis(text)
-    is_well = all(0 < each <= LAST_VNI for each in vnis) and len(vnis) == len(set(vnis))
-    if text and not (vnis and is_well):
+    is_valid = all(0 < vni <= LAST_VNI for vni in vnis) and len(vnis) == len(set(vnis))
+    if text and not (vnis and is_valid):
         raise InvalidSpec(f"invalid VXLAN ids {text!r}: expected numbers from 1 to {LAST_VNI}")
 
 
 def _check_mtu(text: str) -> None:
-    is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(_LARGEST_MTU))
-    if text and not (is_number and _SMALLEST_MTU <= int(text) <= _LARGEST_MTU):
+    is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(_MAX_MTU))
+    if text and not (is_number and _MIN_MTU <= int(text) <= _MAX_MTU):
         raise InvalidSpec(f"invalid value {text!r} of the option {_MTU}")
 
 
@@ -98,14 +98,14 @@ def _check_addresses(options: IPAMOptions) -> None:
 
 
 def _check_pool(config: ClusterIPAMConfig) -> None:
-    subnet = _subnet(config.Subnet)
+    subnet = _parse_subnet(config.Subnet)
     if subnet is None:
         raise InvalidSpec(f"ipam configuration: invalid subnet {config.Subnet}")
     if config.Range:
-        inner = _subnet(config.Range)
-        if inner is None:
+        ip_range = _parse_subnet(config.Range)
+        if ip_range is None:
             raise InvalidSpec(f"ipam configuration: invalid range {config.Range}")
-        if inner[0] not in subnet:
+        if ip_range[0] not in subnet:
             raise InvalidSpec(
                 f"ipam configuration: subnet {config.Subnet} does not contain range {config.Range}"
             )
@@ -125,20 +125,20 @@ def _check_gateway(subnet: Subnet, config: ClusterIPAMConfig) -> None:
 
 
 def _check_usable(config: ClusterIPAMConfig) -> None:
-    """Refuse a subnet without addresses for containers."""
-    subnet = _subnet(config.Subnet)
+    """Reject a subnet without addresses for containers."""
+    subnet = _parse_subnet(config.Subnet)
     if subnet is None:
         return
     if subnet.is_multicast or subnet.is_loopback or subnet.num_addresses <= _TOO_SMALL:
         raise InvalidSpec(f"ipam configuration: no available addresses in {config.Subnet}")
-    ends = {str(subnet[0]), str(subnet[-1])} if subnet.version == _IPV4 else {str(subnet[0])}
-    if config.Gateway and str(ip_address(config.Gateway)) in ends:
+    reserved = {str(subnet[0]), str(subnet[-1])} if subnet.version == _IPV4 else {str(subnet[0])}
+    if config.Gateway and str(ip_address(config.Gateway)) in reserved:
         raise InvalidSpec(
             f"ipam configuration: gateway {config.Gateway} stands for all of {config.Subnet}"
         )
 
 
-def _subnet(text: str) -> Subnet | None:
+def _parse_subnet(text: str) -> Subnet | None:
     """Parse a subnet in CIDR form; None for other texts."""
     try:
         return parse_cidr(text) if "/" in text else None

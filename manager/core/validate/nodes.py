@@ -9,7 +9,7 @@ from manager.core.validate.storable import check_storable
 
 
 def check_node_spec(spec: NodeSpec) -> None:
-    """Refuse an invalid node spec. Errors: InvalidArgument."""
+    """Reject an invalid node spec. Errors: InvalidArgument."""
     if spec.Role not in set(NodeRole):
         raise InvalidArgument(f"invalid Role: {quoted(spec.Role)}")
     check_availability(spec.Availability)
@@ -17,6 +17,6 @@ def check_node_spec(spec: NodeSpec) -> None:
 
 
 def check_availability(availability: str) -> None:
-    """Refuse an unknown availability. Errors: InvalidArgument."""
+    """Reject an unknown availability. Errors: InvalidArgument."""
     if availability not in set(NodeAvailability):
         raise InvalidArgument(f"invalid Availability: {quoted(availability)}")

@@ -8,7 +8,7 @@ from api.types.secrets import FileTarget
 
 
 def check_references(container: ContainerSpec) -> None:
-    """Refuse broken references to secrets and configs. Errors: InvalidSpec."""
+    """Reject broken references to secrets and configs. Errors: InvalidSpec."""
     secrets = _Targets("secret")
     for secret in container.Secrets:
         secrets.add(secret.SecretID, secret.SecretName, secret.File, is_other=False)
@@ -23,7 +23,7 @@ class _Targets:
 
     def __init__(self, noun: str) -> None:
         self._noun = noun
-        self._takers: dict[str, str] = {}
+        self._owners: dict[str, str] = {}
 
     def add(self, ref_id: str, name: str, file: FileTarget | None, *, is_other: bool) -> None:
         """Record a reference; `is_other` marks a target that need not be a file."""
@@ -36,9 +36,9 @@ class _Targets:
             return
         if not file.Name:
             raise InvalidSpec(f"malformed file {noun} reference, invalid target file name provided")
-        if file.Name in self._takers:
+        if file.Name in self._owners:
             raise InvalidSpec(
-                f"{noun} references '{self._takers[file.Name]}' and '{name}' have a conflicting "
+                f"{noun} references '{self._owners[file.Name]}' and '{name}' have a conflicting "
                 f"target: '{file.Name}'"
             )
-        self._takers[file.Name] = name
+        self._owners[file.Name] = name

@@ -22,7 +22,7 @@ CONFIG_LIMIT_BYTES = 1000 * 1024
 
 
 def check_secret_spec(spec: SecretSpec) -> None:
-    """Refuse an invalid secret. Errors: InvalidSpec, Unimplemented."""
+    """Reject an invalid secret. Errors: InvalidSpec, Unimplemented."""
     check_file_name(spec.Name)
     _check_templating(spec.Templating, spec.Data)
     if spec.Driver is not None:
@@ -36,7 +36,7 @@ def check_secret_spec(spec: SecretSpec) -> None:
 
 
 def check_config_spec(spec: ConfigSpec) -> None:
-    """Refuse an invalid config. Errors: InvalidSpec."""
+    """Reject an invalid config. Errors: InvalidSpec."""
     check_file_name(spec.Name)
     _check_templating(spec.Templating, spec.Data)
     _check_size("config", spec.Data, CONFIG_LIMIT_BYTES)
@@ -49,7 +49,7 @@ def _check_size(noun: str, data: bytes, limit_bytes: int) -> None:
 
 
 def _check_templating(driver: Driver | None, data: bytes) -> None:
-    """Refuse an invalid template before a task would fail on it. Errors: InvalidSpec."""
+    """Reject an invalid template before a task would fail on it. Errors: InvalidSpec."""
     if driver is None or not driver.Name:
         return
     if driver.Name != "golang":

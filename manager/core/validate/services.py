@@ -23,7 +23,7 @@ REPLICA_LIMIT = 100_000
 
 
 def check_service_spec(spec: ServiceSpec, stored: Sequence[ServiceSpec] = ()) -> list[str]:
-    """Refuse a service that could never run; return warnings.
+    """Reject a service that could never run; return warnings.
 
     stored: specs that the service has or had, maybe from a release with fewer checks.
     Errors:  InvalidArgument, Unimplemented.
@@ -59,7 +59,7 @@ def _templates_of(spec: ServiceSpec) -> object:
 
 def _check_mode(mode: ServiceMode) -> None:
     modes = (mode.Replicated, mode.Global, mode.ReplicatedJob, mode.GlobalJob)
-    if sum(each is not None for each in modes) > 1:
+    if sum(option is not None for option in modes) > 1:
         raise InvalidArgument("must specify only one service mode")
     if mode.Replicated is not None:
         _check_count("replicas", mode.Replicated.Replicas)

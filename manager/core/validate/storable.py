@@ -11,7 +11,7 @@ SPEC_LIMIT_BYTES = 1_200_000
 
 
 def check_storable(spec: Struct) -> None:
-    """Refuse a spec that managers cannot replicate. Errors: InvalidSpec."""
+    """Reject a spec that managers cannot replicate. Errors: InvalidSpec."""
     try:
         size_bytes = len(msgspec.msgpack.encode(spec))
     except (OverflowError, UnicodeEncodeError) as error:

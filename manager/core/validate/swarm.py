@@ -21,7 +21,7 @@ DATA_PATH_PORTS = range(1024, 49152)
 
 
 def check_swarm_spec(spec: SwarmSpec) -> None:
-    """Refuse an invalid swarm spec; zeros stand for defaults. Errors: InvalidArgument."""
+    """Reject an invalid swarm spec; zeros stand for defaults. Errors: InvalidArgument."""
     if spec.Name not in ("", SWARM_NAME):
         raise InvalidArgument(f"swarm spec must be named {quoted(SWARM_NAME)}")
     if spec.Dispatcher.HeartbeatPeriod < 0:
@@ -29,12 +29,12 @@ def check_swarm_spec(spec: SwarmSpec) -> None:
     election, heartbeat = spec.Raft.ElectionTick, spec.Raft.HeartbeatTick
     if election < 0 or heartbeat < 0 or (election and heartbeat and election <= heartbeat):
         raise InvalidSpec("ElectionTick must be greater than HeartbeatTick, and both positive")
-    _check_authority(spec.CAConfig)
+    _check_ca_config(spec.CAConfig)
     check_rotation(spec)
     check_storable(spec)
 
 
-def _check_authority(config: CAConfig) -> None:
+def _check_ca_config(config: CAConfig) -> None:
     if config.NodeCertExpiry and config.NodeCertExpiry < MIN_CERT_EXPIRY_NANOS:
         raise InvalidSpec("minimum certificate expiry time is: 1h0m0s")
     for external in config.ExternalCAs:
@@ -49,7 +49,7 @@ def _check_authority(config: CAConfig) -> None:
 
 
 def check_address_pools(pools: Sequence[str], subnet_size: int) -> None:
-    """Refuse pools without room for subnets of this size; size 0 is the default.
+    """Reject pools without room for subnets of this size; size 0 is the default.
 
     Errors:  InvalidArgument.
     """
@@ -58,7 +58,7 @@ def check_address_pools(pools: Sequence[str], subnet_size: int) -> None:
         raise InvalidArgument(f"subnet size is out of range: {size}")
     networks: list[IPv4Network | IPv6Network] = []
     for text in pools:
-        network = _pool(text)
+        network = _parse_pool(text)
         if size < network.prefixlen:
             raise InvalidArgument(
                 f"invalid CIDR: {quoted(text)}. Subnet size is too small for pool: {size}"
@@ -69,7 +69,7 @@ def check_address_pools(pools: Sequence[str], subnet_size: int) -> None:
         networks.append(network)
 
 
-def _pool(text: str) -> IPv4Network | IPv6Network:
+def _parse_pool(text: str) -> IPv4Network | IPv6Network:
     try:
         if "/" not in text:
             raise InvalidArgument(f"invalid base pool {text}: invalid CIDR address: {text}")
@@ -79,7 +79,7 @@ def _pool(text: str) -> IPv4Network | IPv6Network:
 
 
 def check_data_path_port(port: int) -> None:
-    """Refuse a port that tunnels must not use; 0 is the default. Errors: InvalidArgument."""
+    """Reject a port that tunnels must not use; 0 is the default. Errors: InvalidArgument."""
     if port and port not in DATA_PATH_PORTS:
         raise InvalidArgument(
             f"invalid data path port {port}: it must be from {DATA_PATH_PORTS[0]} to "

@@ -20,7 +20,7 @@ _CONSTRAINT_LIMIT = 5000
 def check_task_spec(
     spec: TaskSpec, context: TemplateContext = SAMPLE, budget: Budget | None = None
 ) -> None:
-    """Refuse tasks that could never run. Errors: InvalidArgument, Unimplemented."""
+    """Reject tasks that could never run. Errors: InvalidArgument, Unimplemented."""
     check_resources(spec.Resources)
     if spec.RestartPolicy is not None:
         _check_restart(spec.RestartPolicy)

@@ -1,1 +1,1 @@
-"""Decisions of the gateway on managers, free of I/O."""
+"""The managers' decision logic for the HTTP gateway, free of I/O."""

@@ -1,4 +1,4 @@
-"""The swarm's labels `skep.acme.…`: the ACME authority, and the account's contact."""
+"""The swarm's labels `skep.acme.…`: the ACME CA, and the account's contact."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ CA: Final = "skep.acme.ca"
 LETS_ENCRYPT: Final = "https://acme-v02.api.letsencrypt.org/directory"
 
 # Messages do not quote a value: it may have a password in it.
-_FORMS: Final = {
+_PATTERNS: Final = {
     DIRECTORY: (
         re.compile(r"https://[A-Za-z0-9._:\[\]-]{1,260}(?:/[!-~]{0,500})?"),
         "write the directory's address as https://HOST/PATH, without a user or password",
@@ -47,7 +47,7 @@ class AcmeSettings(Struct, frozen=True, kw_only=True):
 
     @property
     def digest(self) -> str:
-        """A short text that changes with the settings."""
+        """A short hash of the settings."""
         return sha256(f"{self.directory} {self.email} {self.ca}".encode()).hexdigest()[:16]
 
 
@@ -55,30 +55,30 @@ def acme_settings(view: View) -> AcmeSettings:
     """Return the cluster's settings. Errors: InvalidSpec."""
     labels = _swarm_labels(view)
     return AcmeSettings(
-        directory=_value(labels, DIRECTORY) or LETS_ENCRYPT,
-        email=_value(labels, EMAIL),
-        ca=_roots(view, _value(labels, CA)),
+        directory=_parse_value(labels, DIRECTORY) or LETS_ENCRYPT,
+        email=_parse_value(labels, EMAIL),
+        ca=_load_roots(view, _parse_value(labels, CA)),
     )
 
 
 def check_acme_labels(view: View, labels: Mapping[str, str]) -> None:
-    """Refuse new labels of the swarm with invalid values. Errors: InvalidSpec."""
+    """Reject new labels of the swarm with invalid values. Errors: InvalidSpec."""
     stored = _swarm_labels(view)
-    for label in _FORMS:
+    for label in _PATTERNS:
         if labels.get(label) != stored.get(label):
-            value = _value(labels, label)
+            value = _parse_value(labels, label)
             if label == CA:
-                _roots(view, value)
+                _load_roots(view, value)
 
 
 def check_acme_ca(tx: Transaction, name: str) -> None:
-    """Refuse a change of the secret or config `name` that leaves the directory without its CA.
+    """Reject a change of the secret or config `name` that leaves the directory without its CA.
 
     Errors:  InvalidArgument.
     """
     if unquote(_swarm_labels(tx).get(CA, "")).lower() == name.lower():
         try:
-            _roots(tx, name)
+            _load_roots(tx, name)
         except InvalidSpec:
             raise InvalidArgument(
                 f"the swarm's label {CA} needs certificates in PEM form in {name}: change the "
@@ -90,15 +90,15 @@ def _swarm_labels(state: View | Transaction) -> Mapping[str, str]:
     return next((cluster.spec.Labels for cluster in state.clusters), {})
 
 
-def _value(labels: Mapping[str, str], label: str) -> str:
+def _parse_value(labels: Mapping[str, str], label: str) -> str:
     text = unquote(labels.get(label, ""))
-    form, advice = _FORMS[label]
-    if text and not form.fullmatch(text):
+    pattern, advice = _PATTERNS[label]
+    if text and not pattern.fullmatch(text):
         raise label_error(label, advice)
     return text
 
 
-def _roots(state: View | Transaction, name: str) -> str:
+def _load_roots(state: View | Transaction, name: str) -> str:
     if not name:
         return ""
     content = state.secrets.find(name=name) or state.configs.find(name=name)

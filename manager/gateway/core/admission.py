@@ -1,4 +1,4 @@
-"""Refuse a route that cannot work, or that would take a host name or port from another service."""
+"""Reject a route that cannot work, or that would take a host name or port from another service."""
 
 from __future__ import annotations
 
@@ -43,17 +43,17 @@ class GatewayPortTaken(Conflict):
 
 
 def check_http_labels(spec: ServiceSpec) -> None:
-    """Refuse invalid labels of the gateway. Errors: InvalidSpec."""
+    """Reject invalid labels of the gateway. Errors: InvalidSpec."""
     settings = parse_http_labels(spec.Labels)
     if settings is None:
         return
     parse_certificate_label(spec.Labels)
-    if any(each.Target in NODE_LOCAL for each in attachments_of(spec)):
+    if any(config.Target in NODE_LOCAL for config in attachments_of(spec)):
         raise label_error(PORT, "the gateway reaches tasks on overlay networks only")
 
 
 def check_audience_labels(spec: ServiceSpec) -> None:
-    """Refuse invalid labels that choose requests for a rollout. Errors: InvalidSpec."""
+    """Reject invalid labels that choose requests for a rollout. Errors: InvalidSpec."""
     split.parse_audience(spec.Labels)
     for label in split.LABELS:
         if label in spec.Labels and PORT not in spec.Labels:
@@ -61,7 +61,7 @@ def check_audience_labels(spec: ServiceSpec) -> None:
 
 
 def admit_route_change(tx: Transaction, before: ServiceSpec, after: Service) -> list[str]:
-    """Refuse an update whose route would miss a rollout's old tasks; return warnings.
+    """Reject an update whose route would miss a rollout's old tasks; return warnings.
 
     Errors:  InvalidSpec.
     """
@@ -86,7 +86,7 @@ def admit_route_change(tx: Transaction, before: ServiceSpec, after: Service) -> 
 
 
 def _check_host_network(before: ServiceSpec, stable: ServiceSpec, canary: ServiceSpec) -> None:
-    """Refuse host names of a rollout whose sides have no network in common."""
+    """Reject host names of a rollout whose sides have no network in common."""
     if not attachments_of(stable) and (attachments_of(canary) or not is_on_ingress(before)):
         raise label_error(
             HOST,
@@ -96,13 +96,13 @@ def _check_host_network(before: ServiceSpec, stable: ServiceSpec, canary: Servic
 
 
 def check_hosts(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
-    """Refuse host names, and ports 80 and 443, that are in use. Errors: Conflict."""
+    """Reject host names, and ports 80 and 443, that are in use. Errors: Conflict."""
     hosts, ports = _hosts(spec), _gateway_ports(spec)
     if hosts and ports:
         raise GatewayPortTaken(ports[0], spec.Name, spec.Name)
     if not hosts and not ports:
         return
-    for other, other_spec in _other_specs(tx, service_id):
+    for other, other_spec in _iter_other_specs(tx, service_id):
         other_hosts = _hosts(other_spec)
         if taken := hosts & other_hosts:
             raise HostTaken(min(taken), other.spec.Name)
@@ -112,7 +112,7 @@ def check_hosts(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
             raise GatewayPortTaken(other_ports[0], other.spec.Name, spec.Name)
 
 
-def _other_specs(tx: Transaction, service_id: str) -> Iterator[tuple[Service, ServiceSpec]]:
+def _iter_other_specs(tx: Transaction, service_id: str) -> Iterator[tuple[Service, ServiceSpec]]:
     """Yield the specs of other services, also those that a failed update would bring back."""
     for other in tx.services:
         if other.id != service_id and not other.is_removed:

@@ -1,4 +1,4 @@
-"""Refuse changes of services and secrets that would leave a host name without its certificate."""
+"""Reject changes of services and secrets that would leave a host name without its certificate."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from manager.gateway.core.labels import PORT, label_error
 
 
 def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None) -> list[str]:
-    """Refuse a spec whose secrets have no certificate for its hosts; return warnings.
+    """Reject a spec whose secrets have no certificate for its hosts; return warnings.
 
     Errors:  InvalidSpec.
     """
@@ -29,12 +29,12 @@ def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None
     warnings = list(_describe_shared_hosts(tx, spec, stored))
     if source is None or source.is_acme:
         return warnings
-    found = load_certificate(tx, spec, source)
+    certificate = load_certificate(tx, spec, source)
     # An older release may have stored the label: such a service can still be updated.
     is_new = stored is None or certificate_source(stored.spec.Labels) != source
-    if found.bundle is None and is_new:
-        raise label_error(CERTIFICATE, found.problem)
-    return warnings + _warnings(found, tx.now_ns)
+    if certificate.bundle is None and is_new:
+        raise label_error(CERTIFICATE, certificate.problem)
+    return warnings + _describe_problems(certificate, tx.now_ns)
 
 
 def check_certificate_secret(tx: Transaction, secret: Secret) -> tuple[list[str], list[str]]:
@@ -43,15 +43,16 @@ def check_certificate_secret(tx: Transaction, secret: Secret) -> tuple[list[str]
     Errors:  InvalidArgument if a service would lose its certificate.
     """
     services, warnings = [], []
-    for service, found in _uses(tx, tx.services.by(label=PORT), secret):
-        if secret.spec.Name not in found.names:
+    for service, certificate in _iter_uses(tx, tx.services.by(label=PORT), secret):
+        if secret.spec.Name not in certificate.names:
             continue
-        if found.bundle is None:
+        if certificate.bundle is None:
             raise InvalidArgument(
-                f"service '{service.spec.Name}' cannot use this content for HTTPS: {found.problem}"
+                f"service '{service.spec.Name}' cannot use this content for HTTPS: "
+                f"{certificate.problem}"
             )
         services.append(service.spec.Name)
-        warnings += _warnings(found, tx.now_ns)
+        warnings += _describe_problems(certificate, tx.now_ns)
     return services, list(dict.fromkeys(warnings))
 
 
@@ -59,12 +60,12 @@ def certificate_users(tx: Transaction, secret: Secret) -> list[str]:
     """Return the names of the services that need a secret for HTTPS."""
     return [
         service.spec.Name
-        for service, found in _uses(tx, tx.services, secret)
-        if secret.id in found.secret_ids or secret.spec.Name in found.names
+        for service, certificate in _iter_uses(tx, tx.services, secret)
+        if secret.id in certificate.secret_ids or secret.spec.Name in certificate.names
     ]
 
 
-def _uses(
+def _iter_uses(
     tx: Transaction, services: Iterable[Service], secret: Secret
 ) -> Iterator[tuple[Service, SecretCertificate]]:
     for service in services:
@@ -74,11 +75,11 @@ def _uses(
                 yield service, load_certificate(tx, spec, source)
 
 
-def _warnings(found: SecretCertificate, now_ns: int) -> list[str]:
-    if found.problem or found.bundle is None:
-        return [found.describe_problem()]
-    invalidity = describe_invalidity(found.bundle, now_ns)
-    return [f"the certificate in {found.origin} {invalidity}"] if invalidity else []
+def _describe_problems(certificate: SecretCertificate, now_ns: int) -> list[str]:
+    if certificate.problem or certificate.bundle is None:
+        return [certificate.describe_problem()]
+    invalidity = describe_invalidity(certificate.bundle, now_ns)
+    return [f"the certificate in {certificate.origin} {invalidity}"] if invalidity else []
 
 
 def _describe_shared_hosts(

@@ -18,19 +18,19 @@ CONTENT_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 
 
 class CertificateSource(Struct, frozen=True):
-    """A service's host names, and the secrets with their certificate; none stands for ACME."""
+    """A service's host names, and the secrets with their certificate; no secrets means ACME."""
 
     hosts: tuple[str, ...]
     secrets: tuple[str, ...] = ()
 
     @property
     def is_acme(self) -> bool:
-        """Whether the certificates come from the ACME authority."""
+        """Whether the certificates come from the ACME CA."""
         return not self.secrets
 
 
 def host_names(labels: Mapping[str, str]) -> tuple[str, ...]:
-    """Return a service's distinct host names, those for previews too."""
+    """Return a service's distinct host names, including preview hosts."""
     settings = http_settings(labels)
     return () if settings is None else tuple(dict.fromkeys(rule.name for rule in settings.hosts))
 

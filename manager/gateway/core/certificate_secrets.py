@@ -19,7 +19,7 @@ from manager.gateway.core.certificate_label import CertificateSource
 from manager.gateway.core.pem import Bundle, KeyMismatch, UnusablePem, read_bundle
 from process.times import to_api_time
 
-_NAMES_SHOWN: Final = 5
+_MAX_LISTED_NAMES: Final = 5
 
 
 class SecretCertificate(Struct, frozen=True, kw_only=True):
@@ -35,7 +35,7 @@ class SecretCertificate(Struct, frozen=True, kw_only=True):
 
     @property
     def origin(self) -> str:
-        """The secrets, in the words of messages."""
+        """The names of the secrets, formatted for messages."""
         return f"secret {','.join(self.names)}"
 
     def describe_problem(self) -> str:
@@ -45,13 +45,13 @@ class SecretCertificate(Struct, frozen=True, kw_only=True):
         return f"{self.problem}; the previous certificate serves until both secrets are rotated"
 
 
-def format_time(moment_ns: int) -> str:
+def format_time(time_ns: int) -> str:
     """Return a time in RFC 3339, in whole seconds."""
-    return to_api_time(moment_ns - moment_ns % 10**9)
+    return to_api_time(time_ns - time_ns % 10**9)
 
 
 def describe_invalidity(bundle: Bundle, now_ns: int) -> str:
-    """Return why clients reject a certificate at this time, as a predicate; "" if they do not."""
+    """Return why clients reject a certificate now, such as "expired at …"; "" if they do not."""
     if now_ns >= bundle.not_after_ns:
         return f"expired at {format_time(bundle.not_after_ns)}"
     if now_ns < bundle.not_before_ns:
@@ -65,7 +65,7 @@ def load_certificate(
     """Return the certificate in the secrets of a source.
 
     Two secrets are rotated one after the other. While their newest versions do not match, the
-    previous version of one of them serves on.
+    previous version of one of them stays in use.
     """
     newest = []
     for name in source.secrets:
@@ -74,13 +74,13 @@ def load_certificate(
             return SecretCertificate(names=source.secrets, problem=f"secret not found: {name}")
         newest.append(secret)
     names = tuple(secret.spec.Name for secret in newest)
-    result = _read(newest, source.hosts)
+    result = _read_bundle(newest, source.hosts)
     if isinstance(result, Bundle):
         return SecretCertificate(names=names, bundle=result, secret_ids=_ids(newest))
     problem = f"secret {','.join(names)} {result}"
     if isinstance(result, KeyMismatch) and len(newest) > 1:
         for pair in product(*(_last_two_versions(state, secret) for secret in newest)):
-            if isinstance(earlier := _read(pair, source.hosts), Bundle):
+            if isinstance(earlier := _read_bundle(pair, source.hosts), Bundle):
                 return SecretCertificate(
                     names=names, bundle=earlier, secret_ids=_ids(pair), problem=problem
                 )
@@ -97,11 +97,13 @@ def _last_two_versions(state: View | Transaction, newest: Secret) -> list[Secret
     return [newest, *older[-1:]]
 
 
-def _read(secrets: Sequence[Secret], hosts: Sequence[str]) -> Bundle | UnusablePem:
+def _read_bundle(secrets: Sequence[Secret], hosts: Sequence[str]) -> Bundle | UnusablePem:
     result = _parse(*(secret.spec.Data for secret in secrets))
     if isinstance(result, Bundle) and (missing := [h for h in hosts if not result.covers(h)]):
-        names = ", ".join(ascii(name)[1:-1] for name in result.names[:_NAMES_SHOWN]) or "no name"
-        more = " and others" if len(result.names) > _NAMES_SHOWN else ""
+        names = (
+            ", ".join(ascii(name)[1:-1] for name in result.names[:_MAX_LISTED_NAMES]) or "no name"
+        )
+        more = " and others" if len(result.names) > _MAX_LISTED_NAMES else ""
         return UnusablePem(f"has a certificate for {names}{more}, not for {missing[0]}")
     return result
 

@@ -1,7 +1,7 @@
 """Choose the certificate of each host name, and find the routes that a change of one affects.
 
-A name has one certificate, however many services share it by paths. Of those with the label
-`skep.http.certificate`, the oldest decides.
+A name has one certificate, however many services share it by paths. The oldest service with the
+label `skep.http.certificate` decides.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def https_services(state: View | Transaction, host: str) -> list[Service]:
 
 
 def uses_acme(view: View, host: str) -> bool:
-    """Return whether the certificate of a host name must come from the ACME authority."""
+    """Return whether the certificate of a host name must come from the ACME CA."""
     services = https_services(view, host)
     source = certificate_source(services[0].spec.Labels) if services else None
     return source is not None and source.is_acme
@@ -69,10 +69,10 @@ def last_change_ns(view: View, host: str) -> int | None:
 
 def has_gateways(view: View, host: str) -> bool:
     """Return whether the gateway of each live node is on the networks of a host name's routes."""
-    ingress_id = next((each.id for each in view.networks if each.spec.Ingress), "")
+    ingress_id = next((network.id for network in view.networks if network.spec.Ingress), "")
     needed = {host_network(view, service, ingress_id) for service in view.services.by(host=host)}
     return all(
-        needed <= {each.network_id for each in node.gateway_networks}
+        needed <= {network.network_id for network in node.gateway_networks}
         for node in view.nodes
         if is_live(node) and has_engine(node.description)
     )
@@ -80,7 +80,7 @@ def has_gateways(view: View, host: str) -> bool:
 
 def served_certificate(view: View, host: str) -> ServedCertificate | None:
     """Return the certificate of a host name; None if it is served by plain HTTP."""
-    for spec, source in _sources(https_services(view, host)):
+    for spec, source in _iter_sources(https_services(view, host)):
         if source.is_acme:
             stored = view.certificates.get(certificate_id(host))
             if stored is not None and stored.issued is not None:
@@ -93,7 +93,7 @@ def served_certificate(view: View, host: str) -> ServedCertificate | None:
 
 
 def with_certificates(view: View, route: HttpRoute) -> HttpRoute:
-    """Return a route with the certificates of its hosts, and the answer to their challenges."""
+    """Return a route with the certificates of its hosts, and the thumbprint for ACME challenges."""
     hosts = dict.fromkeys(rule.name for rule in route.hosts)
     names_by_pem: dict[bytes, list[str]] = {}
     for host in hosts:
@@ -113,7 +113,9 @@ def with_certificates(view: View, route: HttpRoute) -> HttpRoute:
 def affected_services(view: View, event: StoreEvent) -> Iterable[Service]:
     """Return the services whose certificates or thumbprint a change may have changed."""
     hosts = set(_affected_hosts(view, event))
-    return {each.id: each for host in hosts for each in view.services.by(host=host)}.values()
+    return {
+        service.id: service for host in hosts for service in view.services.by(host=host)
+    }.values()
 
 
 def _affected_hosts(view: View, event: StoreEvent) -> Iterator[str]:
@@ -125,23 +127,26 @@ def _affected_hosts(view: View, event: StoreEvent) -> Iterator[str]:
             for service in view.services.by(label=CERTIFICATE):
                 yield from host_names(service.spec.Labels)
         case Secret() as secret:
-            for _, source in _sources(view.services.by(label=CERTIFICATE)):
+            for _, source in _iter_sources(view.services.by(label=CERTIFICATE)):
                 if may_name(source, secret):
                     yield from source.hosts
         case Service() as service:
             if old is None or old.spec != service.spec or old.is_removed != service.is_removed:
-                for _, source in _sources([service] if old is None else [old, service]):
+                for _, source in _iter_sources([service] if old is None else [old, service]):
                     yield from source.hosts
 
 
 def may_name(source: CertificateSource, secret: Secret) -> bool:
-    """Return whether a source may mean a version of a secret, with or without a stack's prefix."""
+    """Return whether a source may refer to a secret's version, with or without a stack prefix."""
     endings = tuple(name.lower() for name in source.secrets)
     return any(n.lower().endswith(endings) for n in (secret.spec.Name, name_in_references(secret)))
 
 
-def _sources(services: list[Service]) -> Iterator[tuple[ServiceSpec, CertificateSource]]:
+def _iter_sources(services: list[Service]) -> Iterator[tuple[ServiceSpec, CertificateSource]]:
     """Yield the services' sources, then the previous ones, which serve during a first order."""
-    for spec in (*(each.spec for each in services), *(each.previous_spec for each in services)):
+    for spec in (
+        *(service.spec for service in services),
+        *(service.previous_spec for service in services),
+    ):
         if spec is not None and (source := certificate_source(spec.Labels)) is not None:
             yield spec, source

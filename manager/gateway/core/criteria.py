@@ -1,4 +1,4 @@
-"""The labels by which requests to a rollout's new version are judged."""
+"""The labels that set the success criteria for requests to a rollout's new version."""
 
 from __future__ import annotations
 
@@ -27,15 +27,15 @@ LATENCY: Final = "latency"
 
 _OFF: Final = frozenset({"off", "false", "no", "none"})
 _ON: Final = frozenset({"on", "true", "yes"})
-_SHOWN_LENGTH: Final = 100
-_WHOLE: Final = 100
+_MAX_QUOTED_LENGTH: Final = 100
+_MAX_PERCENT: Final = 100
 _MS_NS: Final = 10**6
 _PERCENT = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,4})?)\s*+%|(0)")
 _LATENCY = re.compile(r"(?:p([0-9]{1,2}(?:\.[0-9]{1,3})?)\s*+[:=<]\s*+)?(.+)")
 
 
 class LatencyLimit(Struct, frozen=True):
-    """A percentile of the answers, and the bucket bound that it may not exceed."""
+    """A percentile of the response times, and the bucket bound that it may not exceed."""
 
     percentile: float
     limit_ms: int
@@ -52,7 +52,7 @@ class Criteria(Struct, frozen=True, kw_only=True):
 
 
 def check_criteria_labels(spec: ServiceSpec) -> None:
-    """Refuse invalid labels of the judge. Errors: InvalidSpec, naming the label."""
+    """Reject invalid labels of the judge. Errors: InvalidSpec, naming the label."""
     for label, (_, parse) in _PARSERS.items():
         if label in spec.Labels:
             parse(unquote(spec.Labels[label]).lower())
@@ -72,68 +72,72 @@ def criteria_of(labels: Mapping[str, str]) -> Criteria:
     return Criteria(**fields)
 
 
-def _compared(text: str) -> frozenset[str]:
+def _parse_compared(text: str) -> frozenset[str]:
     if text in _OFF:
         return frozenset()
-    known = frozenset({ERRORS, LATENCY})
-    names = known if text in _ON else frozenset(map(str.strip, text.split(",")))
-    if not names <= known:
-        raise _invalid(COMPARE, text, "errors, latency, both with a comma, or off")
+    choices = frozenset({ERRORS, LATENCY})
+    names = choices if text in _ON else frozenset(map(str.strip, text.split(",")))
+    if not names <= choices:
+        raise _invalid_value_error(COMPARE, text, "errors, latency, both with a comma, or off")
     return names
 
 
-def _error_percent(text: str) -> float | None:
+def _parse_error_percent(text: str) -> float | None:
     if text in _OFF:
         return None
     # A bare 0.01 could mean a ratio or a percentage.
-    found = _PERCENT.fullmatch(text)
-    if found is None or float(found[1] or 0) > _WHOLE:
-        raise _invalid(MAX_ERRORS, text, "a percentage such as 1% or 0.5%, or off")
-    return float(found[1] or 0)
+    match = _PERCENT.fullmatch(text)
+    if match is None or float(match[1] or 0) > _MAX_PERCENT:
+        raise _invalid_value_error(MAX_ERRORS, text, "a percentage such as 1% or 0.5%, or off")
+    return float(match[1] or 0)
 
 
-def _latency_limits(text: str) -> tuple[LatencyLimit, ...]:
+def _parse_latency_limits(text: str) -> tuple[LatencyLimit, ...]:
     if text in _OFF:
         return ()
-    limits = [_latency_limit(entry.strip()) for entry in text.split(",")[: MAX_ENTRIES + 1]]
+    limits = [_parse_latency_limit(entry.strip()) for entry in text.split(",")[: MAX_ENTRIES + 1]]
     if len({limit.percentile for limit in limits}) < len(limits) or len(limits) > MAX_ENTRIES:
-        raise _invalid(MAX_LATENCY, text, f"at most {MAX_ENTRIES} different percentiles")
+        raise _invalid_value_error(
+            MAX_LATENCY, text, f"at most {MAX_ENTRIES} different percentiles"
+        )
     return tuple(limits)
 
 
-def _latency_limit(text: str) -> LatencyLimit:
-    found = _LATENCY.fullmatch(text)
-    limit_ns = None if found is None else parse_duration(found[2])
-    percentile = 0.0 if found is None else float(found[1] or 99)
+def _parse_latency_limit(text: str) -> LatencyLimit:
+    match = _LATENCY.fullmatch(text)
+    limit_ns = None if match is None else parse_duration(match[2])
+    percentile = 0.0 if match is None else float(match[1] or 99)
     if not limit_ns or not percentile or limit_ns > LATENCY_BOUNDS_MS[-1] * _MS_NS:
-        raise _invalid(MAX_LATENCY, text, "a percentile and up to 30s, such as p99:500ms, or off")
+        raise _invalid_value_error(
+            MAX_LATENCY, text, "a percentile and up to 30s, such as p99:500ms, or off"
+        )
     bucket = bisect_left(LATENCY_BOUNDS_MS, limit_ns / _MS_NS)
     return LatencyLimit(percentile, LATENCY_BOUNDS_MS[bucket])
 
 
-def _min_requests(text: str) -> int:
+def _parse_min_requests(text: str) -> int:
     if text in _OFF:
         return 0
     if not re.fullmatch("[0-9]{1,9}", text):
-        raise _invalid(MIN_REQUESTS, text, "a number such as 100, or 0 for no minimum")
+        raise _invalid_value_error(MIN_REQUESTS, text, "a number such as 100, or 0 for no minimum")
     return int(text)
 
 
-def _warm_up_ns(text: str) -> int:
+def _parse_warm_up_ns(text: str) -> int:
     warm_up_ns = 0 if text in _OFF else parse_duration(text)
     if warm_up_ns is None:
-        raise _invalid(WARM_UP, text, "a duration such as 30s or 2m")
+        raise _invalid_value_error(WARM_UP, text, "a duration such as 30s or 2m")
     return warm_up_ns
 
 
-def _invalid(label: str, text: str, expected: str) -> InvalidSpec:
-    return label_error(label, f"expected {expected}, not {text[:_SHOWN_LENGTH]!r}")
+def _invalid_value_error(label: str, text: str, expected: str) -> InvalidSpec:
+    return label_error(label, f"expected {expected}, not {text[:_MAX_QUOTED_LENGTH]!r}")
 
 
 _PARSERS: Final[Mapping[str, tuple[str, Callable[[str], object]]]] = {
-    COMPARE: ("compared", _compared),
-    MAX_ERRORS: ("max_error_percent", _error_percent),
-    MAX_LATENCY: ("latency_limits", _latency_limits),
-    MIN_REQUESTS: ("min_requests", _min_requests),
-    WARM_UP: ("warm_up_ns", _warm_up_ns),
+    COMPARE: ("compared", _parse_compared),
+    MAX_ERRORS: ("max_error_percent", _parse_error_percent),
+    MAX_LATENCY: ("latency_limits", _parse_latency_limits),
+    MIN_REQUESTS: ("min_requests", _parse_min_requests),
+    WARM_UP: ("warm_up_ns", _parse_warm_up_ns),
 }

@@ -1,4 +1,4 @@
-"""How long a task that is told to stop lives on for the requests of proxies."""
+"""Connection draining: how long a stopping task keeps running to finish proxied requests."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ _NS = 1e9
 
 
 class Drain(Struct, frozen=True):
-    """Times from the moment at which a task's node first asks whether it may stop the task.
+    """Durations from the time when a task's node first requests permission to stop the task.
 
-    delay_s: the task lives at least this long, since another proxy may still send to it.
-    limit_s: it lives at most this long for requests that gateways have in progress.
+    delay_s: the task runs at least this long, since another proxy may still send to it.
+    limit_s: it runs at most this long for requests that gateways have in progress.
     """
 
     delay_s: float = 0.0

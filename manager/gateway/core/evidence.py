@@ -1,9 +1,9 @@
 """A sequential test that stays valid however often it is read: a mixture e-process.
 
-Each trial is a hit with a probability of at most `chance`, unless something is wrong. For several
-ratios r, the test bets that the odds of a hit are r times as high. While nothing is wrong, no bet
-gains on average, so by Ville's inequality the sum ever reaches x with a probability of at most 1/x.
-See Lindon and Malek, "Anytime-Valid Inference for Multinomial Count Data".
+Each trial is a hit with a probability of at most `probability`, unless something is wrong. For
+several ratios r, the test bets that the odds of a hit are r times as high. While nothing is wrong,
+no bet gains on average, so by Ville's inequality the sum ever reaches x with a probability of at
+most 1/x. See Lindon and Malek, "Anytime-Valid Inference for Multinomial Count Data".
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _MAX_LOG: Final = 50.0
 
 
 class Evidence:
-    """The evidence that hits are more frequent than their chance.
+    """The evidence that hits are more frequent than the null hypothesis allows.
 
     max_gain: the logarithm of the most that one batch can multiply it by. Requests of one moment
     are not independent, and a limit keeps a single burst from deciding.
@@ -36,12 +36,12 @@ class Evidence:
         """Whether chance no longer explains the hits."""
         return self.value >= THRESHOLD
 
-    def add(self, hits: float, trials: float, chance: float) -> None:
+    def add(self, hits: float, trials: float, probability: float) -> None:
         """Add a batch of trials. A conclusive test stays conclusive."""
         if not trials or self.is_conclusive:
             return
         for index, ratio in enumerate(_RATIOS):
-            gain = hits * log(ratio) - trials * log1p(chance * (ratio - 1))
+            gain = hits * log(ratio) - trials * log1p(probability * (ratio - 1))
             self._logs[index] = min(self._restake(index) + min(gain, self._max_gain), _MAX_LOG)
         self.value = sum(map(exp, self._logs)) / len(_RATIOS)
 

@@ -15,35 +15,35 @@ def increase(count: RequestCount, before: RequestCount) -> RequestCount:
     return RequestCount(
         requests,
         min(max(count.errors - before.errors, 0), requests),
-        tuple([now - then if now > then else 0 for now, then in buckets]),
+        tuple([current - previous if current > previous else 0 for current, previous in buckets]),
         max(count.abandoned - before.abandoned, 0),
     )
 
 
-def count_answers(count: RequestCount) -> int:
+def count_responses(count: RequestCount) -> int:
     """Return the number of requests that have a latency."""
     return sum(count.latencies)
 
 
 def count_slower(count: RequestCount, limit_ms: float) -> int:
-    """Return the number of answers that certainly took longer than a limit."""
+    """Return the number of responses that certainly took longer than a limit."""
     return sum(count.latencies[bisect_left(LATENCY_BOUNDS_MS, limit_ms) + 1 :])
 
 
 def quantile_bound_ms(count: RequestCount, quantile: float) -> int:
     """Return the upper bound of the bucket that holds a quantile; at most the last bound."""
-    index = bisect_left([*accumulate(count.latencies)], quantile * count_answers(count))
+    index = bisect_left([*accumulate(count.latencies)], quantile * count_responses(count))
     return LATENCY_BOUNDS_MS[min(index, len(LATENCY_BOUNDS_MS) - 1)]
 
 
 def quantile_ms(count: RequestCount, quantile: float) -> float | None:
-    """Estimate a quantile by interpolation in its bucket; None without answers."""
-    rank = quantile * count_answers(count)
+    """Estimate a quantile by interpolation in its bucket; None without responses."""
+    rank = quantile * count_responses(count)
     if not rank:
         return None
     lower_ms = 0
-    for upper_ms, answers in zip(LATENCY_BOUNDS_MS, count.latencies, strict=False):
-        if rank <= answers:
-            return round(lower_ms + (upper_ms - lower_ms) * rank / answers, 1)
-        rank, lower_ms = rank - answers, upper_ms
+    for upper_ms, responses in zip(LATENCY_BOUNDS_MS, count.latencies, strict=False):
+        if rank <= responses:
+            return round(lower_ms + (upper_ms - lower_ms) * rank / responses, 1)
+        rank, lower_ms = rank - responses, upper_ms
     return float(lower_ms)

@@ -1,4 +1,4 @@
-"""Judge one rollout by the requests that the nodes' gateways count."""
+"""Canary analysis: judge one rollout by the requests that the nodes' gateways count."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from manager.core.rollout.machine import Verdict
 from manager.core.rollout.results import CheckResult, CheckState
 from manager.gateway.core.comparison import ErrorComparison, LatencyComparison
 from manager.gateway.core.criteria import ERRORS, LATENCY, criteria_of
-from manager.gateway.core.histogram import count_answers
-from manager.gateway.core.limits import RequestLimit, limits_of
+from manager.gateway.core.histogram import count_responses
+from manager.gateway.core.limits import RequestLimit, build_limits
 from manager.gateway.core.split import is_period_of, is_sticky, period_of
 from manager.gateway.core.tally import RequestBatch, RequestTally
 
-_WHOLE: Final = 100
+_FULL_SHARE: Final = 100
 _LATENCY_BATCH_NS: Final = 10**9
 
 
 class RequestJudge:
-    """The tests of one rollout. Call `follow` with its present state before any other method.
+    """The tests of one rollout. Call `sync` with its present state before any other method.
 
     Only requests of the present period are judged, so a failure that a user has resumed from does
     not count again. A new leader starts with the counts of that period.
@@ -36,7 +36,7 @@ class RequestJudge:
         self._start_comparisons()
         self._start_period()
 
-    def follow(self, rollout: Rollout, labels: Mapping[str, str]) -> None:
+    def sync(self, rollout: Rollout, labels: Mapping[str, str]) -> None:
         """Adopt the rollout's present state, and its service's present labels."""
         before, self.rollout = self.rollout, rollout
         if labels != self._labels:
@@ -44,7 +44,7 @@ class RequestJudge:
         is_resumed = rollout.watched_ns != before.watched_ns
         if self._failures():
             if not is_resumed:
-                return  # the numbers of the failure stay for inspection
+                return  # the metrics of the failure stay for inspection
             self._start_comparisons()
         if period_of(rollout) != period_of(before) or is_resumed:
             self._start_period()
@@ -74,27 +74,27 @@ class RequestJudge:
 
     def end_step(self) -> Verdict:
         """Return the verdict on a step whose time is over."""
-        if not self.failure() and self._counted() < self._minimum():
-            return Verdict(inconclusive=f"{self._minimum()} requests to the new tasks")
+        if not self.failure() and self._count_requests() < self._min_requests():
+            return Verdict(inconclusive=f"{self._min_requests()} requests to the new tasks")
         # With sticky users or a large share, a node may never see requests to the old tasks.
         while self._error_batches:
             _, unmatched = self._error_batches.popitem()
-            self._errors.add_alone(unmatched.canary, self.tally.total.stable)
+            self._errors.add_canary_only(unmatched.canary, self.tally.total.stable)
         for limit in self._limits:
             limit.end_step()
         return Verdict(failure=self.failure())
 
     def results(self) -> list[CheckResult]:
-        """Return the state and the numbers of each check."""
+        """Return the state and the metrics of each check."""
         results = [check.result() for check in self._checks()]
-        if minimum := self._minimum():
-            counted = self._counted()
+        if minimum := self._min_requests():
+            count = self._count_requests()
             results.append(
                 CheckResult(
                     name="min-requests",
-                    state=CheckState.PASSING if counted >= minimum else CheckState.PENDING,
-                    message=f"{counted} requests to the new tasks in this step; it needs {minimum}",
-                    values={"requests": counted, "min_requests": minimum},
+                    state=CheckState.PASSING if count >= minimum else CheckState.PENDING,
+                    message=f"{count} requests to the new tasks in this step; it needs {minimum}",
+                    values={"requests": count, "min_requests": minimum},
                 )
             )
         return results
@@ -104,7 +104,7 @@ class RequestJudge:
         self._latency = LatencyComparison()
 
     def _start_period(self) -> None:
-        self._limits = limits_of(self._criteria)
+        self._limits = build_limits(self._criteria)
         self._error_batches: dict[str, RequestBatch] = {}
         self._latency_batch = RequestBatch()
         self._latency_due_ns = 0
@@ -117,16 +117,16 @@ class RequestJudge:
         self._labels, self._criteria = labels, criteria_of(labels)
         if is_changed or compared != self._criteria.compared:
             self._start_comparisons()
-        kept = {(old.name, old.percent, old.latency_ms): old for old in self._limits}
+        existing = {(old.name, old.percent, old.latency_ms): old for old in self._limits}
         self._limits = [
-            kept.get((new.name, new.percent, new.latency_ms), new)
-            for new in limits_of(self._criteria)
+            existing.get((new.name, new.percent, new.latency_ms), new)
+            for new in build_limits(self._criteria)
         ]
 
     def _compare_errors(self, node_id: str, batch: RequestBatch) -> None:
         """Compare within each node, so that a node's own faults count against both sides."""
-        if self._is_alone(batch):
-            self._errors.add_alone(batch.canary, self.tally.total.stable)
+        if self._is_canary_only(batch):
+            self._errors.add_canary_only(batch.canary, self.tally.total.stable)
             return
         pending = self._error_batches.setdefault(node_id, RequestBatch())
         pending.add(batch)
@@ -138,20 +138,20 @@ class RequestJudge:
         """Compare all nodes together, so that the number of batches follows the time."""
         pending = self._latency_batch
         pending.add(batch)
-        if now_ns < self._latency_due_ns or not count_answers(pending.canary):
+        if now_ns < self._latency_due_ns or not count_responses(pending.canary):
             return
-        if self._is_alone(pending):
-            self._latency.add_alone(pending.canary, self.tally.total.stable)
-        elif count_answers(pending.stable):
+        if self._is_canary_only(pending):
+            self._latency.add_canary_only(pending.canary, self.tally.total.stable)
+        elif count_responses(pending.stable):
             self._latency.add(pending.canary, pending.stable)
         else:
             return
         self._latency_batch, self._latency_due_ns = RequestBatch(), now_ns + _LATENCY_BATCH_NS
 
-    def _is_alone(self, batch: RequestBatch) -> bool:
+    def _is_canary_only(self, batch: RequestBatch) -> bool:
         """Return whether the new tasks get all traffic, as on a global service's only node."""
         is_replaced = self.rollout.is_single_node and not batch.stable.requests
-        return is_replaced or self.rollout.share == _WHOLE
+        return is_replaced or self.rollout.share == _FULL_SHARE
 
     def _checks(self) -> Iterator[ErrorComparison | LatencyComparison | RequestLimit]:
         if ERRORS in self._criteria.compared:
@@ -163,11 +163,11 @@ class RequestJudge:
     def _failures(self) -> list[ErrorComparison | LatencyComparison | RequestLimit]:
         return [check for check in self._checks() if check.is_failing]
 
-    def _minimum(self) -> int:
+    def _min_requests(self) -> int:
         return self._criteria.min_requests if self.rollout.share else 0
 
-    def _counted(self) -> int:
+    def _count_requests(self) -> int:
         """Return the step's requests to the new tasks that every check has seen."""
         step = self.tally.periods[period_of(self.rollout)]
-        chosen = step.chosen_canary.requests if self.rollout.share == _WHOLE else 0
+        chosen = step.chosen_canary.requests if self.rollout.share == _FULL_SHARE else 0
         return min([step.canary.requests + chosen, *(limit.requests for limit in self._limits)])

@@ -27,7 +27,7 @@ _MAX_PATH_LENGTH: Final = 200
 _MAX_NAME_LENGTH: Final = 253
 _DEFAULT_DRAIN_NS: Final = 30 * 10**9
 _MAX_DRAIN_NS: Final = 3600 * 10**9
-_LAST_PORT: Final = 65535
+_MAX_PORT: Final = 65535
 _NAME_PART = re.compile(r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?")
 _PATH = re.compile(r"(?:/(?:[A-Za-z0-9._~@+=-]|%[0-9A-Fa-f]{2})++)*+")
 _SCHEME = re.compile(r"https?://", re.IGNORECASE)
@@ -55,50 +55,50 @@ def http_settings(labels: Mapping[str, str]) -> HttpSettings | None:
 
 def parse_http_labels(labels: Mapping[str, str]) -> HttpSettings | None:
     """Return a service's settings; None without them. Errors: InvalidSpec, naming the label."""
-    given = {name: text for name, text in labels.items() if name.startswith(PREFIX)}
-    if not given:
+    values = {name: text for name, text in labels.items() if name.startswith(PREFIX)}
+    if not values:
         return None
-    for name, text in given.items():
+    for name, text in values.items():
         if len(text) > MAX_LABEL_LENGTH:
             raise label_error(
                 name, f"it has {len(text)} characters; the limit is {MAX_LABEL_LENGTH}"
             )
-        given[name] = unquote(text)
-    if PORT not in given:
-        raise label_error(min(given), f"it needs {PORT}, the port on which the tasks speak HTTP")
+        values[name] = unquote(text)
+    if PORT not in values:
+        raise label_error(min(values), f"it needs {PORT}, the port on which the tasks speak HTTP")
     return HttpSettings(
-        port=_port(given[PORT]),
-        protocol=_protocol(given.get(PROTOCOL, TaskProtocol.AUTO)),
-        hosts=_hosts(given),
-        trusted_proxies=tuple(map(_subnet, _entries(given, TRUSTED_PROXIES))),
-        drain_ns=_drain(given[DRAIN]) if DRAIN in given else _DEFAULT_DRAIN_NS,
+        port=_parse_port(values[PORT]),
+        protocol=_parse_protocol(values.get(PROTOCOL, TaskProtocol.AUTO)),
+        hosts=_parse_hosts(values),
+        trusted_proxies=tuple(map(_parse_subnet, _split_entries(values, TRUSTED_PROXIES))),
+        drain_ns=_parse_drain(values[DRAIN]) if DRAIN in values else _DEFAULT_DRAIN_NS,
     )
 
 
-def label_error(label: str, why: str) -> InvalidSpec:
+def label_error(label: str, reason: str) -> InvalidSpec:
     """Return the error for an invalid label."""
-    return InvalidSpec(f"label {label}: {why}")
+    return InvalidSpec(f"label {label}: {reason}")
 
 
-def _port(text: str) -> int:
+def _parse_port(text: str) -> int:
     digits = text.lower().removesuffix("/tcp")
-    if not re.fullmatch("[0-9]{1,5}", digits) or not 0 < int(digits) <= _LAST_PORT:
-        raise label_error(PORT, f"{text!r} is not a port from 1 to {_LAST_PORT}")
+    if not re.fullmatch("[0-9]{1,5}", digits) or not 0 < int(digits) <= _MAX_PORT:
+        raise label_error(PORT, f"{text!r} is not a port from 1 to {_MAX_PORT}")
     return int(digits)
 
 
-def _protocol(text: str) -> TaskProtocol:
+def _parse_protocol(text: str) -> TaskProtocol:
     try:
         return TaskProtocol(text.lower())
     except ValueError:
         raise label_error(PROTOCOL, f"expected {' or '.join(TaskProtocol)}, not {text!r}") from None
 
 
-def _entries(given: Mapping[str, str], label: str) -> list[str]:
+def _split_entries(values: Mapping[str, str], label: str) -> list[str]:
     """Split a list at its commas. Line breaks may surround an entry, as in a YAML block."""
-    if label not in given:
+    if label not in values:
         return []
-    entries = [entry for part in given[label].split(",") if (entry := part.strip())]
+    entries = [entry for part in values[label].split(",") if (entry := part.strip())]
     if not entries:
         raise label_error(label, "it is empty: give it a value, or remove it")
     if len(entries) > MAX_ENTRIES:
@@ -106,17 +106,17 @@ def _entries(given: Mapping[str, str], label: str) -> list[str]:
     return entries
 
 
-def _hosts(given: Mapping[str, str]) -> tuple[HostRule, ...]:
+def _parse_hosts(values: Mapping[str, str]) -> tuple[HostRule, ...]:
     rules: dict[tuple[str, str], HostRule] = {}
     for label in (HOST, PREVIEW_HOST):
-        for entry in _entries(given, label):
-            rule = _host_rule(label, entry)
+        for entry in _split_entries(values, label):
+            rule = _parse_host_rule(label, entry)
             if rules.setdefault((rule.name, rule.path), rule) != rule:
                 raise label_error(label, f"{entry!r} is also in {HOST}")
     return tuple(rules.values())
 
 
-def _host_rule(label: str, entry: str) -> HostRule:
+def _parse_host_rule(label: str, entry: str) -> HostRule:
     scheme = _SCHEME.match(entry)
     name, slash, rest = entry[scheme.end() if scheme else 0 :].partition("/")
     path = (slash + rest).removesuffix("/*").rstrip("/")
@@ -127,10 +127,10 @@ def _host_rule(label: str, entry: str) -> HostRule:
             f"{entry!r} has an invalid path: use up to {_MAX_PATH_LENGTH} letters, digits, "
             "%XX and /._~@+=-",
         )
-    return HostRule(name=_host_name(label, name), path=path, is_preview=label == PREVIEW_HOST)
+    return HostRule(name=_parse_host_name(label, name), path=path, is_preview=label == PREVIEW_HOST)
 
 
-def _host_name(label: str, text: str) -> str:
+def _parse_host_name(label: str, text: str) -> str:
     name = text.lower().removesuffix(".")
     if not name.isascii():
         raise label_error(label, f"{text!r} is not ASCII: write the name in Punycode (xn--…)")
@@ -144,7 +144,7 @@ def _host_name(label: str, text: str) -> str:
     return name
 
 
-def _subnet(text: str) -> str:
+def _parse_subnet(text: str) -> str:
     try:
         if "%" not in text:  # an IPv6 zone may be any text
             return str(ip_network(text, strict=False))
@@ -155,7 +155,7 @@ def _subnet(text: str) -> str:
     )
 
 
-def _drain(text: str) -> int:
+def _parse_drain(text: str) -> int:
     drain_ns = parse_duration(text)
     if drain_ns is None or drain_ns > _MAX_DRAIN_NS:
         raise label_error(DRAIN, f"{text!r} is not a duration of at most 1h: write 30s or 5m")

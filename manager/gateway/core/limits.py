@@ -10,12 +10,12 @@ from typing import Final
 
 from api.types.gateway import RequestCount
 from manager.core.rollout.results import CheckResult
-from manager.gateway.core.comparison import evidence_values, state_of
+from manager.gateway.core.comparison import state_of, to_evidence_values
 from manager.gateway.core.criteria import Criteria
 from manager.gateway.core.evidence import Evidence
-from manager.gateway.core.histogram import count_answers, count_slower
+from manager.gateway.core.histogram import count_responses, count_slower
 
-_WHOLE: Final = 100
+_PERCENT: Final = 100
 _MIN_BAD_REQUESTS: Final = 3
 
 
@@ -41,19 +41,19 @@ class RequestLimit:
         """Add a batch of requests to the new tasks."""
         bad, requests = batch.errors, batch.requests
         if self.latency_ms:
-            bad, requests = count_slower(batch, self.latency_ms), count_answers(batch)
-        self._evidence.add(bad, requests, self.percent / _WHOLE)
+            bad, requests = count_slower(batch, self.latency_ms), count_responses(batch)
+        self._evidence.add(bad, requests, self.percent / _PERCENT)
         self._bad += bad
         self.requests += requests
 
     def end_step(self) -> None:
         """Judge the step's plain ratio, which needs no proof: the user has set the limit."""
-        is_exceeded = self._bad * _WHOLE > self.percent * self.requests
+        is_exceeded = self._bad * _PERCENT > self.percent * self.requests
         self._is_exceeded_at_end = is_exceeded and self._bad >= _MIN_BAD_REQUESTS
 
     def result(self) -> CheckResult:
-        """Return the state and the numbers of the limit."""
-        percent = _WHOLE * self._bad / max(self.requests, 1)
+        """Return the state and the metrics of the limit."""
+        percent = _PERCENT * self._bad / max(self.requests, 1)
         fault = f"took over {self.latency_ms} ms" if self.latency_ms else "failed"
         return CheckResult(
             name=self.name,
@@ -66,18 +66,20 @@ class RequestLimit:
                 "requests": self.requests,
                 "percent": round(percent, 4),
                 "max_percent": self.percent,
-                **evidence_values(self._evidence.value),
+                **to_evidence_values(self._evidence.value),
             },
         )
 
 
-def limits_of(criteria: Criteria) -> list[RequestLimit]:
+def build_limits(criteria: Criteria) -> list[RequestLimit]:
     """Return new limits, without any requests."""
     limits = [
         RequestLimit(
-            f"max-latency.p{each.percentile:g}", round(_WHOLE - each.percentile, 3), each.limit_ms
+            f"max-latency.p{limit.percentile:g}",
+            round(_PERCENT - limit.percentile, 3),
+            limit.limit_ms,
         )
-        for each in criteria.latency_limits
+        for limit in criteria.latency_limits
     ]
     if criteria.max_error_percent is not None:
         limits.insert(0, RequestLimit("max-errors", criteria.max_error_percent))

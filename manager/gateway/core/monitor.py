@@ -1,4 +1,4 @@
-"""The numbers of rollouts as users see them: each side's traffic, and each check's result."""
+"""Rollout metrics as users see them: each side's traffic, and each check's result."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from manager.gateway.core.judge import RequestJudge
 from manager.gateway.core.reports import GatewayReports
 from manager.gateway.core.split import period_of
 
-_WHOLE: Final = 100
+_PERCENT: Final = 100
 
 
 class RolloutMetrics(NamedTuple):
@@ -32,20 +32,20 @@ class RolloutMetrics(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class RolloutMonitor:
-    """All that the leader has measured of rollouts in its term."""
+    """The rollout metrics that the leader has collected in its term."""
 
     reports: GatewayReports
     connections: ConnectionReports
     board: CheckResultCache
 
     def measure(self, view: View, rollout: Rollout) -> RolloutMetrics:
-        """Return the present numbers of a rollout, or the last ones if it has just ended."""
+        """Return the present metrics of a rollout, or the last ones if it has just ended."""
         if rollout.is_over:
             return self.measure_ended(rollout)
-        return self._numbers(rollout, self.reports.judge_of(view, rollout))
+        return self._build_metrics(rollout, self.reports.judge_of(view, rollout))
 
     def measure_ended(self, rollout: Rollout) -> RolloutMetrics:
-        """Return the last numbers of a rollout; none if it ended before this term."""
+        """Return the last metrics of a rollout; none if it ended before this term."""
         key = rollout.id, rollout.canary
         judge = self.reports.judges.get(key)
         if (
@@ -54,7 +54,7 @@ class RolloutMonitor:
             and not self.board.results(rollout)
         ):
             return RolloutMetrics([], [])
-        return self._numbers(rollout, judge)
+        return self._build_metrics(rollout, judge)
 
     def forget(self, rollout: Rollout) -> None:
         """Release the counts of a rollout that has ended."""
@@ -63,8 +63,8 @@ class RolloutMonitor:
         for result in self.board.results(rollout):
             self.board.discard(rollout, result.name)
 
-    def _numbers(self, rollout: Rollout, judge: RequestJudge | None) -> RolloutMetrics:
-        results = {result.name: result for result in _expected_results(rollout)}
+    def _build_metrics(self, rollout: Rollout, judge: RequestJudge | None) -> RolloutMetrics:
+        results = {result.name: result for result in _placeholder_results(rollout)}
         results |= {result.name: result for result in self.board.results(rollout)}
         tally = self.connections.tallies.get((rollout.id, rollout.canary))
         if judge is None:
@@ -85,14 +85,14 @@ class RolloutMonitor:
 
 
 def metrics_of(view: View, rollout: Rollout, monitor: RolloutMonitor | None) -> RolloutMetrics:
-    """Return a rollout's stored final numbers, or else the leader's; followers have no monitor."""
+    """Return a rollout's stored final metrics, or else the leader's; followers have no monitor."""
     result = result_of(rollout)
     if result is not None and (result.Sides or result.Checks):
         return RolloutMetrics(result.Sides, result.Checks)
     return RolloutMetrics([], []) if monitor is None else monitor.measure(view, rollout)
 
 
-def _expected_results(rollout: Rollout) -> Iterator[CheckResult]:
+def _placeholder_results(rollout: Rollout) -> Iterator[CheckResult]:
     """Yield a result for each configured check, for the time until this leader has run it."""
     analysis = rollout.analysis
     if analysis is None:
@@ -108,21 +108,27 @@ def _expected_results(rollout: Rollout) -> Iterator[CheckResult]:
 
 def _request_sides(judge: RequestJudge) -> list[RolloutSide]:
     total, step = judge.tally.total, judge.tally.periods[period_of(judge.rollout)]
-    shares = _shares(step.stable.requests, step.canary.requests)
-    wanted = judge.rollout.share
+    shares = _measure_shares(step.stable.requests, step.canary.requests)
+    target_share = judge.rollout.share
     return [
-        _request_side(Side.STABLE, _WHOLE - wanted, shares[0], total.stable, total.chosen_stable),
-        _request_side(Side.CANARY, wanted, shares[1], total.canary, total.chosen_canary),
+        _request_side(
+            Side.STABLE, _PERCENT - target_share, shares[0], total.stable, total.chosen_stable
+        ),
+        _request_side(Side.CANARY, target_share, shares[1], total.canary, total.chosen_canary),
     ]
 
 
 def _request_side(
-    side: Side, wanted: int, measured: float | None, shared: RequestCount, chosen: RequestCount
+    side: Side,
+    target_share: int,
+    measured: float | None,
+    shared: RequestCount,
+    chosen: RequestCount,
 ) -> RolloutSide:
     count = shared + chosen
     return RolloutSide(
         Side=side.value,
-        WantedShare=wanted,
+        WantedShare=target_share,
         MeasuredShare=measured,
         Requests=count.requests,
         ChosenRequests=chosen.requests,
@@ -133,27 +139,27 @@ def _request_side(
 
 
 def _connection_sides(tally: ConnectionTally) -> list[RolloutSide]:
-    shares = _shares(tally.step_old, tally.step_new)
+    shares = _measure_shares(tally.step_old, tally.step_new)
     return [
         RolloutSide(
             Side=side.value,
-            WantedShare=wanted,
+            WantedShare=target_share,
             MeasuredShare=measured,
             Connections=count.begun,
             Errors=count.failed,
         )
-        for side, wanted, measured, count in (
-            (Side.STABLE, _WHOLE - tally.share, shares[0], tally.old),
+        for side, target_share, measured, count in (
+            (Side.STABLE, _PERCENT - tally.share, shares[0], tally.old),
             (Side.CANARY, tally.share, shares[1], tally.new),
         )
     ]
 
 
-def _shares(stable: int, canary: int) -> tuple[float | None, float | None]:
+def _measure_shares(stable: int, canary: int) -> tuple[float | None, float | None]:
     total = stable + canary
     if not total:
         return None, None
-    return round(_WHOLE * stable / total, 2), round(_WHOLE * canary / total, 2)
+    return round(_PERCENT * stable / total, 2), round(_PERCENT * canary / total, 2)
 
 
 def _to_api(result: CheckResult) -> RolloutCheck:

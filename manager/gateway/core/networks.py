@@ -42,10 +42,12 @@ def host_network(view: View, service: Service, ingress_id: str) -> str:
     rollout = active_rollout(view, service.id)
     old = service.previous_spec if rollout is None else stable_service(view, service, rollout).spec
     earlier = own if old is None else networks_of(old, "")
-    return min(own, key=lambda each: (each not in earlier, each), default=ingress_id)
+    return min(
+        own, key=lambda network_id: (network_id not in earlier, network_id), default=ingress_id
+    )
 
 
-class _Needs(Struct, frozen=True):
+class _RequiredNetworks(Struct, frozen=True):
     everywhere: frozenset[str] = frozenset()
     near_clients: frozenset[str] = frozenset()
 
@@ -55,18 +57,18 @@ class GatewayNetworks:
 
     def __init__(self, view: View, ingress_id: str) -> None:
         self._ingress_id = ingress_id
-        self._needs: dict[str, _Needs] = {}
+        self._required: dict[str, _RequiredNetworks] = {}
         self._everywhere: Counter[str] = Counter()
         self._near_clients: Counter[str] = Counter()
         for service in view.services:
             self.note_service(view, service)
 
     def note_service(self, view: View, service: Service, *, is_gone: bool = False) -> bool:
-        """Record a changed service; return whether its needs have changed."""
-        before = self._needs.pop(service.id, _Needs())
-        after = _Needs() if is_gone else self._needs_of(view, service)
-        if after != _Needs():
-            self._needs[service.id] = after
+        """Record a changed service; return whether its required networks have changed."""
+        before = self._required.pop(service.id, _RequiredNetworks())
+        after = _RequiredNetworks() if is_gone else self._compute_required(view, service)
+        if after != _RequiredNetworks():
+            self._required[service.id] = after
         if after == before:
             return False
         self._everywhere.update(after.everywhere)
@@ -77,29 +79,31 @@ class GatewayNetworks:
 
     def of_service(self, service_id: str) -> frozenset[str]:
         """Return the networks on which a service needs gateways."""
-        needs = self._needs.get(service_id, _Needs())
-        return needs.everywhere | needs.near_clients
+        required = self._required.get(service_id, _RequiredNetworks())
+        return required.everywhere | required.near_clients
 
     def is_client(self, task: Task) -> bool:
         """Return whether a task is on a network with the virtual address of an HTTP service."""
-        return any(each.network_id in self._near_clients for each in task.networks)
+        return any(network.network_id in self._near_clients for network in task.networks)
 
     def of_node(self, node: Node, members: Iterable[Task]) -> list[str]:
         """Return the networks of a node's gateway; `members` are the node's live tasks."""
-        wanted = set(self._everywhere)
+        network_ids = set(self._everywhere)
         if self._near_clients:
-            present = {each.network_id for task in members for each in task.networks}
-            present.update(each.network_id for each in node.gateway_networks)
-            wanted.update(each for each in present if each in self._near_clients)
-        return sorted(wanted)
+            present = {network.network_id for task in members for network in task.networks}
+            present.update(network.network_id for network in node.gateway_networks)
+            network_ids.update(
+                network_id for network_id in present if network_id in self._near_clients
+            )
+        return sorted(network_ids)
 
-    def _needs_of(self, view: View, service: Service) -> _Needs:
+    def _compute_required(self, view: View, service: Service) -> _RequiredNetworks:
         # A removed service needs its gateways until its last task has finished its requests.
         settings = http_settings(service.spec.Labels)
         if settings is None:
-            return _Needs()
+            return _RequiredNetworks()
         everywhere = {host_network(view, service, self._ingress_id)} if settings.hosts else set()
         if publishes_port(service.spec, settings.port):
             everywhere.add(self._ingress_id)
-        virtual = {each.NetworkID for each in service.endpoint.VirtualIPs} - {self._ingress_id}
-        return _Needs(frozenset(everywhere - {""}), frozenset(virtual))
+        vip_networks = {vip.NetworkID for vip in service.endpoint.VirtualIPs} - {self._ingress_id}
+        return _RequiredNetworks(frozenset(everywhere - {""}), frozenset(vip_networks))

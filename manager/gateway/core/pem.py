@@ -27,7 +27,7 @@ MAX_BYTES: Final = 64 * 1024
 _MIN_RSA_BITS: Final = 2048
 _CURVES: Final = ("secp256r1", "secp384r1", "secp521r1")
 _BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]{1,40})-----((?:[^-]|-(?!----))*+)-----END \1-----")
-_DAMAGED: Final = (
+_PARSE_ERRORS: Final = (
     ValueError,
     UnsupportedAlgorithm,
     x509.InvalidVersion,
@@ -37,7 +37,7 @@ _DAMAGED: Final = (
 
 
 class UnusablePem(ValueError):
-    """The text cannot serve. The message continues a sentence that names the text's origin."""
+    """The PEM text is unusable. The message continues a sentence that names the text's origin."""
 
 
 class KeyMismatch(UnusablePem):
@@ -68,27 +68,29 @@ def read_bundle(*texts: bytes) -> Bundle:
         pairs = [(c, key) for c in certificates for key in keys if _is_key_of(c, key)]
         if pairs:
             leaf, key = max(pairs, key=lambda pair: pair[0].not_valid_after_utc)
-            others = [each for each in certificates if not _is_key_of(each, key)]
-            return _bundle(_chain(leaf, others), key)
+            others = [
+                certificate for certificate in certificates if not _is_key_of(certificate, key)
+            ]
+            return _build_bundle(_build_chain(leaf, others), key)
     except UnusablePem:
         raise
-    except _DAMAGED:
+    except _PARSE_ERRORS:
         raise UnusablePem("has a damaged certificate") from None
     raise KeyMismatch("has a private key that does not match the certificate")
 
 
 def read_certificates(*texts: bytes) -> list[x509.Certificate]:
     """Return the distinct certificates in the texts, at least one. Errors: UnusablePem."""
-    blocks = dict.fromkeys(block for kind, block in _blocks(texts) if kind == "CERTIFICATE")
+    blocks = dict.fromkeys(block for kind, block in _iter_blocks(texts) if kind == "CERTIFICATE")
     if not blocks:
         raise UnusablePem("has no certificate in PEM form (BEGIN CERTIFICATE)")
     try:
         return [x509.load_pem_x509_certificate(block) for block in blocks]
-    except _DAMAGED:
+    except _PARSE_ERRORS:
         raise UnusablePem("has a damaged certificate") from None
 
 
-def _blocks(texts: Sequence[bytes]) -> Iterator[tuple[str, bytes]]:
+def _iter_blocks(texts: Sequence[bytes]) -> Iterator[tuple[str, bytes]]:
     """Yield the kind of each block, and the block without indentation and carriage returns."""
     for data in texts:
         if len(data) > MAX_BYTES:
@@ -100,7 +102,7 @@ def _blocks(texts: Sequence[bytes]) -> Iterator[tuple[str, bytes]]:
 
 
 def _read_keys(texts: Sequence[bytes]) -> list[PrivateKeyTypes]:
-    blocks = [block for kind, block in _blocks(texts) if kind.endswith("PRIVATE KEY")]
+    blocks = [block for kind, block in _iter_blocks(texts) if kind.endswith("PRIVATE KEY")]
     if not blocks:
         raise UnusablePem("has no private key in PEM form (BEGIN PRIVATE KEY)")
     return [_read_key(block) for block in blocks]
@@ -112,7 +114,7 @@ def _read_key(block: bytes) -> PrivateKeyTypes:
     try:
         # The full validation tests primes, and would block the event loop for up to a second.
         key = load_pem_private_key(block, None, unsafe_skip_rsa_key_validation=True)
-    except (*_DAMAGED, TypeError):
+    except (*_PARSE_ERRORS, TypeError):
         raise UnusablePem("has a damaged private key, or one of an unknown kind") from None
     if isinstance(key, rsa.RSAPrivateKey) and not _is_consistent(key.private_numbers()):
         raise UnusablePem("has a damaged private key")
@@ -130,21 +132,25 @@ def _is_key_of(certificate: x509.Certificate, key: PrivateKeyTypes) -> bool:
     return certificate.public_key() == key.public_key()
 
 
-def _chain(leaf: x509.Certificate, others: Sequence[x509.Certificate]) -> list[x509.Certificate]:
+def _build_chain(
+    leaf: x509.Certificate, others: Sequence[x509.Certificate]
+) -> list[x509.Certificate]:
     """Return the leaf, then each certificate's issuer, then the remaining certificates."""
     chain, rest = [leaf], list(others)
-    while issuer := next((each for each in rest if each.subject == chain[-1].issuer), None):
+    while issuer := next(
+        (certificate for certificate in rest if certificate.subject == chain[-1].issuer), None
+    ):
         chain.append(issuer)
         rest.remove(issuer)
     return chain + rest
 
 
-def _bundle(chain: Sequence[x509.Certificate], key: PrivateKeyTypes) -> Bundle:
+def _build_bundle(chain: Sequence[x509.Certificate], key: PrivateKeyTypes) -> Bundle:
     for certificate in chain:
         _check_strength(certificate)
     leaf = chain[0]
     return Bundle(
-        pem=b"".join(each.public_bytes(Encoding.PEM) for each in chain)
+        pem=b"".join(certificate.public_bytes(Encoding.PEM) for certificate in chain)
         + key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()),
         names=tuple(name.lower() for name in _names(leaf)),
         not_before_ns=int(leaf.not_valid_before_utc.timestamp()) * 10**9,
@@ -153,7 +159,7 @@ def _bundle(chain: Sequence[x509.Certificate], key: PrivateKeyTypes) -> Bundle:
 
 
 def _check_strength(certificate: x509.Certificate) -> None:
-    """Refuse a certificate that OpenSSL would not load with the distributions' settings."""
+    """Reject a certificate that OpenSSL would not load with the distributions' settings."""
     key = certificate.public_key()
     if not (
         (isinstance(key, rsa.RSAPublicKey) and key.key_size >= _MIN_RSA_BITS)

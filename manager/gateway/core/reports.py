@@ -54,7 +54,7 @@ class GatewayReports:
             if http_settings(labels) is None:
                 return None
             self.judges[key] = RequestJudge(rollout, labels)
-        self.judges[key].follow(rollout, labels)
+        self.judges[key].sync(rollout, labels)
         return self.judges[key]
 
     def judge_step(self, view: View, rollout: Rollout, now_ns: int) -> Verdict:

@@ -33,7 +33,7 @@ def route_of(
     route = HttpRoute(
         port=settings.port,
         protocol=settings.protocol,
-        split=_split(view, service, targets),
+        split=_build_split(view, service, targets),
         trusted_proxies=settings.trusted_proxies,
     )
     if not has_hosts:
@@ -41,7 +41,7 @@ def route_of(
     return with_certificates(view, replace(route, hosts=settings.hosts))
 
 
-def _split(view: View, service: Service, targets: Collection[str]) -> Split | None:
+def _build_split(view: View, service: Service, targets: Collection[str]) -> Split | None:
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return None

@@ -1,4 +1,4 @@
-"""The requests that meet a rollout's new version: a share, a header or cookie, and sticky users."""
+"""Traffic split of a rollout: by share, by header or cookie, and with sticky sessions."""
 
 from __future__ import annotations
 
@@ -38,8 +38,10 @@ class Audience(Struct, frozen=True, kw_only=True):
 def parse_audience(labels: Mapping[str, str]) -> Audience:
     """Return the settings in a service's labels. Errors: InvalidSpec, naming the label."""
     return Audience(
-        matches=tuple(_match(name, labels[name]) for name in (HEADER, COOKIE) if name in labels),
-        sticky=_sticky(unquote(labels.get(STICKY, "off"))),
+        matches=tuple(
+            _parse_match(name, labels[name]) for name in (HEADER, COOKIE) if name in labels
+        ),
+        sticky=_parse_sticky(unquote(labels.get(STICKY, "off"))),
     )
 
 
@@ -64,7 +66,7 @@ def split_of(rollout: Rollout, labels: Mapping[str, str], canaries: Collection[s
         audience = parse_audience(labels)
     except InvalidSpec:  # an older release stored the labels without reading them
         audience = Audience()
-    # Nobody is sent to a version that has failed, or has not passed its smoke test.
+    # No request is routed to a version that has failed, or has not passed its smoke test.
     is_closed = is_kept_for_inspection(rollout) or needs_smoke_test(rollout)
     return Split(
         period=period_of(rollout),
@@ -77,26 +79,26 @@ def split_of(rollout: Rollout, labels: Mapping[str, str], canaries: Collection[s
     )
 
 
-def _match(label: str, text: str) -> RequestField:
-    found = _MATCH.fullmatch(unquote(text))
-    if found is None:
+def _parse_match(label: str, text: str) -> RequestField:
+    match = _MATCH.fullmatch(unquote(text))
+    if match is None:
         raise label_error(
             label,
             f"{text[:300]!r} is not NAME or NAME=VALUE: the value may have 200 characters of "
             "ASCII, on one line",
         )
-    name, value = found[1], found[2] or ""
+    name, value = match[1], match[2] or ""
     if label == COOKIE and re.search(r'[ ;,"\\]', value):
         raise label_error(label, f"{value!r} cannot be the value of a cookie")
     return RequestField(name=name, value=value, is_cookie=label == COOKIE)
 
 
-def _sticky(text: str) -> RequestField | None:
+def _parse_sticky(text: str) -> RequestField | None:
     if text.lower() in _OFF:
         return None
     if text.lower() in _ON:
         return _OWN_COOKIE
-    found = _STICKY.fullmatch(text)
-    if found is None:
+    match = _STICKY.fullmatch(text)
+    if match is None:
         raise label_error(STICKY, f"expected true, cookie:NAME or header:NAME, not {text[:300]!r}")
-    return RequestField(name=found[2], is_cookie=found[1].lower() == "cookie")
+    return RequestField(name=match[2], is_cookie=match[1].lower() == "cookie")

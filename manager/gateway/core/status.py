@@ -40,9 +40,9 @@ def gateway_status(
     view: View, reports: Mapping[str, GatewayReport] | None, now_ns: int
 ) -> GatewayStatus:
     """Return the status, given the latest report of each node; None except on the leader."""
-    services = [each for each in view.services.by(label=PORT) if not each.is_removed]
+    services = [service for service in view.services.by(label=PORT) if not service.is_removed]
     served = served_certificates(view)
-    routes = [route for service in services for route in _routes(view, service, served)]
+    routes = [route for service in services for route in _route_statuses(view, service, served)]
     problems = [
         *(line for service in services for line in _secret_problems(view, service, now_ns)),
         *(line for host in _hosts(view) for line in _acme_problems(view, host, now_ns)),
@@ -66,7 +66,7 @@ def _hosts(view: View) -> list[str]:
     return sorted({host for service in services for host in host_names(service.spec.Labels)})
 
 
-def _routes(
+def _route_statuses(
     view: View, service: Service, served: Mapping[str, ServedCertificate]
 ) -> Iterator[RouteStatus]:
     settings = http_settings(service.spec.Labels)
@@ -75,15 +75,19 @@ def _routes(
     if not settings.hosts:
         yield RouteStatus(Service=service.spec.Name, Port=settings.port)
     for rule in settings.hosts:
-        found = served.get(rule.name)
+        certificate = served.get(rule.name)
         yield RouteStatus(
             Service=service.spec.Name,
             Port=settings.port,
             Host=rule.name,
             Path=rule.path,
             IsPreview=rule.is_preview,
-            Certificate=found.origin if found else ACME if uses_acme(view, rule.name) else "",
-            ExpiresAt=format_time(found.content.not_after_ns) if found else "",
+            Certificate=certificate.origin
+            if certificate
+            else ACME
+            if uses_acme(view, rule.name)
+            else "",
+            ExpiresAt=format_time(certificate.content.not_after_ns) if certificate else "",
         )
 
 
@@ -95,17 +99,18 @@ def _secret_problems(view: View, service: Service, now_ns: int) -> Iterator[str]
         return
     if source is None or source.is_acme:
         return
-    found = load_certificate(view, service.spec, source)
-    if found.problem:
-        yield f"service {service.spec.Name}: {found.describe_problem()}"
-    if (bundle := found.bundle) is None:
+    certificate = load_certificate(view, service.spec, source)
+    if certificate.problem:
+        yield f"service {service.spec.Name}: {certificate.describe_problem()}"
+    if (bundle := certificate.bundle) is None:
         return
-    life_ns = bundle.not_after_ns - bundle.not_before_ns
+    lifetime_ns = bundle.not_after_ns - bundle.not_before_ns
     state = describe_invalidity(bundle, now_ns)
-    if not state and bundle.not_after_ns - now_ns < min(_EXPIRY_WARNING_NS, life_ns // 4):
+    if not state and bundle.not_after_ns - now_ns < min(_EXPIRY_WARNING_NS, lifetime_ns // 4):
         state = f"expires at {format_time(bundle.not_after_ns)}"
     if state:
-        yield f"the certificate in {found.origin} {state}: replace it with `skep secret rotate`"
+        origin = certificate.origin
+        yield f"the certificate in {origin} {state}: replace it with `skep secret rotate`"
 
 
 def _acme_problems(view: View, host: str, now_ns: int) -> Iterator[str]:
@@ -119,18 +124,18 @@ def _acme_problems(view: View, host: str, now_ns: int) -> Iterator[str]:
         return
     stored = view.certificates.get(certificate_id(host))
     issued, failure = (stored.issued, stored.failure) if stored else (None, None)
-    why = "its order is in progress"
+    reason = "its order is in progress"
     if failure is not None:
         retry_ns = retry_time_ns(failure, settings, changed_ns)
         when = f"at {format_time(retry_ns)}" if retry_ns > now_ns else "in progress"
-        why = f"{failure.reason}; the next attempt is {when}"
+        reason = f"{failure.reason}; the next attempt is {when}"
     if issued is None:
-        yield f"{host} has no certificate from the authority yet: {why}"
+        yield f"{host} has no certificate from the authority yet: {reason}"
     elif issued.not_after_ns <= now_ns:
-        yield f"the certificate of {host} expired at {format_time(issued.not_after_ns)}: {why}"
+        yield f"the certificate of {host} expired at {format_time(issued.not_after_ns)}: {reason}"
     elif failure is not None and failure.settings == settings.digest:
         expiry = format_time(issued.not_after_ns)
-        yield f"the certificate of {host} expires at {expiry}, and its renewal failed: {why}"
+        yield f"the certificate of {host} expires at {expiry}, and its renewal failed: {reason}"
 
 
 def _node_problems(view: View, reports: Mapping[str, GatewayReport]) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""How long a task keeps running after it is told to stop, for proxies that poll for tasks."""
+"""The stop delay: how long a stopping task keeps running, for proxies that poll for tasks."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ _Counts = dict[tuple[str, Side, bool], RequestCount]
 
 
 class RequestBatch(Struct):
-    """Requests that the share sent to each side, and those that chose their side."""
+    """Requests routed to each side by the share, and `chosen_*` ones routed by a match rule."""
 
     canary: RequestCount = _NONE
     stable: RequestCount = _NONE
@@ -35,7 +35,7 @@ class RequestBatch(Struct):
 
 
 class RequestTally:
-    """The requests of one rollout, in all and by period. They outlast proxies and nodes."""
+    """A rollout's requests, in total and by period. They survive restarts of proxies and nodes."""
 
     def __init__(self) -> None:
         self.total = RequestBatch()
@@ -55,11 +55,11 @@ class RequestTally:
             key = entry.period, entry.side, entry.is_chosen
             before = reported.get(key, _NONE)
             if entry.count.requests > before.requests or entry.count.abandoned > before.abandoned:
-                gained = increase(entry.count, before)
+                delta = increase(entry.count, before)
                 # Proxies read their counters one after another, so a number may fall for a moment.
-                reported[key] = before + gained
+                reported[key] = before + delta
                 name = f"chosen_{entry.side}" if entry.is_chosen else entry.side
-                setattr(batches[entry.period], name, gained)
+                setattr(batches[entry.period], name, delta)
         for period, batch in batches.items():
             self.total.add(batch)
             self.periods[period].add(batch)

@@ -17,7 +17,7 @@ HTTP_PROVIDER: Final = "@http"
 _PREFIX: Final = "traefik."
 _TRUE: Final = frozenset({"1", "t", "true"})
 _FALSE: Final = frozenset({"0", "f", "false"})
-_LAST_PORT: Final = 65535
+_MAX_PORT: Final = 65535
 
 
 class TraefikLabels(Struct, frozen=True):
@@ -92,7 +92,7 @@ def traefik_labels(labels: Mapping[str, str]) -> TraefikLabels | None:
 def port_of(service: Options) -> int:
     """Return the port in the labels of one of Traefik's services; 0 without a valid one."""
     text = service.get(PORT_OPTION, "")
-    return int(text) if re.fullmatch("[0-9]{1,5}", text) and int(text) <= _LAST_PORT else 0
+    return int(text) if re.fullmatch("[0-9]{1,5}", text) and int(text) <= _MAX_PORT else 0
 
 
 def polled_port(labels: Mapping[str, str]) -> int:

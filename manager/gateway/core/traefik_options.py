@@ -20,33 +20,33 @@ _MAX_PRIORITY: Final = 2**62
 SCHEME_OPTION: Final = "loadbalancer.server.scheme"
 
 
-def _text(value: str) -> str | None:
+def _parse_text(value: str) -> str | None:
     is_plain = len(value) <= _MAX_LENGTH and re.sub("[\t\n]", "", value).isprintable()
     return value if value and is_plain else None
 
 
-def _names(value: str) -> list[str] | None:
+def _parse_names(value: str) -> list[str] | None:
     names = [name.strip() for name in value.split(",")]
     return names if all(re.fullmatch(r"[\w@-]{1,200}", name, re.ASCII) for name in names) else None
 
 
-def _references(value: str) -> list[str] | None:
+def _parse_references(value: str) -> list[str] | None:
     """Qualify names with the swarm provider, which is where the labels define them."""
-    names = _names(value)
+    names = _parse_names(value)
     return names and [name if "@" in name else f"{name}@swarm" for name in names]
 
 
-def _reference(value: str) -> str | None:
-    names = _references(value)
+def _parse_reference(value: str) -> str | None:
+    names = _parse_references(value)
     return names[0] if names and len(names) == 1 else None
 
 
-def _integer(value: str) -> int | None:
+def _parse_integer(value: str) -> int | None:
     is_valid = re.fullmatch("-?[0-9]{1,19}", value) and abs(int(value)) < _MAX_PRIORITY
     return int(value) if is_valid else None
 
 
-def _section(value: str) -> Document | bool:
+def _parse_section(value: str) -> Document | bool:
     return {} if is_true(value) else False
 
 
@@ -54,30 +54,30 @@ _COOKIE: Final = "loadbalancer.sticky.cookie"
 # By option: its path in the document, and the parser of its value. A parser returns None for an
 # invalid value; an empty path is for an option that the caller reads.
 SERVICE_OPTIONS: Final[_Table] = {
-    PORT_OPTION: ("", _integer),
+    PORT_OPTION: ("", _parse_integer),
     SCHEME_OPTION: ("", {"http": "http", "https": "https", "h2c": "h2c"}.get),
     "loadbalancer.passhostheader": ("passHostHeader", is_true),
-    "loadbalancer.serverstransport": ("serversTransport", _reference),
-    "loadbalancer.sticky": ("sticky.cookie", _section),
-    _COOKIE: ("sticky.cookie", _section),
-    f"{_COOKIE}.name": ("sticky.cookie.name", _text),
+    "loadbalancer.serverstransport": ("serversTransport", _parse_reference),
+    "loadbalancer.sticky": ("sticky.cookie", _parse_section),
+    _COOKIE: ("sticky.cookie", _parse_section),
+    f"{_COOKIE}.name": ("sticky.cookie.name", _parse_text),
     f"{_COOKIE}.secure": ("sticky.cookie.secure", is_true),
     f"{_COOKIE}.httponly": ("sticky.cookie.httpOnly", is_true),
-    f"{_COOKIE}.samesite": ("sticky.cookie.sameSite", _text),
+    f"{_COOKIE}.samesite": ("sticky.cookie.sameSite", _parse_text),
 }
 ROUTER_OPTIONS: Final[_Table] = {
-    "service": ("", _text),
-    "rule": ("rule", _text),
-    "priority": ("priority", _integer),
-    "entrypoints": ("entryPoints", _names),
-    "middlewares": ("middlewares", _references),
-    "tls": ("tls", _section),
+    "service": ("", _parse_text),
+    "rule": ("rule", _parse_text),
+    "priority": ("priority", _parse_integer),
+    "entrypoints": ("entryPoints", _parse_names),
+    "middlewares": ("middlewares", _parse_references),
+    "tls": ("tls", _parse_section),
     # The user's own router obtains the certificate, which then serves every router.
     "tls.certresolver": ("tls", lambda _: {}),
     "tls.domains": ("tls", lambda _: {}),
     "tls.options": (
         "tls.options",
-        lambda value: value if value == "default" else _reference(value),
+        lambda value: value if value == "default" else _parse_reference(value),
     ),
 }
 
@@ -91,7 +91,7 @@ def translate(options: Options, table: _Table) -> tuple[Document, list[str]]:
         value = parse(options[option])
         if value is None:
             skipped.append(option)
-        elif path and not (value is False and parse is _section):
+        elif path and not (value is False and parse is _parse_section):
             *parents, name = path.split(".")
             parent = document
             for key in parents:

@@ -38,7 +38,7 @@ from manager.gateway.core.traefik_options import (
     translate,
 )
 
-_WHOLE: Final = 100
+_FULL_SHARE: Final = 100
 _NAME = re.compile(r"[a-z0-9_-]{1,100}")
 _NO_LABELS: Final = TraefikLabels({})
 
@@ -67,19 +67,21 @@ def _add_service(http: Document, view: View, service: Service, default_network: 
         for task in view.tasks.by(service=service.id)
         if is_target_of(view, task, service.id, network_id)
     }
-    split = _split(view, service, targets.keys())
+    split = _build_split(view, service, targets.keys())
     canary = [targets.pop(task_id) for task_id in (split.canaries if split else ())]
-    for name, options, url in _backends(service.spec.Name, traefik, settings):
-        old = _load_balancer(name, options, url, targets.values(), network_id)
-        new = _load_balancer(name, options, url, canary, network_id)
+    for name, options, url in _iter_backends(service.spec.Name, traefik, settings):
+        old = _build_load_balancer(name, options, url, targets.values(), network_id)
+        new = _build_load_balancer(name, options, url, canary, network_id)
         if split is None or not canary:
             http["services"][name] = old
             continue
         http["services"] |= {f"{name}.stable": old, f"{name}.canary": new}
-        share = _WHOLE if split.share and not targets else split.share
+        share = _FULL_SHARE if split.share and not targets else split.share
         is_sticky = split.sticky is not None or "sticky" in old["loadBalancer"]
-        http["services"][name] = _weighted(name, share, split.salt if is_sticky else "")
-        http["routers"] |= _canary_routers(name, traefik, split.matches)
+        http["services"][name] = _build_weighted_service(
+            name, share, split.salt if is_sticky else ""
+        )
+        http["routers"] |= _build_canary_routers(name, traefik, split.matches)
 
 
 def _choose_network(view: View, service: Service, name: str) -> str:
@@ -89,7 +91,7 @@ def _choose_network(view: View, service: Service, name: str) -> str:
     return names.get(name) or next(iter(names.values()), "")
 
 
-def _split(view: View, service: Service, targets: Iterable[str]) -> Split | None:
+def _build_split(view: View, service: Service, targets: Iterable[str]) -> Split | None:
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return None
@@ -97,7 +99,7 @@ def _split(view: View, service: Service, targets: Iterable[str]) -> Split | None
     return split_of(rollout, service.spec.Labels, new.intersection(targets))
 
 
-def _backends(
+def _iter_backends(
     service_name: str, traefik: TraefikLabels, settings: HttpSettings | None
 ) -> Iterator[tuple[str, Options, str]]:
     """Yield the name and options of each of Traefik's services, and the form of its addresses."""
@@ -113,7 +115,7 @@ def _backends(
             yield full_name, options, f"{scheme}://{{}}:{port}"
 
 
-def _load_balancer(
+def _build_load_balancer(
     name: str, options: Options, url: str, tasks: Iterable[Task], network_id: str
 ) -> Document:
     addresses = sorted(
@@ -132,9 +134,9 @@ def _load_balancer(
     return {"loadBalancer": balancer}
 
 
-def _weighted(name: str, share: int, salt: str) -> Document:
+def _build_weighted_service(name: str, share: int, salt: str) -> Document:
     """Return a service that divides requests; with a salt, a cookie keeps a user on one side."""
-    weights = {"stable": _WHOLE - share, "canary": share}
+    weights = {"stable": _FULL_SHARE - share, "canary": share}
     # A side without traffic is left out, so that its cookie leads to the other side.
     children = [
         {"name": f"{name}.{side}", "weight": part} for side, part in weights.items() if part
@@ -145,26 +147,28 @@ def _weighted(name: str, share: int, salt: str) -> Document:
     return {"weighted": weighted}
 
 
-def _canary_routers(name: str, traefik: TraefikLabels, matches: Iterable[RequestField]) -> Document:
-    """Return a twin of each router to this service, which takes the matching requests."""
-    condition = " || ".join(map(_matcher, matches))
+def _build_canary_routers(
+    name: str, traefik: TraefikLabels, matches: Iterable[RequestField]
+) -> Document:
+    """Return a copy of each router to this service, which takes the matching requests."""
+    condition = " || ".join(map(_build_matcher, matches))
     routers: Document = {}
     for router_name, options in traefik.routers.items() if condition else ():
         router, skipped = translate(options, ROUTER_OPTIONS)
-        # An option that the twin lacks could be the one that keeps strangers out.
+        # A skipped option could be an access control, so such a router is not copied.
         is_copied = not skipped and "rule" in router and _NAME.fullmatch(router_name)
         if is_copied and options.get("service") == f"{name}{HTTP_PROVIDER}":
             rule = router["rule"]
             routers[f"{name}.{router_name}"] = router | {
                 "rule": f"({rule.strip()}) && ({condition})",
-                # Traefik's default is the rule's length, which would put the twin above others.
+                # Traefik's default is the rule's length, which would put the copy above others.
                 "priority": (router.get("priority") or len(rule.encode())) + 1 or 1,
                 "service": f"{name}.canary",
             }
     return routers
 
 
-def _matcher(field: RequestField) -> str:
+def _build_matcher(field: RequestField) -> str:
     """Return Traefik's condition for a field. JSON quotes ASCII text as Traefik's rules do."""
     if field.is_cookie:
         value = re.escape(field.value) + r"\s*(;|$)" if field.value else ""

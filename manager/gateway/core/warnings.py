@@ -1,4 +1,4 @@
-"""Warn of set-ups that defeat a rollout's share, and of updates that will fail requests."""
+"""Warn of setups that defeat a rollout's traffic share, and of updates that will fail requests."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from manager.gateway.core.labels import PORT, http_settings
 from manager.gateway.core.traefik_labels import HTTP_PROVIDER, TraefikLabels, traefik_labels
 from manager.gateway.core.traefik_options import ROUTER_OPTIONS, SERVICE_OPTIONS, translate
 
-_WHOLE: Final = 100
+_FULL_SHARE: Final = 100
 _MAX_NAMES: Final = 5
 _RELEASES_WITHOUT_GATEWAY: Final = ("0.1.", "0.2.")
 
@@ -33,23 +33,23 @@ _RELEASES_WITHOUT_GATEWAY: Final = ("0.1.", "0.2.")
 def share_warnings(
     tx: Transaction, service: Service, stable: ServiceSpec, rollout: Rollout
 ) -> Iterator[str]:
-    """Yield the reasons why a new rollout's traffic will not follow its steps, each with a cure."""
+    """Yield the reasons why a new rollout's traffic will not follow its steps, each with a fix."""
     spec = service.spec
     if not rollout.is_global:  # there, the share is also that of the nodes
         yield from _host_port_warnings(tx, spec, stable)
     traefik = traefik_labels(spec.Labels)
     if traefik is not None and traefik.uses_http_provider:
         yield from _provider_warnings(spec, traefik)
-    if http_settings(spec.Labels) is not None and (names := _names(_old_nodes(tx.nodes))):
+    if http_settings(spec.Labels) is not None and (names := _format_names(_old_nodes(tx.nodes))):
         yield (
             f"the release of Skep on {names} has no gateway, so the share counts connections "
             "there, and their requests are not judged: upgrade these nodes"
         )
     # Every kind of client follows 0 % and 100 %.
-    is_divided = any(0 < step.share < _WHOLE for step in rollout.steps)
+    is_divided = any(0 < step.share < _FULL_SHARE for step in rollout.steps)
     if is_divided:
         yield from _client_warnings(spec, traefik)
-    if is_divided and (names := _names(_users_of_task_names(tx, service))):
+    if is_divided and (names := _format_names(_users_of_task_names(tx, service))):
         yield (
             f"tasks.{spec.Name} is used by {names}, whose requests will follow the number of "
             f"tasks, not the share: use the name {spec.Name} there, except for monitoring"
@@ -65,8 +65,8 @@ def outage_warnings(previous: ServiceSpec, spec: ServiceSpec) -> Iterator[str]:
     is_http = PORT in spec.Labels or traefik_labels(spec.Labels) is not None
     is_replacing = previous.TaskTemplate != spec.TaskTemplate
     policy = update_policy(spec, is_rollback=False)
-    is_at_once = not 0 < policy.parallelism < replicas_of(spec)
-    if is_http and is_replacing and is_at_once and not policy.is_start_first:
+    replaces_all = not 0 < policy.parallelism < replicas_of(spec)
+    if is_http and is_replacing and replaces_all and not policy.is_start_first:
         yield (
             "requests will fail, because this update stops all tasks before it starts new ones: "
             "use --update-order start-first, or more replicas than --update-parallelism"
@@ -80,7 +80,7 @@ def gateway_warnings(
     if PORT not in service.spec.Labels or active_rollout(tx, service.id) is None:
         return
     nodes = (tx.nodes.get(node_id) for node_id, report in reports.items() if report.problem)
-    if names := _names([_node_name(node) for node in nodes if node and is_up(node)]):
+    if names := _format_names([_node_name(node) for node in nodes if node and is_up(node)]):
         yield (
             f"the gateway on {names} reports a problem, so the share may count connections "
             "there: run `skep doctor`"
@@ -145,16 +145,19 @@ def _provider_warnings(spec: ServiceSpec, traefik: TraefikLabels) -> Iterator[st
         for name, options in traefik.services.items()
         for option in translate(options, SERVICE_OPTIONS)[1]
     ]
-    cure = f"use {traefik.lbswarm_label}=true instead of {HTTP_PROVIDER}"
+    remedy = f"use {traefik.lbswarm_label}=true instead of {HTTP_PROVIDER}"
     if skipped:
-        yield f"Traefik's HTTP provider does not get {_names(skipped)}: remove them, or {cure}"
+        names = _format_names(skipped)
+        yield f"Traefik's HTTP provider does not get {names}: remove them, or {remedy}"
     if split.HEADER in spec.Labels or split.COOKIE in spec.Labels:
         for name, options in traefik.routers.items():
-            lacks = translate(options, ROUTER_OPTIONS)[1] or ([] if "rule" in options else ["rule"])
-            if lacks and options.get("service", "").endswith(HTTP_PROVIDER):
+            missing = translate(options, ROUTER_OPTIONS)[1] or (
+                [] if "rule" in options else ["rule"]
+            )
+            if missing and options.get("service", "").endswith(HTTP_PROVIDER):
                 yield (
-                    f"the router {_names([name])} will not match the rollout's header or cookie, "
-                    f"because Skep cannot copy its {_names(lacks)}: {cure}"
+                    f"the router {_format_names([name])} will not match the rollout's header or "
+                    f"cookie, because Skep cannot copy its {_format_names(missing)}: {remedy}"
                 )
                 return
 
@@ -201,7 +204,7 @@ def _users_of_task_names(tx: Transaction, service: Service) -> list[str]:
     return users
 
 
-def _names(names: Collection[str]) -> str:
+def _format_names(names: Collection[str]) -> str:
     """Return a short list of names on one line."""
-    shown = ", ".join(repr(name[:200])[1:-1] for name in sorted(names)[:_MAX_NAMES])
-    return shown + (f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else "")
+    listed = ", ".join(repr(name[:200])[1:-1] for name in sorted(names)[:_MAX_NAMES])
+    return listed + (f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else "")

@@ -1,1 +1,1 @@
-"""Decisions about notifications: their labels, their queue, and their text."""
+"""Notification logic, free of I/O: labels, queue and message bodies."""

@@ -1,4 +1,4 @@
-"""The labels that say where notifications go: those of the service, or else the swarm's.
+"""The labels that configure the receiver of notifications: the service's, or else the swarm's.
 
 An empty label counts as absent: `skep cluster label` cannot remove one.
 """
@@ -49,16 +49,16 @@ def receiver_labels(view: View | Transaction, service: Service) -> Mapping[str, 
 
 
 def check_notify_labels(labels: Mapping[str, str]) -> None:
-    """Refuse invalid labels of a service or the swarm. Errors: InvalidSpec, naming the label."""
-    address, secret, form = (label_value(labels, name) for name in LABELS)
+    """Reject invalid labels of a service or the swarm. Errors: InvalidSpec, naming the label."""
+    address, secret, format_name = (label_value(labels, name) for name in LABELS)
     if address and not _is_off(labels) and (len(address) > _MAX_LENGTH or not is_address(address)):
         # The text may contain a password.
         raise InvalidSpec(f"label {ADDRESS}: write an address such as https://host/path, or off")
     if "," in secret:
         raise InvalidSpec(f"label {SECRET}: name one secret")
-    if form and form.lower() not in [*Format]:
-        raise InvalidSpec(f"label {FORMAT}: expected json or slack, not {form[:50]!r}")
-    if form and not address and not secret:
+    if format_name and format_name.lower() not in [*Format]:
+        raise InvalidSpec(f"label {FORMAT}: expected json or slack, not {format_name[:50]!r}")
+    if format_name and not address and not secret:
         raise InvalidSpec(f"label {FORMAT}: it needs {ADDRESS} or {SECRET}")
 
 

@@ -16,7 +16,7 @@ from process.times import to_api_time
 
 _SLACK_HOSTS: Final = frozenset({"hooks.slack.com", "hooks.slack-gov.com"})
 _SLACK_ESCAPES: Final = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
-_WHOLE: Final = 100
+_FULL_SHARE: Final = 100
 
 
 def choose_format(label: str, address: str) -> Format:
@@ -31,12 +31,12 @@ def choose_format(label: str, address: str) -> Format:
 
 
 def render(
-    form: Format, service: Service, notification: Notification, result: RolloutResult | None
+    body_format: Format, service: Service, notification: Notification, result: RolloutResult | None
 ) -> dict[str, object]:
-    """Return the JSON body of a notification; `result` has the numbers at a rollout's end."""
+    """Return the JSON body of a notification; `result` has the metrics at a rollout's end."""
     sides, checks = ([], []) if result is None else (result.Sides, result.Checks)
     text = _describe(service.spec.Name, notification)
-    if form is Format.SLACK:
+    if body_format is Format.SLACK:
         text = "\n".join(
             [text, *(_describe_side(side) for side in sides if side.Requests or side.Connections)]
         )
@@ -56,7 +56,9 @@ def render(
         "IsHalted": notification.is_halted,
         "Step": notification.step,
         "Steps": notification.steps,
-        "Share": _WHOLE if notification.state is RolloutState.COMPLETED else notification.share,
+        "Share": _FULL_SHARE
+        if notification.state is RolloutState.COMPLETED
+        else notification.share,
         "Reason": notification.reason,
         "Message": text,
         "Sides": to_builtins(sides),

@@ -1,4 +1,4 @@
-"""A rollout's queue of notifications. It is stored with the rollout, and passes on to the next."""
+"""A rollout's notification queue. It is stored with the rollout, and inherited by the next one."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ MAX_QUEUED: Final = 20
 
 
 def with_notification(tx: Transaction, service: Service, rollout: Rollout) -> Rollout:
-    """Return a rollout that is about to be stored, with a notification if it has moved on."""
+    """Return a rollout that is about to be stored, with a notification if it has progressed."""
     stored = tx.rollouts.get(rollout.id)
     if stored is not None:
         error = stored.notify_error if stored.canary == rollout.canary else ""
@@ -28,7 +28,7 @@ def with_notification(tx: Transaction, service: Service, rollout: Rollout) -> Ro
             return rollout
     if receiver_labels(tx, service) is None or tx.schema < FIELDS[Rollout]["notifications"]:
         return rollout
-    queue = [*rollout.notifications, _notification(tx, rollout)]
+    queue = [*rollout.notifications, _build_notification(tx, rollout)]
     if len(queue) <= MAX_QUEUED:
         return replace(rollout, notifications=queue)
     # The first one is being sent, and the end of a rollout matters most.
@@ -52,7 +52,7 @@ def _name(notification: Notification) -> str:
     return f"rollout_{notification.state} of revision {notification.canary}"
 
 
-def _notification(tx: Transaction, rollout: Rollout) -> Notification:
+def _build_notification(tx: Transaction, rollout: Rollout) -> Notification:
     images = {
         revision.number: container.Image
         for revision in revisions_of(tx, rollout.id)

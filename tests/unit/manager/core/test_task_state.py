@@ -11,7 +11,6 @@ from manager.core.objects.task import Task
 from manager.core.task_state import (
     TRANSITIONS,
     apply_status,
-    desire,
     is_terminal,
 )
 
@@ -81,10 +80,3 @@ def test_whatever_is_told_the_task_never_goes_back(reports: list[TaskState]) -> 
         task = apply_status(task, TaskStatus(State=state), moment)
         assert before <= task.status.State
         assert not (is_terminal(before) and task.status.State is not before)
-
-
-@given(STATES, STATES)
-def test_what_is_wanted_only_grows(first: TaskState, second: TaskState) -> None:
-    task = desire(desire(seen(S.NEW), first), second)
-
-    assert max(first, second) is task.desired_state

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from manager.core.raft.messages import Entry, EntryId, EntryKind, SnapshotMeta
+from manager.core.raft.messages import Entry, EntryId, SnapshotMeta
 from manager.core.raft.proposals import ProposalOutcome, ProposalTracker
 
 
@@ -62,7 +62,6 @@ def test_two_proposals_may_have_waited_for_one_index() -> None:
 def test_snapshot_hides_what_was_committed() -> None:
     """What it covers may be in it or not; what it shows to be impossible is certainly not."""
     proposals = _waiting((2, 4), (2, 5), (3, 6), (2, 7), (3, 7))
-    proposals.add_forwarded(b"key", "forwarded")
 
     settled = dict(proposals.on_snapshot(SnapshotMeta(index=5, term=3)))
 
@@ -70,7 +69,6 @@ def test_snapshot_hides_what_was_committed() -> None:
         "2/4": ProposalOutcome.UNKNOWN,
         "2/5": ProposalOutcome.CERTAINLY_NOT,
         "2/7": ProposalOutcome.CERTAINLY_NOT,
-        "forwarded": ProposalOutcome.UNKNOWN,
     } == settled
     assert 2 == len(proposals)
 
@@ -82,38 +80,12 @@ def test_last_entry_of_a_snapshot_is_known() -> None:
     assert [("3/5", ProposalOutcome.COMMITTED)] == settled
 
 
-def test_forwarded_proposal_is_known_by_its_key() -> None:
-    """The leader gave it a place that its proposer does not know."""
-    proposals = _waiting()
-    proposals.add_forwarded(b"key", "forwarded")
-
-    other = proposals.on_committed(Entry(term=2, index=5, data=b"x", key=b"other"))
-    own = proposals.on_committed(Entry(term=2, index=6, data=b"x", key=b"key"))
-
-    assert ([], [("forwarded", ProposalOutcome.COMMITTED)]) == (other, own)
-
-
-def test_forwarded_change_that_did_not_fit_is_certainly_not() -> None:
-    """The leader put an empty entry with its key in its place."""
-    proposals = _waiting()
-    proposals.add_forwarded(b"key", "refused")
-    proposals.add_forwarded(b"leave", "taken")
-
-    refused = proposals.on_committed(Entry(term=2, index=5, key=b"key"))
-    taken = proposals.on_committed(Entry(term=2, index=6, kind=EntryKind.CHANGE, key=b"leave"))
-
-    assert [("refused", ProposalOutcome.CERTAINLY_NOT)] == refused
-    assert [("taken", ProposalOutcome.COMMITTED)] == taken
-
-
 def test_abandoned_proposals_are_unknown() -> None:
     """Whoever stops waiting cannot tell."""
     proposals = _waiting((2, 5), (2, 6))
-    proposals.add_forwarded(b"key", "forwarded")
 
     assert [("2/5", ProposalOutcome.UNKNOWN)] == proposals.abandon("2/5")
     assert [] == proposals.abandon("2/5")
-    assert [("forwarded", ProposalOutcome.UNKNOWN)] == proposals.abandon("forwarded")
     assert [("2/6", ProposalOutcome.UNKNOWN)] == proposals.abandon_all()
     assert 0 == len(proposals)
     assert [] == proposals.on_committed(Entry(term=2, index=5))

@@ -183,7 +183,7 @@ def test_removed_leader_of_a_single_voter_does_not_answer_alone() -> None:
     lone = Lone(first_log((1, 2)), steps_down_on_removal=False)
     lone.lead()
     lone.step(message(MessageKind.APPEND_REPLY, term=2, index=2))
-    members = lone.raft._state.membership.members
+    members = lone.raft._state.tracker.members
     lone.raft._state.switch_members(type(members)(voters=frozenset({2})))
 
     lone.raft.read_index(b"r")

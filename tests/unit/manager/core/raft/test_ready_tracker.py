@@ -58,7 +58,7 @@ def test_work_before_must_be_advanced() -> None:
     lone.raft.step(append((1, 1), 2))
     lone.raft.ready()
 
-    with pytest.raises(AssertionError, match="advanced"):
+    with pytest.raises(AssertionError, match="was not called"):
         lone.raft.ready()
 
 

@@ -189,6 +189,6 @@ def test_who_is_removed_hears_no_more_and_leaves_nothing_behind(
     assert ["a"] == ids(stays.take())
 
     feed.watchers.remove(stays)
-    assert not feed.watchers._broad
-    assert not feed.watchers._narrow
+    assert not feed.watchers._by_kind
+    assert not feed.watchers._by_key
     assert {} == {kind: used for kind, used in feed.watchers._indexes.items() if used}

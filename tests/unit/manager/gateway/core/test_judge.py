@@ -32,7 +32,7 @@ class Canary:
 
     def change(self, **fields: int) -> None:
         self.rollout = replace(self.rollout, **fields)
-        self.judge.follow(self.rollout, self.labels)
+        self.judge.sync(self.rollout, self.labels)
 
     def report(self) -> None:
         for node, gateway in enumerate(self.gateways):
