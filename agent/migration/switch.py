@@ -20,7 +20,7 @@ from agent.core.migration.inventory import Inventory, Json, is_running, name_of,
 from agent.core.migration.journal import MovedContainer, Switchover
 from agent.migration.daemon import DaemonClient, DaemonError
 from agent.migration.env import MigrationEnv
-from agent.migration.successor import create_replacement
+from agent.migration.recreate import create_replacement
 from agent.migration.volumes import copy_volume
 from api.errors import Conflict
 
