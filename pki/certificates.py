@@ -58,17 +58,19 @@ def identity_of(certificate: x509.Certificate) -> Identity:
     """
     subject = certificate.subject
     try:
-        role = CertificateRole(_only(subject, NameOID.ORGANIZATIONAL_UNIT_NAME))
+        role = CertificateRole(_single_attribute(subject, NameOID.ORGANIZATIONAL_UNIT_NAME))
     except ValueError:
         raise BadCertificate("the certificate has no role that this cluster knows") from None
     if role is CertificateRole.JOIN:
         raise BadCertificate("the certificate names no node")
     return Identity(
-        _only(subject, NameOID.COMMON_NAME), role, _only(subject, NameOID.ORGANIZATION_NAME)
+        _single_attribute(subject, NameOID.COMMON_NAME),
+        role,
+        _single_attribute(subject, NameOID.ORGANIZATION_NAME),
     )
 
 
-def _only(name: x509.Name, oid: x509.ObjectIdentifier) -> str:
+def _single_attribute(name: x509.Name, oid: x509.ObjectIdentifier) -> str:
     values = name.get_attributes_for_oid(oid)
     if len(values) != 1 or not isinstance(values[0].value, str) or not values[0].value:
         raise BadCertificate("the certificate's subject is not one of a node")

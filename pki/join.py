@@ -2,7 +2,7 @@
 
 Managers accept only peers with a certificate, which a joining node does not have yet. So both sides
 derive a key from the secret (HKDF), and a CA from the key. Managers trust this
-authority, and the node issues itself a certificate with it. A peer without a valid token fails in
+CA, and the node issues itself a certificate with it. A peer without a valid token fails in
 the handshake, and the secret itself is sent only to a manager whose root was checked. The
 certificate has no practical expiry: rotating the token revokes it, and a node's clock may be wrong.
 """
@@ -39,7 +39,7 @@ def join_credentials(token: JoinToken, root_pem: bytes) -> Credentials:
     ca = _ca_certificate(signer)
     key = new_key()
     certificate = (
-        _builder(_name("joining node"), ca.subject, key.public_key())
+        _certificate_builder(_subject_name("joining node"), ca.subject, key.public_key())
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
         .add_extension(
@@ -63,16 +63,16 @@ def _ca_certificate(key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
     Its name has the key's fingerprint, so that successive tokens never share a name.
     """
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
-    name = _name(identifier.digest.hex())
+    name = _subject_name(identifier.digest.hex())
     return (
-        _builder(name, name, key.public_key())
+        _certificate_builder(name, name, key.public_key())
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(identifier, critical=False)
         .sign(key, hashes.SHA256())
     )
 
 
-def _builder(
+def _certificate_builder(
     subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey
 ) -> x509.CertificateBuilder:
     return (
@@ -86,7 +86,7 @@ def _builder(
     )
 
 
-def _name(common: str) -> x509.Name:
+def _subject_name(common: str) -> x509.Name:
     return x509.Name(
         [
             x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, CertificateRole.JOIN),

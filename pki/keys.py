@@ -40,10 +40,3 @@ def key_from_pem(pem: bytes, passphrase: bytes | None = None) -> ec.EllipticCurv
 def is_encrypted(pem: bytes) -> bool:
     """Return whether the key is encrypted."""
     return b"ENCRYPTED PRIVATE KEY" in pem
-
-
-def public_bytes(key: ec.EllipticCurvePublicKey) -> bytes:
-    """Return the public key as DER, the form in which keys are compared."""
-    return key.public_bytes(
-        serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
-    )

@@ -39,7 +39,7 @@ async def fetch_root(address: str, token: JoinToken, timeout_s: float = 10) -> b
         reason = f"no answer within {timeout_s:g} s"
         raise ManagerUnreachable(address, reason) from None
     except (OSError, EOFError) as cause:
-        raise ManagerUnreachable(address, _reason(cause)) from cause
+        raise ManagerUnreachable(address, _describe_failure(cause)) from cause
 
 
 async def _fetch(address: str, token: JoinToken) -> bytes:
@@ -62,7 +62,7 @@ async def _fetch(address: str, token: JoinToken) -> bytes:
     return to_pem(root)
 
 
-def _reason(cause: OSError | EOFError) -> str:
+def _describe_failure(cause: OSError | EOFError) -> str:
     if isinstance(cause, ssl.SSLError | EOFError):
         return "the server there does not speak TLS as managers do"
     if cause.errno is not None and cause.errno > 0:

@@ -16,7 +16,7 @@ _TIMEOUT_S = 15.0
 
 
 class GrpcCaClient:
-    """Implements `Authority`. Each request opens its own connection."""
+    """Implements `CaClient`. Each request opens its own connection."""
 
     async def admit(
         self, address: str, token: JoinToken, request: bytes, availability: str

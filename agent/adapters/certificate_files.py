@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 class DiskCertificates:
-    """Implements `CertificateStore` with the files in the node's swarm directory."""
+    """Implements `NodeCertificateStore` with the files in the node's swarm directory."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory

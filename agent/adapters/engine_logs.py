@@ -13,7 +13,7 @@ from engine.core.logs.log_renderer import LogQuery, LogRenderer
 
 
 class EngineLogs:
-    """Implements `TaskLogs`."""
+    """Implements `TaskLogReader`."""
 
     def __init__(self, env: ContainersEnv) -> None:
         self._env = env

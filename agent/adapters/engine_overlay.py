@@ -77,7 +77,7 @@ class EngineOverlay:
         await reset_unweighted(self._env)
 
     async def age_flows(self) -> None:
-        """Delete flows to targets that were already retired or gone at the previous call."""
+        """Delete flows to targets that were already retired or removed at the previous call."""
         await age_flows(self._env)
 
     async def is_rekeying_due(self) -> bool:

@@ -24,7 +24,7 @@ _HOP_BY_HOP = frozenset(
 
 
 class ManagerHttp:
-    """Implements `ManagerApi`."""
+    """Implements `LocalManagerClient`."""
 
     def __init__(self, socket: Path) -> None:
         self._socket = socket

@@ -36,7 +36,7 @@ class _StatusLine(msgspec.Struct):
 
 
 class SubprocessLauncher:
-    """Implements `Launcher`.
+    """Implements `ManagerLauncher`.
 
     When the daemon dies, for whatever reason, the kernel stops its manager, which would otherwise
     block the next one. setpriv requests this before the manager's program starts.

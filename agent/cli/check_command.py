@@ -1,4 +1,4 @@
-"""`skep check`: show what this system lacks to run Skep, and the command that installs it."""
+"""`skep check`: list the requirements that this system lacks, and how to install them."""
 
 from __future__ import annotations
 

@@ -92,7 +92,7 @@ def run(parsed: argparse.Namespace) -> int:
     return 0
 
 
-def _status(parsed: argparse.Namespace, socket: Path) -> None:
+def _print_status(parsed: argparse.Namespace, socket: Path) -> None:
     with send_request(socket, "GET", "/cluster/status") as response:
         content = response.read()
     if parsed.json:
@@ -101,14 +101,14 @@ def _status(parsed: argparse.Namespace, socket: Path) -> None:
     status = msgspec.json.decode(content)
     quorum = "has a quorum" if status["HasQuorum"] else "HAS NO QUORUM"
     sys.stdout.write(f"Cluster {status['ClusterID']}: {quorum}, term {status['Term']}\n")
-    for line in format_table([_HEADINGS, *map(_row, status["Members"])]):
+    for line in format_table([_HEADINGS, *map(_format_row, status["Members"])]):
         sys.stdout.write(f"{line}\n")
 
 
 _HEADINGS = ("NODE", "HOSTNAME", "ADDRESS", "STATE", "COMMIT", "APPLIED", "LAG", "VERSION")
 
 
-def _row(member: dict[str, Any]) -> Sequence[str]:
+def _format_row(member: dict[str, Any]) -> Sequence[str]:
     state = "leader" if member["IsLeader"] else "voter" if member["IsVoter"] else "learner"
     if not member["IsReachable"]:
         state = f"{state}, unreachable"
@@ -117,7 +117,7 @@ def _row(member: dict[str, Any]) -> Sequence[str]:
     return (member["NodeID"], member["Hostname"], member["Address"], state, *cells)
 
 
-def _backup(parsed: argparse.Namespace, socket: Path) -> None:
+def _create_backup(parsed: argparse.Namespace, socket: Path) -> None:
     """Write a backup and its key.
 
     The file has a temporary name until both are complete.
@@ -191,7 +191,7 @@ def _download(socket: Path, file: Path, existing_key: str) -> str:
                 "this manager is of an older version, and encrypts each backup with a new key: "
                 "name a --key-file that does not exist yet"
             )
-        with open(file, "wb", opener=_private) as stream:
+        with open(file, "wb", opener=_open_private) as stream:
             while chunk := response.read(_CHUNK_BYTES):
                 stream.write(chunk)
             stream.flush()
@@ -217,7 +217,7 @@ def _restore(parsed: argparse.Namespace, socket: Path) -> None:
     )
 
 
-def _label(parsed: argparse.Namespace, socket: Path) -> None:
+def _set_labels(parsed: argparse.Namespace, socket: Path) -> None:
     """Add labels to the cluster's, replacing those with the same names."""
     if invalid := [
         label for label in parsed.labels if not label.partition("=")[0] or "=" not in label
@@ -234,13 +234,13 @@ def _label(parsed: argparse.Namespace, socket: Path) -> None:
 
 
 _SUBCOMMANDS = {
-    "status": _status,
-    "backup": _backup,
+    "status": _print_status,
+    "backup": _create_backup,
     "restore": _restore,
-    "label": _label,
+    "label": _set_labels,
     "verify": _verify,
 }
 
 
-def _private(path: str, flags: int) -> int:
+def _open_private(path: str, flags: int) -> int:
     return os.open(path, flags, 0o600)

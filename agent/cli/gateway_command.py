@@ -37,12 +37,12 @@ def run(parsed: argparse.Namespace) -> int:
         sys.stdout.write(content.decode())
     else:
         problems = (f"problem: {problem}" for problem in status.Problems)
-        for line in (*format_table([_HEADINGS, *map(_row, status.Routes)]), *problems):
+        for line in (*format_table([_HEADINGS, *map(_format_row, status.Routes)]), *problems):
             sys.stdout.write(f"{line}\n")
     return 1 if status.Problems else 0
 
 
-def _row(route: RouteStatus) -> tuple[str, ...]:
+def _format_row(route: RouteStatus) -> tuple[str, ...]:
     service = f"{route.Service} (preview)" if route.IsPreview else route.Service
     cells = (route.Host + route.Path, service, str(route.Port), route.Certificate, route.ExpiresAt)
     return tuple(cell or "-" for cell in cells)

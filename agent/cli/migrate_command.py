@@ -137,19 +137,19 @@ def _summarize(migration: MigrationPlan) -> Iterator[str]:
         return
     megabytes = sum(image.size for image in migration.images) / 1e6
     yield f"images       {len(migration.images)}, at most {megabytes:.0f} MB"
-    yield f"networks     {_names(migration.networks)}"
-    yield f"volumes      {_names(migration.volumes)}"
-    yield f"containers   {_names(migration.containers)}"
+    yield f"networks     {_join_names(migration.networks)}"
+    yield f"volumes      {_join_names(migration.volumes)}"
+    yield f"containers   {_join_names(migration.containers)}"
     if bridges := [network for network in migration.networks if not keeps_subnets(network)]:
-        yield f"New subnets for: {_names(bridges)}"
+        yield f"New subnets for: {_join_names(bridges)}"
     for group in migration.groups:
         if running := list(filter(is_running, group)):
-            yield f"Stopped while their data is copied: {_names(running)}"
+            yield f"Stopped while their data is copied: {_join_names(running)}"
     if restarting := list(filter(restart_policy_of, migration.containers)):
-        yield f'On Docker the restart policy becomes "no" for: {_names(restarting)}'
+        yield f'On Docker the restart policy becomes "no" for: {_join_names(restarting)}'
 
 
-def _names(resources: Iterable[Json]) -> str:
+def _join_names(resources: Iterable[Json]) -> str:
     return ", ".join(map(name_of, resources)) or "none"
 
 

@@ -70,11 +70,11 @@ def run(parsed: argparse.Namespace) -> int:
             _list(socket)
             return 0
         if parsed.subcommand == "status":
-            return _status(socket, parsed)
+            return _show_status(socket, parsed)
         if parsed.subcommand == "history":
-            _history(socket, parsed)
+            _show_history(socket, parsed)
             return 0
-        target = f"{_path(parsed.service)}/{parsed.subcommand}"
+        target = f"{_rollout_path(parsed.service)}/{parsed.subcommand}"
         target += f"?revision={parsed.revision}&step={parsed.step}"
         sys.stdout.write(f"{_request_status(socket, 'POST', target).Message}\n")
     except SkepError as error:
@@ -86,23 +86,23 @@ def run(parsed: argparse.Namespace) -> int:
 def _list(socket: Path) -> None:
     with send_request(socket, "GET", "/cluster/rollouts") as response:
         rollouts = msgspec.json.decode(response.read(), type=list[RolloutStatus])
-    _write(format_table([_HEADINGS, *map(_row, rollouts)]))
+    _write(format_table([_HEADINGS, *map(_format_row, rollouts)]))
 
 
-def _row(rollout: RolloutStatus) -> tuple[str, ...]:
+def _format_row(rollout: RolloutStatus) -> tuple[str, ...]:
     step, share = f"{rollout.Step}/{len(rollout.Steps)}", f"{rollout.Share} %"
     tasks = str(rollout.StableTasks), str(rollout.NewTasks)
     return (rollout.Service, rollout.Strategy, rollout.State, step, share, *tasks)
 
 
-def _status(socket: Path, parsed: argparse.Namespace) -> int:
+def _show_status(socket: Path, parsed: argparse.Namespace) -> int:
     """Print a rollout's status, or watch it."""
     if parsed.watch or parsed.until_paused or parsed.timeout is not None:
         watch = RolloutWatch(
             socket, parsed.service, is_json=parsed.json, until_paused=parsed.until_paused
         )
         return watch.run(parsed.timeout)
-    status = _request_status(socket, "GET", _path(parsed.service))
+    status = _request_status(socket, "GET", _rollout_path(parsed.service))
     if status.IsStale:
         sys.stderr.write(f"Warning: {NO_LEADER}; this is the last known state\n")
     if parsed.json:
@@ -112,11 +112,11 @@ def _status(socket: Path, parsed: argparse.Namespace) -> int:
     return 0
 
 
-def _history(socket: Path, parsed: argparse.Namespace) -> None:
+def _show_history(socket: Path, parsed: argparse.Namespace) -> None:
     """Print a service's revisions, and then its past rollouts, newest first."""
     if not parsed.json:
         show_history(socket, parsed.service)
-    with send_request(socket, "GET", f"{_path(parsed.service)}s") as response:
+    with send_request(socket, "GET", f"{_rollout_path(parsed.service)}s") as response:
         content = response.read()
     if parsed.json:
         _write([content.decode().rstrip()])
@@ -136,7 +136,7 @@ def _parse_seconds(text: str) -> float:
     return timeout_ns / 1e9
 
 
-def _path(service: str) -> str:
+def _rollout_path(service: str) -> str:
     return f"/services/{quote(service, safe='')}/rollout"
 
 

@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 EXIT_CODES = (
     "Exit codes of a watch: 0: completed; 1: aborted or replaced; 3: paused by a failure or by "
-    "missing data; 4: timed out; 5: no such service, or no answer from the daemon."
+    "missing data; 4: timed out; 5: no such service, or no response from the daemon."
 )
 NO_LEADER = "the swarm does not have a leader"
 _POLL_S = 0.5
@@ -94,7 +94,7 @@ class RolloutWatch:
             self._warn(f"an update to revision {status.NewRevision} replaced the rollout")
             has_won = status.StableRevision == self._revision
             return ExitCode.COMPLETED if has_won else ExitCode.ABORTED
-        result = self._result(status)
+        result = self._exit_code_of(status)
         self._show(status, is_last=result is not None)
         return result
 
@@ -108,7 +108,7 @@ class RolloutWatch:
                 self._print(line)
         self._last_line = summary
 
-    def _result(self, status: RolloutStatus) -> ExitCode | None:
+    def _exit_code_of(self, status: RolloutStatus) -> ExitCode | None:
         if status.IsHalted:
             return ExitCode.HALTED
         if status.State == "completed" or (status.State == "paused" and self._until_paused):

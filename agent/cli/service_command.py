@@ -54,7 +54,7 @@ def run(parsed: argparse.Namespace) -> int:
     return 0
 
 
-def _history(parsed: argparse.Namespace, socket: Path) -> None:
+def _run_history(parsed: argparse.Namespace, socket: Path) -> None:
     show_history(socket, parsed.service, is_json=parsed.json)
 
 
@@ -66,12 +66,14 @@ def show_history(socket: Path, service: str, *, is_json: bool = False) -> None:
         sys.stdout.write(content.decode())
         return
     revisions = msgspec.json.decode(content, type=list[ServiceRevision])
-    rows = [_row(revision, older) for revision, older in zip_longest(revisions, revisions[1:])]
+    rows = [
+        _format_row(revision, older) for revision, older in zip_longest(revisions, revisions[1:])
+    ]
     for line in format_table([_HEADINGS, *rows]):
         sys.stdout.write(f"{line}\n")
 
 
-def _row(revision: ServiceRevision, older: ServiceRevision | None) -> tuple[str, ...]:
+def _format_row(revision: ServiceRevision, older: ServiceRevision | None) -> tuple[str, ...]:
     container = revision.Spec.TaskTemplate.ContainerSpec
     created = datetime.fromisoformat(revision.CreatedAt).astimezone(UTC)
     return (
@@ -83,7 +85,7 @@ def _row(revision: ServiceRevision, older: ServiceRevision | None) -> tuple[str,
     )
 
 
-def _rollback(parsed: argparse.Namespace, socket: Path) -> None:
+def _run_rollback(parsed: argparse.Namespace, socket: Path) -> None:
     target = f"/services/{quote(parsed.service, safe='')}/revisions/{parsed.to}"
     with send_request(socket, "POST", target) as response:
         update = msgspec.json.decode(response.read(), type=ServiceUpdateResponse)
@@ -92,4 +94,4 @@ def _rollback(parsed: argparse.Namespace, socket: Path) -> None:
     sys.stdout.write(f"{parsed.service} goes back to revision {parsed.to}.\n")
 
 
-_SUBCOMMANDS = {"history": _history, "rollback": _rollback}
+_SUBCOMMANDS = {"history": _run_history, "rollback": _run_rollback}

@@ -35,14 +35,14 @@ def main() -> int:
     try:
         settings = read_file(_CONFIGURATION)
         exec_root = Path(settings.get("exec-root", "/run/skep"))
-        bridges = _bridges() if _SOCKET.exists() else []
+        bridges = _list_bridges() if _SOCKET.exists() else []
         if exec_root.is_dir():
             (exec_root / MARK).touch()
         if Path("/run/systemd/system").is_dir():
             subprocess.run(["systemctl", "disable", "--now", *_UNITS], check=True)
         if take_over.main():
             return 1
-        asyncio.run(_clear(bridges, exec_root, settings.get("firewall-table", "skep")))
+        asyncio.run(_clean_up_kernel(bridges, exec_root, settings.get("firewall-table", "skep")))
         (exec_root / MARK).unlink(missing_ok=True)
     except (SkepError, OSError, subprocess.CalledProcessError) as error:
         sys.stderr.write(f"{error}\n")
@@ -50,19 +50,19 @@ def main() -> int:
     return 0
 
 
-def _bridges() -> list[BridgeSpec]:
+def _list_bridges() -> list[BridgeSpec]:
     with send_request(_SOCKET, "GET", "/networks") as response:
         networks: list[dict[str, Any]] = json.loads(response.read())
-    return [_bridge(network) for network in networks if network["Driver"] == "bridge"]
+    return [_bridge_spec(network) for network in networks if network["Driver"] == "bridge"]
 
 
-def _bridge(network: dict[str, Any]) -> BridgeSpec:
+def _bridge_spec(network: dict[str, Any]) -> BridgeSpec:
     name = (network["Options"] or {}).get(_BRIDGE_NAME) or f"br-{network['Id'][:12]}"
     mac = mac_from(bytes.fromhex(network["Id"][:8]))
     return BridgeSpec(name=name, mac=mac, addresses=(), mtu=0)
 
 
-async def _clear(bridges: list[BridgeSpec], exec_root: Path, table: str) -> None:
+async def _clean_up_kernel(bridges: list[BridgeSpec], exec_root: Path, table: str) -> None:
     """Remove Skep's bridges, its nftables table, and its rules in other tables."""
     links, firewall = KernelLinks(exec_root / "netns"), Nftables(table)
     try:

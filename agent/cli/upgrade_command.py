@@ -89,7 +89,7 @@ def run(parsed: argparse.Namespace) -> int:
     """Print a line for each finding; return 1 if one of them is a blocker."""
     try:
         release = _read_release(parsed.release)
-        findings = [*_findings(socket_of(parsed.host), parsed.data_root, release)]
+        findings = [*_run_checks(socket_of(parsed.host), parsed.data_root, release)]
     except SkepError as error:
         sys.stderr.write(f"skep upgrade: {error.message}\n")
         return 1
@@ -121,7 +121,9 @@ def _read_release(directory: Path | None) -> _Release:
     return _Release(directory, version, formats["CLUSTER_SCHEMA"], formats["FILES"])
 
 
-def _findings(socket: Path, data_root: Path | None, release: _Release) -> Iterator[UpgradeFinding]:
+def _run_checks(
+    socket: Path, data_root: Path | None, release: _Release
+) -> Iterator[UpgradeFinding]:
     info = _fetch_info(socket)
     root = data_root or Path(info.get("DockerRootDir") or Settings().data_root)
     running = _running_version(socket) if info else ""
@@ -145,12 +147,12 @@ def _findings(socket: Path, data_root: Path | None, release: _Release) -> Iterat
         if release.version != running:
             yield from check_clients(line, running)
     swarm = info.get("Swarm") or {}
-    yield from _swarm_findings(socket, swarm, release)
+    yield from _check_swarm(socket, swarm, release)
     if swarm.get("ControlAvailable") and release.schema > schema_read_by(running):
         yield from check_file_modes(running, _fetch_services(socket))
 
 
-def _swarm_findings(
+def _check_swarm(
     socket: Path, swarm: Mapping[str, Any], release: _Release
 ) -> Iterator[UpgradeFinding]:
     state = swarm.get("LocalNodeState", "inactive")

@@ -12,23 +12,23 @@ from api.types.services import ServiceSpec
 
 def describe_changes(before: ServiceSpec, after: ServiceSpec) -> list[str]:
     """Return the changed parts of a service's tasks, such as `Image` and `secret db`."""
-    old, new = _parts(before), _parts(after)
+    old, new = _comparable_parts(before), _comparable_parts(after)
     return [name for name in {**old, **new} if old.get(name) != new.get(name)]
 
 
-def _parts(spec: ServiceSpec) -> Mapping[str, object]:
+def _comparable_parts(spec: ServiceSpec) -> Mapping[str, object]:
     container = spec.TaskTemplate.ContainerSpec or ContainerSpec()
     return {
-        **dict(_fields(container, "Env", "Secrets", "Configs")),
+        **dict(_iter_fields(container, "Env", "Secrets", "Configs")),
         **{f"env {variable.partition('=')[0]}": variable for variable in container.Env},
         **{f"secret {secret.SecretName}": secret for secret in container.Secrets},
         **{f"config {config.ConfigName}": config for config in container.Configs},
-        **dict(_fields(spec.TaskTemplate, "ContainerSpec")),
+        **dict(_iter_fields(spec.TaskTemplate, "ContainerSpec")),
         "EndpointSpec": spec.EndpointSpec,
     }
 
 
-def _fields(struct: Struct, *omitted: str) -> Iterator[tuple[str, object]]:
+def _iter_fields(struct: Struct, *omitted: str) -> Iterator[tuple[str, object]]:
     for name in struct.__struct_fields__:
         if name not in omitted:
             yield name, getattr(struct, name)

@@ -80,7 +80,7 @@ _TABLE: dict[TaskState, dict[Intent, TaskStep | None]] = {
 
 
 def intent_of(desired: TaskState) -> Intent:
-    """Return what a desired state means on a node. Jobs have COMPLETE, which means to run.
+    """Return the intent of a desired state. Jobs have COMPLETE, which means to run.
 
     A desired state before READY means READY, since a node has no earlier state to wait in.
     """

@@ -17,7 +17,7 @@ from api.errors import SkepError
 
 def move(env: MigrationEnv, old: Inventory, plan: MigrationPlan) -> int:
     """Run all steps, also after one has failed; return the number of failures."""
-    steps = list(_steps(env, old, plan))
+    steps = list(_build_steps(env, old, plan))
     failures = 0
     for number, (label, step) in enumerate(steps, 1):
         env.progress.print_line(f"[{number}/{len(steps)}] {label}")
@@ -31,7 +31,7 @@ def move(env: MigrationEnv, old: Inventory, plan: MigrationPlan) -> int:
     return failures
 
 
-def _steps(
+def _build_steps(
     env: MigrationEnv, old: Inventory, plan: MigrationPlan
 ) -> Iterator[tuple[str, Callable[[], object]]]:
     for images in group_by_base_layer(env.old, plan.images):

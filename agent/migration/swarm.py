@@ -50,7 +50,7 @@ def read_swarm(old: DaemonClient) -> SavedSwarm:
         configs=old.get("/configs"),
         secrets=secrets,
         nodes=old.get("/nodes"),
-        secret_data=_secret_data(old, secrets),
+        secret_data=_read_secret_data(old, secrets),
         completed_jobs=completed_jobs(services, old.get("/tasks")),
     )
 
@@ -77,7 +77,7 @@ def load_swarm(
     """
     try:
         saved = msgspec.json.decode(file.read_bytes(), type=SavedSwarm)
-        steps = list(_steps(new, saved, rerun_jobs=rerun_jobs))
+        steps = list(_build_steps(new, saved, rerun_jobs=rerun_jobs))
     except (msgspec.MsgspecError, KeyError, TypeError) as error:
         raise InvalidArgument(f"{file} was not written by --save-swarm: {error}") from error
     new.get("/swarm")
@@ -91,7 +91,7 @@ def load_swarm(
     return failures
 
 
-def _secret_data(old: DaemonClient, secrets: list[Json]) -> dict[str, str]:
+def _read_secret_data(old: DaemonClient, secrets: list[Json]) -> dict[str, str]:
     """Return the secrets of this node's tasks, from their tmpfs: the API never returns one."""
     containers = Path(old.get("/info")["DockerRootDir"]) / "containers"
     data = {}
@@ -103,7 +103,7 @@ def _secret_data(old: DaemonClient, secrets: list[Json]) -> dict[str, str]:
     return data
 
 
-def _steps(
+def _build_steps(
     new: DaemonClient, saved: SavedSwarm, *, rerun_jobs: bool
 ) -> Iterator[tuple[str, _Step]]:
     for node in filter(has_node_settings, saved.nodes):
@@ -124,7 +124,7 @@ def _steps(
         yield f"service {spec['Name']}", step
 
 
-def _ids(new: DaemonClient, kind: str) -> dict[str, str]:
+def _fetch_ids(new: DaemonClient, kind: str) -> dict[str, str]:
     """Return the ids of the swarm's objects by their names."""
     items = new.get(f"/{kind}s")
     if kind == "network":
@@ -140,7 +140,7 @@ def _ids(new: DaemonClient, kind: str) -> dict[str, str]:
 
 
 def _update_node(new: DaemonClient, old: Json) -> str:
-    node_id = _ids(new, "node").get(hostname_of(old))
+    node_id = _fetch_ids(new, "node").get(hostname_of(old))
     if node_id is None:
         raise MissingObject("it has not joined, so its labels and availability are not set")
     node = new.get(f"/nodes/{node_id}")
@@ -160,14 +160,14 @@ def _compare_ingress(new: DaemonClient, old: Json) -> str:
 
 
 def _create_network(new: DaemonClient, network: Json) -> str:
-    if network["Name"] in _ids(new, "network"):
+    if network["Name"] in _fetch_ids(new, "network"):
         return _EXISTS
     new.post("/networks/create", overlay_request(network))
     return "created"
 
 
 def _create_content(new: DaemonClient, kind: str, spec: Json) -> str:
-    if spec["Name"] in _ids(new, kind):
+    if spec["Name"] in _fetch_ids(new, kind):
         return _EXISTS
     if not spec.get("Data") and not spec.get("Driver"):
         labels = spec.get("Labels") or {}
@@ -184,9 +184,9 @@ def _skip_job() -> str:
 
 
 def _create_service(new: DaemonClient, old: Json, saved: SavedSwarm) -> str:
-    if old["Name"] in _ids(new, "service"):
+    if old["Name"] in _fetch_ids(new, "service"):
         return _EXISTS
-    ids = {kind: _ids(new, kind) for kind in ("network", "secret", "config", "node")}
+    ids = {kind: _fetch_ids(new, kind) for kind in ("network", "secret", "config", "node")}
     spec = service_spec(old, saved, ids)
     created = new.post("/services/create", spec)
     stored = new.get(f"/services/{created['ID']}")["Spec"]

@@ -32,7 +32,7 @@ class Confirmations:
         self._lock = asyncio.Lock()
 
     async def confirm(self, dispatcher: DispatcherClient, session_id: str, sequence: int) -> None:
-        """Confirm the updates up to this one. Errors: those of the dispatcher."""
+        """Confirm the updates up to this one. Errors: the dispatcher's."""
         async with self._lock:
             self._sequence = sequence
             await self._send(dispatcher, session_id, await self._plane.draining())

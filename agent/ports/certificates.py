@@ -58,7 +58,7 @@ class Certificates(Protocol):
     async def join(self, remotes: Sequence[str], token: str, availability: str) -> None:
         """Obtain the node's first certificate from one of these managers.
 
-        Errors:  Unavailable if none of them answers; InvalidArgument and others if they refuse.
+        Errors:  Unavailable if none of them responds; InvalidArgument and others if they refuse.
         """
         ...
 

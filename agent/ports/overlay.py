@@ -41,9 +41,9 @@ class OverlayPlane(Protocol):
         ...
 
     async def age_flows(self) -> None:
-        """Delete flows to targets that were already retired or gone at the previous call.
+        """Delete flows to targets that were already retired or removed at the previous call.
 
-        For retired targets: datagram flows and unanswered streams. For gone targets: all flows.
+        For retired targets: UDP flows and unanswered TCP flows. For removed targets: all flows.
         """
         ...
 

@@ -142,8 +142,8 @@ class NodeCertificates:
         """Obtain the node's first certificate from one of these managers.
 
         Key and request survive a crash, so that a repeated join creates the same node.
-        Errors:  MalformedJoinToken, InvalidJoinToken, FingerprintMismatch; Unavailable without an
-                 answer.
+        Errors:  MalformedJoinToken, InvalidJoinToken, FingerprintMismatch; Unavailable without a
+                 response.
         """
         pinned = parse_join_token(token)
         key, request = await self._store.load_or_create_join_csr()

@@ -286,7 +286,7 @@ class SwarmNode:
                 on_loss=self._on_loss,
                 loops=self._session_loops,
                 send_heartbeat=self._env.overlays.connections.send_heartbeat,
-                route=self._route,
+                route=self._dial_address,
             ),
             peers,
         )
@@ -353,7 +353,7 @@ class SwarmNode:
         peers = sorted(self._session.peers.entries, key=lambda peer: -peer.weight)
         return [peer.address for peer in peers]
 
-    def _route(self, address: str) -> str:
+    def _dial_address(self, address: str) -> str:
         """Return the address to dial for a manager: a local one for this node's own."""
         # A worker may advertise the same address as a manager behind the same NAT.
         if address != self.state.advertise or not self.status.is_manager:
@@ -368,7 +368,7 @@ class SwarmNode:
         return local_address(self.state.listen)
 
     def _dial_addresses(self) -> list[str]:
-        return [self._route(address) for address in self._manager_addresses()]
+        return [self._dial_address(address) for address in self._manager_addresses()]
 
     def _join_addresses(self) -> list[str]:
         others = [

@@ -1,1 +1,1 @@
-"""Decisions of a migration from Docker: what moves, in which order, and in which form."""
+"""Plan a migration from Docker: which objects move, in which order, and in which form."""

@@ -1,4 +1,4 @@
-"""Plan a migration from another daemon: what to transfer, and what stays behind."""
+"""Plan a migration from another daemon: the objects to transfer, and the ones that stay."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from agent.core.migration.inventory import (
     volumes_of,
 )
 from agent.core.migration.journal import MigrationJournal, last_start
-from agent.core.migration.requests import differences
+from agent.core.migration.requests import list_differences
 from api.errors import InvalidArgument
 
 KINDS = ("images", "networks", "volumes", "containers")
@@ -190,7 +190,7 @@ def _plan_groups(
             else:
                 remarks += [
                     f"container {name_of(container)}: {line}"
-                    for line in differences(container, old)
+                    for line in list_differences(container, old)
                 ]
                 moving.append(container)
         if moving:

@@ -16,7 +16,7 @@ def keeps_subnets(network: Json) -> bool:
     return bool(network["Driver"] != "bridge")
 
 
-def differences(container: Json, old: Inventory) -> list[str]:
+def list_differences(container: Json, old: Inventory) -> list[str]:
     """Return a line for each setting that the new container will not have."""
     host = container["HostConfig"]
     lines = []
@@ -74,7 +74,9 @@ def container_request(container: Json, old: Inventory) -> dict[str, Any]:
         config["Hostname"] = ""
         config["ExposedPorts"] = None
     endpoints = {
-        name: _endpoint(endpoint, container["Id"], keeps_addresses=_keeps_addresses(name, old))
+        name: _endpoint_settings(
+            endpoint, container["Id"], keeps_addresses=_keeps_addresses(name, old)
+        )
         for name, endpoint in endpoints_of(container).items()
         if name not in {"host", "none"}
     }
@@ -97,7 +99,7 @@ def _host_config(container: Json, old: Inventory) -> dict[str, Any]:
     # Inspect shows the link `db:alias` of the container web as `/db:/web/alias`.
     links = [link.partition(":") for link in host.get("Links") or []]
     host["Links"] = [f"{ref.lstrip('/')}:{alias.rpartition('/')[2]}" for ref, _, alias in links]
-    return {**host, **_mounts(container)}
+    return {**host, **_explicit_mounts(container)}
 
 
 def _network_mode(container: Json, old: Inventory) -> str:
@@ -107,7 +109,7 @@ def _network_mode(container: Json, old: Inventory) -> str:
     return mode if ("bridge" if mode == "default" else mode) in joined else next(iter(joined), mode)
 
 
-def _mounts(container: Json) -> dict[str, Any]:
+def _explicit_mounts(container: Json) -> dict[str, Any]:
     """Name the source of every mount, also of anonymous volumes and of `--volumes-from`."""
     host = container["HostConfig"]
     present = {
@@ -129,7 +131,9 @@ def _mounts(container: Json) -> dict[str, Any]:
     return {"Mounts": mounts, "Binds": binds, "VolumesFrom": None}
 
 
-def _endpoint(endpoint: Json, container_id: str, *, keeps_addresses: bool) -> dict[str, Any]:
+def _endpoint_settings(
+    endpoint: Json, container_id: str, *, keeps_addresses: bool
+) -> dict[str, Any]:
     keys = ["Links", "DriverOpts", *(["IPAMConfig"] if keeps_addresses else [])]
     aliases = [alias for alias in endpoint.get("Aliases") or [] if alias != container_id[:12]]
     return {**{key: endpoint[key] for key in keys if endpoint.get(key)}, "Aliases": aliases}

@@ -19,7 +19,7 @@ from pki.certificates import (
     to_pem,
 )
 from pki.errors import BadCertificate, BadSigningRequest, UnusableKey
-from pki.keys import is_encrypted, key_from_pem, key_to_pem, new_key, public_bytes
+from pki.keys import is_encrypted, key_from_pem, key_to_pem, new_key
 from tests.authority import Authority, name
 
 WORKER = Identity("node1", CertificateRole.WORKER, "cluster1")
@@ -81,7 +81,7 @@ def test_csr_yields_its_public_key() -> None:
 
     requested = public_key_of_csr(new_csr(key))
 
-    assert public_bytes(key.public_key()) == public_bytes(requested)
+    assert key.public_key() == requested
 
 
 def test_request_signed_by_another_key_is_refused() -> None:

@@ -10,7 +10,7 @@ from agent.core.migration.changed_files import changed_paths
 from agent.core.migration.inventory import Inventory
 from agent.core.migration.journal import MigrationJournal
 from agent.core.migration.plan import plan
-from agent.core.migration.requests import container_request, differences
+from agent.core.migration.requests import container_request, list_differences
 from api.errors import InvalidArgument
 
 DATABASE: dict[str, Any] = {
@@ -180,7 +180,7 @@ def test_exit_code_and_extra_hosts_that_change_are_named() -> None:
         "State": {"Running": False, "ExitCode": 3},
     }
 
-    assert differences(container, OLD) == [
+    assert list_differences(container, OLD) == [
         "its extra host db:10.1.0.9 names a container whose address changes",
         "it will show as created, without its exit code 3",
     ]
