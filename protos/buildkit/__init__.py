@@ -1,1 +1,1 @@
-"""What BuildKit's clients and a daemon say to one another: .proto files and their stubs."""
+"""The protocol between BuildKit's clients and the daemon: .proto files and their stubs."""

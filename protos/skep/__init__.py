@@ -1,1 +1,1 @@
-"""Generated code lives below, by version."""
+"""Skep's own protocol, by version."""

@@ -24,7 +24,7 @@ from pki.certificates import (
     new_csr,
     to_der,
 )
-from pki.keys import key_to_pem, new_key, public_bytes
+from pki.keys import key_to_pem, new_key
 from pki.tokens import parse_join_token, root_digest
 from tests.authority import DAY, Authority, name
 
@@ -73,20 +73,13 @@ def test_certificate_names_the_node_and_carries_its_key(
 
     certificate = load_certificate(chain)
     assert identity == identity_of(certificate)
-    assert public_bytes(key.public_key()) == public_bytes_of(certificate)
+    assert key.public_key() == certificate.public_key()
     assert issuer.has_issued(root.certificate, chain)
     assert not issuer.has_issued(issuer.new_root().certificate, chain)
     assert [NOW - HOUR, NOW + 90 * DAY] == [
         certificate.not_valid_before_utc,
         certificate.not_valid_after_utc,
     ]
-
-
-def public_bytes_of(certificate: x509.Certificate) -> bytes:
-    """Return a certificate's key as keys are compared."""
-    key = certificate.public_key()
-    assert isinstance(key, ec.EllipticCurvePublicKey)
-    return public_bytes(key)
 
 
 def test_managers_alone_are_servers(issuer: LocalIssuer) -> None:

@@ -1,1 +1,1 @@
-"""Version 1 of the protocol: .proto files and what protoc makes of them."""
+"""Version 1 of the protocol: .proto files and their generated stubs."""
