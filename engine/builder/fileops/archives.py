@@ -1,8 +1,8 @@
-"""Archives that ADD unpacks: tars, plain or compressed.
+"""Unpack the plain or compressed tar archives of ADD.
 
-They are unpacked by a process of its own, locked into the tree, so that no path or link of theirs
-leads out of it. Where there is something below the layer, the kernel puts both together for it.
-Helper processes load this file.
+A chrooted child process unpacks each archive, so that no path or link can escape the layer. If
+there are lower layers, it unpacks into an overlay mount of them. The worker process imports this
+module.
 """
 
 from __future__ import annotations
@@ -21,90 +21,93 @@ from engine.adapters.unpacking.source import (
     decompressed,
     load_decompressor,
 )
-from engine.builder.fileops.layer_directory import Refused
-from engine.builder.fileops.select_sources import open_pick
+from engine.builder.fileops.layer_directory import CopyConflict
+from engine.builder.fileops.select_sources import open_source
 from process.linux import mount
 
-TYPE_CHECKING = False  # the module typing costs a process milliseconds
+TYPE_CHECKING = False  # importing typing would slow down the worker process
 if TYPE_CHECKING:
     from engine.core.runtime.id_maps import IdMaps
 
-_MEMORY_BYTES = 1 << 30
-_OPTIONS = ("index", "metacopy", "redirect_dir")
-_WORDS_BYTES = 1000
-_OURS = {str(each) for each in (errno.ENOSPC, errno.EDQUOT, errno.EIO)}  # not the archive's fault
+_MAX_MEMORY_BYTES = 1 << 30
+_DISABLED_OVERLAY_OPTIONS = ("index", "metacopy", "redirect_dir")
+_MAX_ERROR_BYTES = 1000
+# Errors that the host causes, not the archive.
+_HOST_ERRNOS = {str(code) for code in (errno.ENOSPC, errno.EDQUOT, errno.EIO)}
 
 
-def looks_packed(opened: int) -> bool:
-    """Tell whether an open file is compressed, or begins as a tar does."""
-    head = os.pread(opened, tar.BLOCK, 0)
-    return compression(head[:6]) != "" or head[257:262] == b"ustar" or _is_old_tar(head)
+def has_archive_header(fd: int) -> bool:
+    """Return whether an open file starts with a compression signature or a tar header."""
+    head = os.pread(fd, tar.BLOCK, 0)
+    return compression(head[:6]) != "" or head[257:262] == b"ustar" or _is_v7_tar(head)
 
 
-def _is_archive(opened: int) -> bool:
-    """Tell whether an open file is a tar with something in it, compressed or not."""
-    os.lseek(opened, 0, os.SEEK_SET)
+def _is_archive(fd: int) -> bool:
+    """Return whether an open file is a non-empty tar, compressed or not."""
+    os.lseek(fd, 0, os.SEEK_SET)
     try:
-        source = StreamSource(decompressed(lambda count: os.read(opened, count)))
+        source = StreamSource(decompressed(lambda count: os.read(fd, count)))
         return next(tar.entries(source), None) is not None
     except tar.TarError:
         return False
     finally:
-        os.lseek(opened, 0, os.SEEK_SET)
+        os.lseek(fd, 0, os.SEEK_SET)
 
 
-def _is_old_tar(head: bytes) -> bool:
-    """Tell whether a block is a header of before ustar: only its checksum says so."""
+def _is_v7_tar(head: bytes) -> bool:
+    """Return whether a block is a pre-ustar header, which only its checksum identifies."""
     try:
         return next(tar.entries(StreamSource(iter((head,)))), None) is not None
     except tar.TarError:
         return False
 
 
-class Unpacker:
-    """Unpacks into the tree of a layer.
+class ArchiveUnpacker:
+    """Unpacks archives into a layer.
 
-    `scratch` is an empty directory on the layer's file system, of no use afterwards.
+    `scratch` is an empty directory on the layer's file system, which the caller deletes afterwards.
     """
 
-    def __init__(self, upper: int, below: int, scratch: str) -> None:
+    def __init__(self, upper: int, lower: int, scratch: str) -> None:
         self._upper = os.readlink(f"/proc/self/fd/{upper}")
-        self._below = os.readlink(f"/proc/self/fd/{below}") if below >= 0 else ""
+        self._lower = os.readlink(f"/proc/self/fd/{lower}") if lower >= 0 else ""
         self._scratch = scratch
 
     def unpack(
         self, archive: int, directory: str, owner: tuple[int, int] | None, ids: IdMaps | None
     ) -> None:
-        """Unpack an open file into a directory of the tree. Errors: Refused, OSError."""
+        """Unpack an open file into a directory of the tree. Errors: CopyConflict, OSError."""
         reader, writer = os.pipe()
         child = os.fork()
         if child == 0:
             os.close(reader)
-            os._exit(self._run(archive, directory, owner, ids, writer))
+            os._exit(self._unpack_in_child(archive, directory, owner, ids, writer))
         os.close(writer)
-        words = b""
-        while more := os.read(reader, _WORDS_BYTES):
-            words += more
+        error_report = b""
+        while chunk := os.read(reader, _MAX_ERROR_BYTES):
+            error_report += chunk
         os.close(reader)
         _, status = os.waitpid(child, 0)
         if status != 0:
-            number, _, text = words.decode(errors="replace").partition(" ")
-            if number in _OURS:
+            number, _, text = error_report.decode(errors="replace").partition(" ")
+            if number in _HOST_ERRNOS:
                 raise OSError(int(number), os.strerror(int(number)), text)
-            raise Refused(f"cannot unpack: {text or 'the process ended without a word'}")
+            raise CopyConflict(
+                f"cannot unpack: {text or 'the process exited without an error message'}"
+            )
 
-    def _run(
+    def _unpack_in_child(
         self,
         archive: int,
         directory: str,
         owner: tuple[int, int] | None,
         ids: IdMaps | None,
-        words: int,
+        error_fd: int,
     ) -> int:
         try:
             load_decompressor(compression(os.pread(archive, 6, 0)), "")
-            resource.setrlimit(resource.RLIMIT_DATA, (_MEMORY_BYTES, _MEMORY_BYTES))
-            self._enter()
+            resource.setrlimit(resource.RLIMIT_DATA, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
+            self._chroot()
             chunks = decompressed(lambda count: os.read(archive, count))
             extract(
                 StreamSource(chunks),
@@ -114,28 +117,28 @@ class Unpacker:
                 ids=ids,
             )
         except OSError as error:
-            text = f"{error.errno or 0} {_shown(error)}"
+            text = f"{error.errno or 0} {_format_os_error(error)}"
         except (ValueError, MemoryError) as error:
             text = f"0 {error or 'it needs too much memory'}"
         else:
             return 0
-        os.write(words, text.encode(errors="replace")[:_WORDS_BYTES])
+        os.write(error_fd, text.encode(errors="replace")[:_MAX_ERROR_BYTES])
         return 1
 
-    def _enter(self) -> None:
-        """Make the tree this process's root, with the layer mounted over what is below it."""
+    def _chroot(self) -> None:
+        """Chroot into the layer, or into an overlay mount of it and the lower layers."""
         root = self._upper
-        if self._below:
+        if self._lower:
             unshare_mounts()
             os.chdir(self._scratch)
             os.mkdir("work")
             os.mkdir("root")
-            # By links, since the options have no place for commas and colons.
-            os.symlink(self._below, "below")
+            # Use symlinks: the real paths may contain `,` or `:`, which separate mount options.
+            os.symlink(self._lower, "below")
             os.symlink(self._upper, "upper")
             options = "".join(
                 f",{name}=off"
-                for name in _OPTIONS
+                for name in _DISABLED_OVERLAY_OPTIONS
                 if os.path.exists(f"/sys/module/overlay/parameters/{name}")
             )
             data = f"lowerdir=below,upperdir=upper,workdir=work{options}"
@@ -148,21 +151,21 @@ class Unpacker:
 
 
 def open_archive(root: int, path: str) -> int | None:
-    """Open what a path of a tree means, if it is an archive; None for everything else."""
-    found = open_pick(root, path, os.O_PATH)
+    """Resolve a path inside the root, and open it if it is an archive; else return None."""
+    path_fd = open_source(root, path, os.O_PATH)
     try:
-        if not stat.S_ISREG(os.fstat(found).st_mode):
+        if not stat.S_ISREG(os.fstat(path_fd).st_mode):
             return None
-        opened = os.open(f"/proc/self/fd/{found}", os.O_RDONLY | os.O_CLOEXEC)
+        fd = os.open(f"/proc/self/fd/{path_fd}", os.O_RDONLY | os.O_CLOEXEC)
     finally:
-        os.close(found)
-    if looks_packed(opened) and _is_archive(opened):
-        return opened
-    os.close(opened)
+        os.close(path_fd)
+    if has_archive_header(fd) and _is_archive(fd):
+        return fd
+    os.close(fd)
     return None
 
 
-def _shown(error: OSError) -> str:
+def _format_os_error(error: OSError) -> str:
     name = error.filename
     if isinstance(name, bytes):
         name = name[:200].decode(errors="replace")

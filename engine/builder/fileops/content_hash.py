@@ -1,7 +1,7 @@
-"""Digest files of a tree by what counts for a build: names, kinds, permission bits, links, content.
+"""Content hashes for cache keys: they cover names, file types, permissions, links and contents.
 
-A directory's digest is made of those of its entries, so that what is known of an unchanged one
-stands in for all of them. Times never count; owners only where they are asked for.
+A directory's hash is computed from the hashes of its entries, so an unchanged directory needs only
+its cached hash. Timestamps never count; owners count only on request.
 """
 
 from __future__ import annotations
@@ -12,187 +12,214 @@ import os
 import stat
 from hashlib import sha256
 
-from engine.builder.fileops.hash_cache import Directory, KnownFiles
-from engine.builder.fileops.select_sources import DIRECTORY, MAX_DEPTH, READ, Pick, Rules, open_pick
-from engine.builder.fileops.xattrs import attributes
+from engine.builder.fileops.hash_cache import DirectoryRecord, HashCache
+from engine.builder.fileops.select_sources import (
+    DIRECTORY_FLAGS,
+    MAX_DEPTH,
+    READ_FLAGS,
+    PathFilter,
+    SourceMatch,
+    open_source,
+)
+from engine.builder.fileops.xattrs import read_xattrs
 
-TYPE_CHECKING = False  # the module typing costs a process milliseconds
+TYPE_CHECKING = False  # importing typing would slow down the worker process
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-_PIECE = 8 << 20
-_READ_BYTES = 256 << 10  # what one thread holds in memory
+_CHUNK_BYTES = 8 << 20
+_READ_BYTES = 256 << 10  # the buffer size of each thread
 
-# What a file is known by (mode, size, time of its content in ns, inode), and its digest.
-Entry = tuple[int, int, int, int, bytes]
+# A file's identity (mode, size, mtime in ns, inode), followed by its digest.
+FileRecord = tuple[int, int, int, int, bytes]
 
 
 class HashBudgetExceeded(Exception):
-    """There is more to read than was allowed."""
+    """Hashing would read more uncached entries than the budget allows."""
 
 
-class Digester:
-    """Digests picks of one tree, whose root is open.
+class ContentHasher:
+    """Hashes source matches in one tree, whose root is an open directory.
 
-    `known` are its files if they are never changed in place. `budget` is how many entries may be
-    read that are not known, -1 for any number: `HashBudgetExceeded` beyond it.
+    Pass a `cache` only if the tree's files never change in place. `budget` is the number of
+    uncached entries that may be read before `HashBudgetExceeded` is raised, -1 for no limit.
     """
 
     def __init__(
         self,
         root: int,
-        known: KnownFiles | None = None,
+        cache: HashCache | None = None,
         *,
         with_owners: bool = False,
         budget: int = -1,
     ) -> None:
         self._root = root
-        self._top = os.readlink(f"/proc/self/fd/{root}")
-        self._known = known
+        self._root_path = os.readlink(f"/proc/self/fd/{root}")
+        self._cache = cache
         self._with_owners = with_owners
         self._budget = budget
 
-    def digest(self, picks: list[Pick]) -> str:
-        """Return one digest of all picks. Errors: MissingPath, TooMuch, OSError."""
-        found: dict[str, tuple[int, bytes]] = {}
-        for number, pick in enumerate(picks):
-            opened = open_pick(self._root, pick.path, os.O_PATH)
+    def digest(self, matches: list[SourceMatch]) -> str:
+        """Return one digest of all matches. Errors: MissingPath, HashBudgetExceeded, OSError."""
+        entries: dict[str, tuple[int, bytes]] = {}
+        for number, match in enumerate(matches):
+            fd = open_source(self._root, match.path, os.O_PATH)
             try:
-                status = os.fstat(opened)
-                # Links of the tree may have led elsewhere in it.
-                path = os.readlink(f"/proc/self/fd/{opened}").removeprefix(self._top).rstrip("/")
+                status = os.fstat(fd)
+                # Symlinks may have resolved to another path in the tree.
+                path = os.readlink(f"/proc/self/fd/{fd}").removeprefix(self._root_path).rstrip("/")
             finally:
-                os.close(opened)
+                os.close(fd)
             if stat.S_ISDIR(status.st_mode):
-                # What a directory is called and how it is protected does not matter: it stays.
-                found[f"{number}"] = stat.S_IFDIR, self._content(path, status, pick.rules)
+                # Only a directory's contents are copied, so its name and mode do not count.
+                entries[f"{number}"] = (
+                    stat.S_IFDIR,
+                    self._hash_directory(path, status, match.filter),
+                )
             else:
-                found[f"{number}/{pick.name}"] = status.st_mode, self._file(path, status)
-        return f"sha256:{_joined(found).hex()}"
+                entries[f"{number}/{match.name}"] = status.st_mode, self._hash_file(path, status)
+        return f"sha256:{_combine_hashes(entries).hex()}"
 
-    def _content(self, path: str, found: os.stat_result, rules: Rules) -> bytes:
-        """Return the digest of what is in a directory, as far as it is taken."""
-        if rules.takes_all:
-            return self._whole(path, found, 0)[0]
-        return self._taken(path, "", found, rules, 0)[0]
+    def _hash_directory(self, path: str, status: os.stat_result, path_filter: PathFilter) -> bytes:
+        """Hash the contents of a directory that the filter includes."""
+        if path_filter.includes_all:
+            return self._hash_subtree(path, status, 0)[0]
+        return self._hash_filtered(path, "", status, path_filter, 0)[0]
 
-    def _file(self, path: str, found: os.stat_result) -> bytes:
-        above, _, name = path.rpartition("/")
-        parent = os.open(f".{above}", DIRECTORY, dir_fd=self._root)
+    def _hash_file(self, path: str, status: os.stat_result) -> bytes:
+        parent_path, _, name = path.rpartition("/")
+        parent = os.open(f".{parent_path}", DIRECTORY_FLAGS, dir_fd=self._root)
         try:
-            return self._entry(parent, name, found)
+            return self._hash_entry(parent, name, status)
         finally:
             os.close(parent)
 
-    def _whole(self, path: str, found: os.stat_result, depth: int) -> tuple[bytes, bytes]:
+    def _hash_subtree(self, path: str, status: os.stat_result, depth: int) -> tuple[bytes, bytes]:
         """Return the digests of a directory's content and of its own attributes."""
-        directory = self._read(path, found, depth)
-        if not directory.below:
-            return directory.files, directory.own
-        entries = {"": (0, directory.files)}
-        for name in directory.below:
-            inner = f"{path}/{name}"
-            status = os.stat(f".{inner}", dir_fd=self._root, follow_symlinks=False)
-            content, own = self._whole(inner, status, depth + 1)
-            entries[name] = status.st_mode, content + own
-        return _joined(entries), directory.own
+        directory = self._read_directory(path, status, depth)
+        if not directory.subdirs:
+            return directory.files_hash, directory.attributes_hash
+        entries = {"": (0, directory.files_hash)}
+        for name in directory.subdirs:
+            child_path = f"{path}/{name}"
+            child_status = os.stat(f".{child_path}", dir_fd=self._root, follow_symlinks=False)
+            content, attributes_hash = self._hash_subtree(child_path, child_status, depth + 1)
+            entries[name] = child_status.st_mode, content + attributes_hash
+        return _combine_hashes(entries), directory.attributes_hash
 
-    def _taken(
-        self, path: str, place: str, found: os.stat_result, rules: Rules, depth: int
+    def _hash_filtered(
+        self,
+        path: str,
+        relative_path: str,
+        status: os.stat_result,
+        path_filter: PathFilter,
+        depth: int,
     ) -> tuple[bytes, bytes]:
-        """Do the same with what rules take; b"" says that they take nothing.
+        """Like `_hash_subtree`, but only for included entries; b"" if there are none.
 
-        `place` is the path that the rules know the directory by.
+        `relative_path` is the directory's path as the filter sees it.
         """
-        directory = self._read(path, found, depth)
+        directory = self._read_directory(path, status, depth)
         entries = {
             name: (entry[0], entry[-1])
-            for name, entry in marshal.loads(directory.entries).items()  # noqa: S302 made here
-            if rules.takes(place + name)
+            for name, entry in marshal.loads(directory.entries).items()  # noqa: S302 our own data
+            if path_filter.includes(relative_path + name)
         }
-        for name in directory.below:
-            inner, inner_place = f"{path}/{name}", place + name
-            is_taken = rules.takes(inner_place)
-            if not is_taken and not rules.may_take_below(inner_place):
+        for name in directory.subdirs:
+            child_path, child_relative_path = f"{path}/{name}", relative_path + name
+            is_included = path_filter.includes(child_relative_path)
+            if not is_included and not path_filter.may_include_children(child_relative_path):
                 continue
-            status = os.stat(f".{inner}", dir_fd=self._root, follow_symlinks=False)
-            content, own = self._taken(inner, f"{inner_place}/", status, rules, depth + 1)
-            if is_taken or content:
-                entries[name] = status.st_mode, content + own
-        return _joined(entries) if entries else b"", directory.own
+            child_status = os.stat(f".{child_path}", dir_fd=self._root, follow_symlinks=False)
+            content, attributes_hash = self._hash_filtered(
+                child_path, f"{child_relative_path}/", child_status, path_filter, depth + 1
+            )
+            if is_included or content:
+                entries[name] = child_status.st_mode, content + attributes_hash
+        return _combine_hashes(entries) if entries else b"", directory.attributes_hash
 
-    def _read(self, path: str, found: os.stat_result, depth: int) -> Directory:
-        """Return what is in a directory, from memory if it is as it was."""
+    def _read_directory(self, path: str, status: os.stat_result, depth: int) -> DirectoryRecord:
+        """Return the record of a directory, from the cache if it is unchanged."""
         if depth > MAX_DEPTH:
             raise OSError(errno.ELOOP, "directories nest too deep", path[:200])
-        before = self._known.get(path) if self._known else None
-        if before and before.changed_ns == found.st_ctime_ns and before.inode == found.st_ino:
-            return before
+        cached = self._cache.get(path) if self._cache else None
+        if cached and cached.ctime_ns == status.st_ctime_ns and cached.inode == status.st_ino:
+            return cached
         self._spend(1)
-        opened = os.open(f".{path}", DIRECTORY, dir_fd=self._root)
+        fd = os.open(f".{path}", DIRECTORY_FLAGS, dir_fd=self._root)
         try:
-            old = marshal.loads(before.entries) if before else {}  # noqa: S302 made here
-            entries, below = self._list(opened, old)
-            own = self._with_attributes(b"", opened, found)
+            cached_entries = marshal.loads(cached.entries) if cached else {}  # noqa: S302 our own data
+            entries, subdirs = self._scan(fd, cached_entries)
+            attributes_hash = self._with_attributes(b"", fd, status)
         finally:
-            os.close(opened)
-        files = _joined({name: (each[0], each[-1]) for name, each in entries.items()})
-        directory = Directory(
-            found.st_ctime_ns, found.st_ino, own, files, below, marshal.dumps(entries)
+            os.close(fd)
+        files_hash = _combine_hashes(
+            {name: (entry[0], entry[-1]) for name, entry in entries.items()}
         )
-        if self._known:
-            self._known.learn(path, directory)
+        directory = DirectoryRecord(
+            status.st_ctime_ns,
+            status.st_ino,
+            attributes_hash,
+            files_hash,
+            subdirs,
+            marshal.dumps(entries),
+        )
+        if self._cache:
+            self._cache.put(path, directory)
         return directory
 
-    def _list(
-        self, directory: int, before: Mapping[str, Entry]
-    ) -> tuple[dict[str, Entry], tuple[str, ...]]:
-        """Return the entries by name, and the names of the directories, both in order."""
-        below = []
+    def _scan(
+        self, directory: int, cached_entries: Mapping[str, FileRecord]
+    ) -> tuple[dict[str, FileRecord], tuple[str, ...]]:
+        """Return the files by name, and the names of the subdirectories, both sorted."""
+        subdirs = []
         files = {}
         with os.scandir(directory) as items:
             for item in items:
                 if item.is_dir(follow_symlinks=False):
-                    below.append(item.name)
+                    subdirs.append(item.name)
                     continue
-                found = item.stat(follow_symlinks=False)
-                mode = found.st_mode
-                by = (mode, found.st_size, found.st_mtime_ns, found.st_ino)
-                old = before.get(item.name)
-                if old is not None and old[:4] == by:
-                    files[item.name] = old
+                status = item.stat(follow_symlinks=False)
+                mode = status.st_mode
+                identity = (mode, status.st_size, status.st_mtime_ns, status.st_ino)
+                cached = cached_entries.get(item.name)
+                if cached is not None and cached[:4] == identity:
+                    files[item.name] = cached
                 elif not stat.S_ISSOCK(mode):
-                    files[item.name] = (*by, self._entry(directory, item.name, found))
-        return dict(sorted(files.items())), tuple(sorted(below))
+                    files[item.name] = (*identity, self._hash_entry(directory, item.name, status))
+        return dict(sorted(files.items())), tuple(sorted(subdirs))
 
-    def _entry(self, parent: int, name: str, found: os.stat_result) -> bytes:
-        """Return the digest of something that is no directory."""
-        size = found.st_size
-        self._spend(1 + size // _PIECE)
-        if stat.S_ISREG(found.st_mode):
-            opened = os.open(name, READ, dir_fd=parent)
+    def _hash_entry(self, parent: int, name: str, status: os.stat_result) -> bytes:
+        """Hash an entry that is not a directory."""
+        size = status.st_size
+        self._spend(1 + size // _CHUNK_BYTES)
+        if stat.S_ISREG(status.st_mode):
+            fd = os.open(name, READ_FLAGS, dir_fd=parent)
             try:
-                digest = _range(opened, 0, size) if size < _PIECE else _large(opened, size)
-                return self._with_attributes(digest, opened, found)
+                digest = (
+                    _hash_range(fd, 0, size) if size < _CHUNK_BYTES else _hash_large_file(fd, size)
+                )
+                return self._with_attributes(digest, fd, status)
             finally:
-                os.close(opened)
-        if stat.S_ISLNK(found.st_mode):
+                os.close(fd)
+        if stat.S_ISLNK(status.st_mode):
             text = os.fsencode(os.readlink(name, dir_fd=parent))
         else:
-            text = b"%d" % found.st_rdev
-        return sha256(text + self._owner(found)).digest()
+            text = b"%d" % status.st_rdev
+        return sha256(text + self._owner(status)).digest()
 
-    def _with_attributes(self, digest: bytes, opened: int, found: os.stat_result) -> bytes:
-        """Return a digest of a digest, an open entry's attributes and its owner."""
-        if (kept := attributes(opened)) or self._with_owners:
+    def _with_attributes(self, digest: bytes, fd: int, status: os.stat_result) -> bytes:
+        """Mix an open entry's extended attributes and owner into a digest."""
+        if (xattrs := read_xattrs(fd)) or self._with_owners:
             text = b"".join(
-                b"%s\0%d\0%s" % (os.fsencode(key), len(value), value) for key, value in kept.items()
+                b"%s\0%d\0%s" % (os.fsencode(key), len(value), value)
+                for key, value in xattrs.items()
             )
-            return sha256(digest + text + self._owner(found)).digest()
+            return sha256(digest + text + self._owner(status)).digest()
         return digest
 
-    def _owner(self, found: os.stat_result) -> bytes:
-        return b"%d:%d" % (found.st_uid, found.st_gid) if self._with_owners else b""
+    def _owner(self, status: os.stat_result) -> bytes:
+        return b"%d:%d" % (status.st_uid, status.st_gid) if self._with_owners else b""
 
     def _spend(self, count: int) -> None:
         if self._budget >= 0:
@@ -201,27 +228,30 @@ class Digester:
                 raise HashBudgetExceeded
 
 
-def _joined(entries: Mapping[str, tuple[int, bytes]]) -> bytes:
+def _combine_hashes(entries: Mapping[str, tuple[int, bytes]]) -> bytes:
     """Return one digest of entries: name -> (mode, digest)."""
-    names = "".join([f"{name}\0{mode:o} {len(each)}\0" for name, (mode, each) in entries.items()])
-    digests = b"".join([each for _, each in entries.values()])
+    names = "".join(
+        [f"{name}\0{mode:o} {len(digest)}\0" for name, (mode, digest) in entries.items()]
+    )
+    digests = b"".join([digest for _, digest in entries.values()])
     return sha256(os.fsencode(names) + b"\0" + digests).digest()
 
 
-def _large(opened: int, size: int) -> bytes:
-    """Return the digest of the digests of a file's pieces, which threads make side by side."""
-    from concurrent.futures import ThreadPoolExecutor  # noqa: PLC0415 costs milliseconds
+def _hash_large_file(fd: int, size: int) -> bytes:
+    """Hash a file's chunks in parallel threads, and return the digest of their digests."""
+    from concurrent.futures import ThreadPoolExecutor  # noqa: PLC0415 slow to import
 
     with ThreadPoolExecutor(os.cpu_count()) as threads:
-        pieces = threads.map(
-            lambda at: _range(opened, at, min(at + _PIECE, size)), range(0, size, _PIECE)
+        chunk_hashes = threads.map(
+            lambda offset: _hash_range(fd, offset, min(offset + _CHUNK_BYTES, size)),
+            range(0, size, _CHUNK_BYTES),
         )
-        return sha256(b"".join(pieces)).digest()
+        return sha256(b"".join(chunk_hashes)).digest()
 
 
-def _range(opened: int, start: int, end: int) -> bytes:
+def _hash_range(fd: int, start: int, end: int) -> bytes:
     """Return the digest of a part of an open file."""
-    found = sha256()
-    for at in range(start, end, _READ_BYTES):
-        found.update(os.pread(opened, min(_READ_BYTES, end - at), at))
-    return found.digest()
+    hasher = sha256()
+    for offset in range(start, end, _READ_BYTES):
+        hasher.update(os.pread(fd, min(_READ_BYTES, end - offset), offset))
+    return hasher.digest()

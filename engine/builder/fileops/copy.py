@@ -1,7 +1,7 @@
-"""Copy picked files into a new layer, with the rules of COPY.
+"""Copy matched files into a new layer, with the semantics of COPY.
 
-A file that a layer can share is linked, not copied: that takes a fifth of the time, and no space.
-Helper processes load this file.
+Files are hard-linked where possible, which takes a fifth of the time of a copy, and no space. The
+worker process imports this module.
 """
 
 from __future__ import annotations
@@ -12,52 +12,59 @@ import stat
 
 from engine.adapters.openat2 import open_directly
 from engine.adapters.tree_copy import copy_content
-from engine.builder.fileops.layer_directory import Place, Refused, Way
-from engine.builder.fileops.select_sources import DIRECTORY, MAX_DEPTH, READ, Pick, Rules, open_pick
-from engine.builder.fileops.xattrs import CAPABILITY, attributes, set_attribute
+from engine.builder.fileops.layer_directory import CopyConflict, LayerDirectory, ResolvedPath
+from engine.builder.fileops.select_sources import (
+    DIRECTORY_FLAGS,
+    MAX_DEPTH,
+    READ_FLAGS,
+    PathFilter,
+    SourceMatch,
+    open_source,
+)
+from engine.builder.fileops.xattrs import CAPABILITY, read_xattrs, set_xattr
 from engine.core.runtime.file_capabilities import capability_to_host
 
-TYPE_CHECKING = False  # the module typing costs a process milliseconds
+TYPE_CHECKING = False  # importing typing would slow down the worker process
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from engine.builder.fileops.core.chmod import ModeChange
+    from engine.builder.fileops.core.chmod import ChmodSpec
     from engine.core.runtime.id_maps import IdMaps
 
-_CREATE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
-_ABSENT = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP})
-_UNSHARED = frozenset({errno.EXDEV, errno.EMLINK, errno.EPERM, errno.ENOTSUP})
+_CREATE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
+_NOT_FOUND_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP})
+_CANNOT_LINK_ERRNOS = frozenset({errno.EXDEV, errno.EMLINK, errno.EPERM, errno.ENOTSUP})
 
 
-class Look:
-    """What copied files look like: `owner` and `mode` None keep a file's own.
+class CopyAttributes:
+    """The owner and mode of copied files; None preserves the source's.
 
-    With `ids`, an owner that their user namespace has no number for is its root.
+    With `ids`, an owner that is not mapped in the user namespace becomes its root.
     """
 
-    __slots__ = ("_ids", "_mode", "_owner", "keeps_all")
+    __slots__ = ("_ids", "_mode", "_owner", "preserves_all")
 
     def __init__(
-        self, owner: tuple[int, int] | None, mode: ModeChange | None, ids: IdMaps | None
+        self, owner: tuple[int, int] | None, mode: ChmodSpec | None, ids: IdMaps | None
     ) -> None:
         self._owner = owner
         self._mode = mode
         self._ids = ids
-        self.keeps_all = owner is None and mode is None and ids is None
+        self.preserves_all = owner is None and mode is None and ids is None
 
     @property
     def new_owner(self) -> tuple[int, int]:
-        """The owner of directories that no source has."""
+        """The owner of directories that are created for the destination."""
         return self._owner or (self._ids.root if self._ids else (0, 0))
 
     @property
-    def takes_group(self) -> bool:
-        """Whether such directories have the group that one with a set-group-id bit passes on."""
+    def inherits_group(self) -> bool:
+        """Whether such directories inherit the group of a setgid parent."""
         return self._owner is None
 
-    def owner(self, found: os.stat_result) -> tuple[int, int]:
+    def owner(self, status: os.stat_result) -> tuple[int, int]:
         """Return the owner of a copy."""
-        owner = found.st_uid, found.st_gid
+        owner = status.st_uid, status.st_gid
         if self._owner is not None:
             return self._owner
         if self._ids and None in {
@@ -67,286 +74,340 @@ class Look:
             return self._ids.root
         return owner
 
-    def mode(self, found: os.stat_result) -> int:
+    def mode(self, status: os.stat_result) -> int:
         """Return the permission bits of a copy."""
-        mode = stat.S_IMODE(found.st_mode)
-        if self._mode is None or stat.S_ISLNK(found.st_mode):
+        mode = stat.S_IMODE(status.st_mode)
+        if self._mode is None or stat.S_ISLNK(status.st_mode):
             return mode
-        return self._mode.apply(mode, is_directory=stat.S_ISDIR(found.st_mode))
+        return self._mode.apply(mode, is_directory=stat.S_ISDIR(status.st_mode))
 
-    def is_kept(self, found: os.stat_result) -> bool:
-        """Tell whether a copy looks as its source."""
-        return self.owner(found) == (found.st_uid, found.st_gid) and self.mode(
-            found
-        ) == stat.S_IMODE(found.st_mode)
+    def is_preserved(self, status: os.stat_result) -> bool:
+        """Return whether a copy keeps the owner and mode of its source."""
+        return self.owner(status) == (status.st_uid, status.st_gid) and self.mode(
+            status
+        ) == stat.S_IMODE(status.st_mode)
 
-    def dress(self, source: int, target: int, found: os.stat_result) -> None:
-        """Give an open copy its owner, attributes, mode and times.
+    def apply(self, source: int, target: int, status: os.stat_result) -> None:
+        """Set the owner, extended attributes, mode and times of an open copy.
 
-        In this order: a change of owner drops capabilities (an attribute) and set-user-id.
+        The order matters: changing the owner clears capabilities (an attribute) and setuid.
         """
-        os.fchown(target, *self.owner(found))
-        for name, value in attributes(source).items():
+        os.fchown(target, *self.owner(status))
+        for name, value in read_xattrs(source).items():
             if name == CAPABILITY and self._ids:
                 value = capability_to_host(value, self._ids.root[0])  # noqa: PLW2901
-            set_attribute(target, name, value)
-        os.fchmod(target, self.mode(found))
-        os.utime(target, ns=(found.st_atime_ns, found.st_mtime_ns))
+            set_xattr(target, name, value)
+        os.fchmod(target, self.mode(status))
+        os.utime(target, ns=(status.st_atime_ns, status.st_mtime_ns))
 
 
-class Source:
-    """A directory to copy from: `view` to list it, `shared` where its files may be linked from."""
+class SourceDirectory:
+    """A directory to copy from: `view` lists it, and its files can be linked from `layers`."""
 
-    __slots__ = ("shared", "view")
+    __slots__ = ("layers", "view")
 
-    def __init__(self, view: int, shared: Sequence[int]) -> None:
+    def __init__(self, view: int, layers: Sequence[int]) -> None:
         self.view = view
-        self.shared = shared
+        self.layers = layers
 
     @classmethod
-    def at(cls, tree: Source, path: str) -> Source:
-        """Return the directory at a path without links; to be closed."""
-        return cls(*_opened(tree, lambda each: open_directly(each, path, DIRECTORY)))
+    def open_path(cls, tree: SourceDirectory, path: str) -> SourceDirectory:
+        """Open the directory at a symlink-free path. The caller must close it."""
+        return cls(*_open_in_layers(tree, lambda fd: open_directly(fd, path, DIRECTORY_FLAGS)))
 
-    def enter(self, name: str) -> Source:
-        """Return the directory of a name; to be closed."""
-        return Source(*_opened(self, lambda each: os.open(name, DIRECTORY, dir_fd=each)))
+    def enter(self, name: str) -> SourceDirectory:
+        """Open a subdirectory. The caller must close it."""
+        return SourceDirectory(
+            *_open_in_layers(self, lambda fd: os.open(name, DIRECTORY_FLAGS, dir_fd=fd))
+        )
 
     def open(self, name: str) -> int:
-        """Open a file, where it is itself if that is known: only there it may share its blocks."""
-        for layer in self.shared:
+        """Open a file in its own layer if possible, because only there can it be reflinked."""
+        for layer in self.layers:
             try:
-                return os.open(name, READ, dir_fd=layer)
+                return os.open(name, READ_FLAGS, dir_fd=layer)
             except FileNotFoundError:
                 continue
-        return os.open(name, READ, dir_fd=self.view)
+        return os.open(name, READ_FLAGS, dir_fd=self.view)
 
     def close(self) -> None:
         """Close the directory."""
-        for opened in (self.view, *self.shared):
-            os.close(opened)
+        for fd in (self.view, *self.layers):
+            os.close(fd)
 
 
 class Copier:
-    """Copies picks of trees into the tree whose root is `top`."""
+    """Copies source matches into the layer whose root directory is `root`."""
 
-    def __init__(self, top: Place, look: Look) -> None:
-        self._top = top
-        self._look = look
+    def __init__(self, root: LayerDirectory, copy_attributes: CopyAttributes) -> None:
+        self._root = root
+        self._attributes = copy_attributes
         self._copied: dict[tuple[int, int], str] = {}
 
-    def copy(self, tree: Source, pick: Pick, destination: str) -> None:
-        """Copy a file, or what is in a directory. Errors: MissingPath, Refused, OSError."""
-        opened = open_pick(tree.view, pick.path, os.O_PATH)
+    def copy(self, tree: SourceDirectory, match: SourceMatch, destination: str) -> None:
+        """Copy a file, or a directory's contents. Errors: MissingPath, CopyConflict, OSError."""
+        fd = open_source(tree.view, match.path, os.O_PATH)
         try:
-            found = os.fstat(opened)
-            place = os.readlink(f"/proc/self/fd/{opened}")
+            status = os.fstat(fd)
+            real_path = os.readlink(f"/proc/self/fd/{fd}")
         finally:
-            os.close(opened)
-        # Links of the tree may have led elsewhere in it.
-        path = "." + place.removeprefix(os.readlink(f"/proc/self/fd/{tree.view}").rstrip("/"))
-        way = Way(self._top, destination)
+            os.close(fd)
+        # Symlinks may have resolved to another path in the tree.
+        path = "." + real_path.removeprefix(os.readlink(f"/proc/self/fd/{tree.view}").rstrip("/"))
+        resolved = ResolvedPath(self._root, destination)
         try:
-            if stat.S_ISDIR(found.st_mode):
-                self._content(Source.at(tree, path), way, pick.rules, found)
+            if stat.S_ISDIR(status.st_mode):
+                self._copy_contents(
+                    SourceDirectory.open_path(tree, path), resolved, match.filter, status
+                )
             else:
-                above, _, name = path.rpartition("/")
-                self._file(Source.at(tree, above), name, way, pick.name, destination, found)
+                parent, _, name = path.rpartition("/")
+                self._copy_file(
+                    SourceDirectory.open_path(tree, parent),
+                    name,
+                    resolved,
+                    match.name,
+                    destination,
+                    status,
+                )
         finally:
-            way.close()
+            resolved.close()
 
-    def make(self, path: str, like: os.stat_result | None) -> str:
-        """Make a directory if it is missing; return where it is, without links.
+    def make_directory(self, path: str, template: os.stat_result | None) -> str:
+        """Create a directory if it is missing, and return its symlink-free path.
 
-        `like` has the times for new ones, None for the present.
+        New directories get the times of `template`, or the current time if it is None.
         """
-        way = Way(self._top, path)
+        resolved = ResolvedPath(self._root, path)
         try:
-            return self._made(way, way.missing, like and _times(like)).path
+            return self._create_missing(
+                resolved, resolved.missing, template and _times(template)
+            ).path
         finally:
-            way.close()
+            resolved.close()
 
-    def _made(self, way: Way, names: list[str], times: tuple[int, int] | None) -> Place:
-        look = self._look
-        return way.make(names, look.new_owner, times, takes_group=look.takes_group)
+    def _create_missing(
+        self, resolved: ResolvedPath, names: list[str], times: tuple[int, int] | None
+    ) -> LayerDirectory:
+        copy_attributes = self._attributes
+        return resolved.make_directories(
+            names, copy_attributes.new_owner, times, inherits_group=copy_attributes.inherits_group
+        )
 
-    def _content(self, source: Source, way: Way, rules: Rules, found: os.stat_result) -> None:
-        try:
-            target = self._made(way, way.missing, _times(found))
-            target.times = _times(found)  # one that was there, too, as BuildKit does
-            self._fill(source, target, rules, "", 0)
-        finally:
-            source.close()
-
-    def _file(
+    def _copy_contents(
         self,
-        source: Source,
-        name: str,
-        way: Way,
-        new_name: str,
-        destination: str,
-        found: os.stat_result,
+        source: SourceDirectory,
+        resolved: ResolvedPath,
+        path_filter: PathFilter,
+        status: os.stat_result,
     ) -> None:
         try:
-            missing = way.missing
-            if missing and not destination.endswith("/"):
-                missing, new_name = missing[:-1], missing[-1]
-            target = self._made(way, missing, _times(found))
-            self._leaf(source, name, found, target, new_name)
+            target = self._create_missing(resolved, resolved.missing, _times(status))
+            target.times = _times(status)  # also if it existed, as in BuildKit
+            self._copy_entries(source, target, path_filter, "", 0)
         finally:
             source.close()
 
-    def _fill(self, source: Source, target: Place, rules: Rules, path: str, depth: int) -> None:
-        """Copy what rules take of a directory; `path` is what they know it by."""
+    def _copy_file(
+        self,
+        source: SourceDirectory,
+        name: str,
+        resolved: ResolvedPath,
+        new_name: str,
+        destination: str,
+        status: os.stat_result,
+    ) -> None:
+        try:
+            missing = resolved.missing
+            if missing and not destination.endswith("/"):
+                missing, new_name = missing[:-1], missing[-1]
+            target = self._create_missing(resolved, missing, _times(status))
+            self._copy_non_directory(source, name, status, target, new_name)
+        finally:
+            source.close()
+
+    def _copy_entries(
+        self,
+        source: SourceDirectory,
+        target: LayerDirectory,
+        path_filter: PathFilter,
+        path: str,
+        depth: int,
+    ) -> None:
+        """Copy the included entries of a directory; `path` is its path as the filter sees it."""
         if depth > MAX_DEPTH:
             raise OSError(errno.ELOOP, "directories nest too deep", path[:200])
-        below = []
+        subdirs = []
         with os.scandir(source.view) as items:
             for item in items:
                 if item.is_dir(follow_symlinks=False):
-                    below.append(item.name)
-                elif rules.takes_all or rules.takes(path + item.name):
+                    subdirs.append(item.name)
+                elif path_filter.includes_all or path_filter.includes(path + item.name):
                     is_plain = item.is_file(follow_symlinks=False) or item.is_symlink()
-                    self._entry(source, item, target, may_link=is_plain and self._look.keeps_all)
-        for name in below:
-            is_taken = rules.takes_all or rules.takes(path + name)
-            if is_taken or rules.may_take_below(path + name):
-                self._directory(source, name, target, rules, path, depth, is_taken=is_taken)
+                    self._copy_entry(
+                        source, item, target, may_link=is_plain and self._attributes.preserves_all
+                    )
+        for name in subdirs:
+            is_included = path_filter.includes_all or path_filter.includes(path + name)
+            if is_included or path_filter.may_include_children(path + name):
+                self._copy_directory(
+                    source, name, target, path_filter, path, depth, is_included=is_included
+                )
 
-    def _entry(
-        self, source: Source, item: os.DirEntry[str], target: Place, *, may_link: bool
-    ) -> None:
-        """Copy an entry that is no directory; one that is kept as it is needs no status."""
-        if may_link and source.shared:
-            self._make_room(target, item.name)
-            if _link(source, item.name, target.make(), item.name):
-                return
-        self._leaf(source, item.name, item.stat(follow_symlinks=False), target, item.name)
-
-    def _directory(
+    def _copy_entry(
         self,
-        source: Source,
+        source: SourceDirectory,
+        item: os.DirEntry[str],
+        target: LayerDirectory,
+        *,
+        may_link: bool,
+    ) -> None:
+        """Copy a non-directory entry. With `may_link`, try a hard link before any stat."""
+        if may_link and source.layers:
+            self._remove_existing(target, item.name)
+            if _hard_link(source, item.name, target.ensure_upper(), item.name):
+                return
+        self._copy_non_directory(
+            source, item.name, item.stat(follow_symlinks=False), target, item.name
+        )
+
+    def _copy_directory(
+        self,
+        source: SourceDirectory,
         name: str,
-        target: Place,
-        rules: Rules,
+        target: LayerDirectory,
+        path_filter: PathFilter,
         path: str,
         depth: int,
         *,
-        is_taken: bool,
+        is_included: bool,
     ) -> None:
-        existing = target.look(name)
+        existing = target.stat_entry(name)
         if existing is not None and not stat.S_ISDIR(existing.st_mode):
-            if not is_taken:
+            if not is_included:
                 return
-            raise Refused(f"cannot copy to non-directory: {target.path.rstrip('/')}/{name}")
-        inner = source.enter(name)
-        place = target.enter(name) if existing else target.future(name)
+            raise CopyConflict(f"cannot copy to non-directory: {target.path.rstrip('/')}/{name}")
+        child_source = source.enter(name)
+        child_target = target.enter(name) if existing else target.new_child(name)
         try:
-            if is_taken:
-                place.make()
-            self._fill(inner, place, rules, f"{path}{name}/", depth + 1)
-            if place.upper >= 0:
-                found = os.fstat(inner.view)
-                self._look.dress(inner.view, place.upper, found)
-                place.times = _times(found)
+            if is_included:
+                child_target.ensure_upper()
+            self._copy_entries(child_source, child_target, path_filter, f"{path}{name}/", depth + 1)
+            if child_target.upper >= 0:
+                status = os.fstat(child_source.view)
+                self._attributes.apply(child_source.view, child_target.upper, status)
+                child_target.times = _times(status)
         finally:
-            place.close()
-            inner.close()
+            child_target.close()
+            child_source.close()
 
-    def _leaf(
-        self, source: Source, name: str, found: os.stat_result, target: Place, new_name: str
+    def _copy_non_directory(
+        self,
+        source: SourceDirectory,
+        name: str,
+        status: os.stat_result,
+        target: LayerDirectory,
+        new_name: str,
     ) -> None:
-        """Copy something that is no directory; sockets are left out, as tar does."""
-        kind = stat.S_IFMT(found.st_mode)
+        """Copy a file, symlink or device. Sockets are skipped, as tar does."""
+        kind = stat.S_IFMT(status.st_mode)
         if kind == stat.S_IFSOCK:
             return
-        if kind == stat.S_IFCHR and found.st_rdev == 0:
-            raise Refused(f"{name}: a device 0:0 cannot be in a layer")
-        self._make_room(target, new_name)
-        directory = target.make()
-        if source.shared and self._look.is_kept(found) and _link(source, name, directory, new_name):
+        if kind == stat.S_IFCHR and status.st_rdev == 0:
+            raise CopyConflict(f"{name}: a device 0:0 cannot be in a layer")
+        self._remove_existing(target, new_name)
+        directory = target.ensure_upper()
+        if (
+            source.layers
+            and self._attributes.is_preserved(status)
+            and _hard_link(source, name, directory, new_name)
+        ):
             return
-        if found.st_nlink > 1 and self._link_again(found, target, new_name):
+        if status.st_nlink > 1 and self._link_to_earlier_copy(status, target, new_name):
             return
         if kind == stat.S_IFREG:
-            self._regular(source, name, directory, new_name)
+            self._copy_regular_file(source, name, directory, new_name)
         else:
-            self._special(source.view, name, found, directory, new_name)
+            self._copy_special_file(source.view, name, status, directory, new_name)
 
-    def _make_room(self, target: Place, name: str) -> None:
-        existing = target.look(name)
+    def _remove_existing(self, target: LayerDirectory, name: str) -> None:
+        existing = target.stat_entry(name)
         if existing is not None and stat.S_ISDIR(existing.st_mode):
             path = f"{target.path.rstrip('/')}/{name}"
-            raise Refused(f"cannot replace to directory {path} with file")
-        target.clear(name)
+            raise CopyConflict(f"cannot replace to directory {path} with file")
+        target.unlink(name)
 
-    def _link_again(self, found: os.stat_result, target: Place, name: str) -> bool:
-        """Link to the copy that a file with several names has got; False if this is the first."""
-        identity = found.st_dev, found.st_ino
+    def _link_to_earlier_copy(
+        self, status: os.stat_result, target: LayerDirectory, name: str
+    ) -> bool:
+        """Preserve a hard link to a file that is already copied; return False for the first."""
+        identity = status.st_dev, status.st_ino
         path = f"{target.path.rstrip('/')}/{name}"
         first = self._copied.setdefault(identity, path)
         if first == path:
             return False
         os.link(
-            f".{first}", name, src_dir_fd=self._top.upper, dst_dir_fd=target.upper,
+            f".{first}", name, src_dir_fd=self._root.upper, dst_dir_fd=target.upper,
             follow_symlinks=False,
         )  # fmt: skip
         return True
 
-    def _regular(self, source: Source, name: str, directory: int, new_name: str) -> None:
-        read = source.open(name)
-        try:
-            write = os.open(new_name, _CREATE, 0o600, dir_fd=directory)
-            try:
-                found = os.fstat(read)
-                copy_content(read, write, found)
-                self._look.dress(read, write, found)
-            finally:
-                os.close(write)
-        finally:
-            os.close(read)
-
-    def _special(
-        self, parent: int, name: str, found: os.stat_result, directory: int, new_name: str
+    def _copy_regular_file(
+        self, source: SourceDirectory, name: str, directory: int, new_name: str
     ) -> None:
-        if stat.S_ISLNK(found.st_mode):
+        source_fd = source.open(name)
+        try:
+            target_fd = os.open(new_name, _CREATE_FLAGS, 0o600, dir_fd=directory)
+            try:
+                status = os.fstat(source_fd)
+                copy_content(source_fd, target_fd, status)
+                self._attributes.apply(source_fd, target_fd, status)
+            finally:
+                os.close(target_fd)
+        finally:
+            os.close(source_fd)
+
+    def _copy_special_file(
+        self, parent: int, name: str, status: os.stat_result, directory: int, new_name: str
+    ) -> None:
+        if stat.S_ISLNK(status.st_mode):
             os.symlink(os.readlink(name, dir_fd=parent), new_name, dir_fd=directory)
         else:
-            kind = stat.S_IFMT(found.st_mode)
-            os.mknod(new_name, kind | 0o600, found.st_rdev, dir_fd=directory)
-            os.chmod(new_name, self._look.mode(found), dir_fd=directory)
-        os.chown(new_name, *self._look.owner(found), dir_fd=directory, follow_symlinks=False)
-        os.utime(new_name, ns=_times(found), dir_fd=directory, follow_symlinks=False)
+            kind = stat.S_IFMT(status.st_mode)
+            os.mknod(new_name, kind | 0o600, status.st_rdev, dir_fd=directory)
+            os.chmod(new_name, self._attributes.mode(status), dir_fd=directory)
+        os.chown(new_name, *self._attributes.owner(status), dir_fd=directory, follow_symlinks=False)
+        os.utime(new_name, ns=_times(status), dir_fd=directory, follow_symlinks=False)
 
 
-def _opened(source: Source, open_: Callable[[int], int]) -> tuple[int, list[int]]:
+def _open_in_layers(source: SourceDirectory, open_: Callable[[int], int]) -> tuple[int, list[int]]:
     """Open a directory in the view, and in the layers that have it."""
     view = open_(source.view)
-    shared = []
-    for layer in source.shared:
+    layers = []
+    for layer in source.layers:
         try:
-            shared.append(open_(layer))
+            layers.append(open_(layer))
         except OSError as error:
-            if error.errno not in _ABSENT:
+            if error.errno not in _NOT_FOUND_ERRNOS:
                 os.close(view)
                 raise
-    return view, shared
+    return view, layers
 
 
-def _link(source: Source, name: str, directory: int, new_name: str) -> bool:
-    """Let a new layer share a file; False if it cannot."""
-    for layer in source.shared:
+def _hard_link(source: SourceDirectory, name: str, directory: int, new_name: str) -> bool:
+    """Hard-link a file into the new layer; return False if that is not possible."""
+    for layer in source.layers:
         try:
             os.link(name, new_name, src_dir_fd=layer, dst_dir_fd=directory, follow_symlinks=False)
         except FileNotFoundError:
             continue
         except OSError as error:
-            if error.errno in _UNSHARED:
+            if error.errno in _CANNOT_LINK_ERRNOS:
                 return False
             raise
         return True
     return False
 
 
-def _times(found: os.stat_result) -> tuple[int, int]:
-    return found.st_atime_ns, found.st_mtime_ns
+def _times(status: os.stat_result) -> tuple[int, int]:
+    return status.st_atime_ns, status.st_mtime_ns

@@ -1,37 +1,39 @@
-"""Errors of jobs as a process tells them, and as the builder raises them."""
+"""Encode the errors of jobs in the worker process, and decode them in the daemon."""
 
 from __future__ import annotations
 
 import errno
 
 from api.errors import Internal, InvalidArgument, SkepError
-from engine.builder.fileops.layer_directory import Refused
+from engine.builder.fileops.layer_directory import CopyConflict
 from engine.builder.fileops.select_sources import MissingPath
 
-_SPACE = frozenset({errno.ENOSPC, errno.EDQUOT})
-_INVALID = frozenset({errno.ENAMETOOLONG, errno.ELOOP, errno.ENOTDIR, errno.EISDIR, errno.EINVAL})
+_NO_SPACE_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT})
+_INVALID_PATH_ERRNOS = frozenset(
+    {errno.ENAMETOOLONG, errno.ELOOP, errno.ENOTDIR, errno.EISDIR, errno.EINVAL}
+)
 
 
-def words(error: Exception) -> str:
-    """Return an error as `KIND TEXT`."""
+def encode_error(error: Exception) -> str:
+    """Encode an error as `KIND TEXT`."""
     match error:
         case MissingPath():
             return f"missing {error.path}"
-        case Refused() | InvalidArgument():
+        case CopyConflict() | InvalidArgument():
             return f"invalid {error}"
-        case OSError() if error.errno in _SPACE:
+        case OSError() if error.errno in _NO_SPACE_ERRNOS:
             return f"space {error.filename or ''}"
-        case OSError() if error.errno in _INVALID:
-            return f"invalid {_shown(error)}"
+        case OSError() if error.errno in _INVALID_PATH_ERRNOS:
+            return f"invalid {_format_os_error(error)}"
         case OSError():
-            return f"io {_shown(error)}"
+            return f"io {_format_os_error(error)}"
         case _:
             return f"io {type(error).__name__}: {error}"
 
 
-def translated(text: str) -> SkepError:
-    """Return the error that a process told."""
-    from engine.builder.dockerfile.errors import NoSuchSource  # noqa: PLC0415 costs a process 20 ms
+def decode_error(text: str) -> SkepError:
+    """Convert an encoded error to the exception that the builder raises."""
+    from engine.builder.dockerfile.errors import NoSuchSource  # noqa: PLC0415 20 ms for a worker
     from engine.core.errors import NoSpaceLeft  # noqa: PLC0415 as above
 
     kind, _, rest = text.partition(" ")
@@ -46,7 +48,7 @@ def translated(text: str) -> SkepError:
             return Internal(f"cannot read or write files of the build: {rest or 'no reason given'}")
 
 
-def _shown(error: OSError) -> str:
+def _format_os_error(error: OSError) -> str:
     name = error.filename
     if isinstance(name, bytes):
         name = name.decode(errors="replace")

@@ -1,4 +1,4 @@
-"""Files of a build: compare the content that a step reads, and copy it into new layers."""
+"""The inputs and outputs of file operations: trees to read, and layers to write."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ class FileTree:
 class NewLayer:
     """A layer that is written without a mount, in the form of an overlay's `upper` directory.
 
-    `upper` is initially empty; its parent directory holds the workers' temporary files. `below`
-    shows the tree under the layer, None if that is empty.
+    `upper` is initially empty; its parent directory holds the workers' temporary files. `lower`
+    is the merged view of the lower layers, None if there are none.
     """
 
     upper: Path
-    below: Path | None = None
+    lower: Path | None = None

@@ -1,4 +1,4 @@
-"""Files of builds on the local disk: small jobs in threads, large ones in processes."""
+"""The file operations of builds. Small jobs run in threads, large jobs in a worker process."""
 
 from __future__ import annotations
 
@@ -20,13 +20,17 @@ from engine.adapters.worker_launcher import (
 from engine.builder.dockerfile.wildcards import escape_wildcards
 from engine.builder.fileops import jobs, read_files
 from engine.builder.fileops.content_hash import HashBudgetExceeded
-from engine.builder.fileops.core.chown import NamesWithLink, resolve_owner
-from engine.builder.fileops.errors import translated, words
+from engine.builder.fileops.core.chown import NamedOwnerWithLink, resolve_owner
+from engine.builder.fileops.errors import decode_error, encode_error
 from engine.builder.fileops.file_tree import FileTree, NewLayer
-from engine.builder.fileops.hash_cache import forget_gone, forget_half_written, memory_of
-from engine.builder.fileops.layer_directory import Refused
+from engine.builder.fileops.hash_cache import (
+    cache_file_of,
+    remove_stale_files,
+    remove_temporary_files,
+)
+from engine.builder.fileops.layer_directory import CopyConflict
 from engine.builder.fileops.process import run_job
-from engine.builder.fileops.select_sources import MissingPath, read_small
+from engine.builder.fileops.select_sources import MissingPath, read_small_file
 from engine.builder.plan.steps import (
     CopyFiles,
     CopyPart,
@@ -40,20 +44,23 @@ from engine.core.runtime.id_maps import IdMaps, NotMapped
 
 Result = TypeVar("Result")
 
-_LANES = 4
-_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
-_ACCOUNTS_BYTES = 16 << 20
+_MAX_THREADS = 4
+_DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+_MAX_PASSWD_BYTES = 16 << 20
 
 
 class FileOps:
-    """Fulfils `FileOps`. What is known of folders is kept below `memory`."""
+    """Reads trees and writes layers; no path or symlink can escape them.
 
-    def __init__(self, memory: Path) -> None:
-        memory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        forget_half_written(memory)
-        forget_gone(memory)
-        self._memory = memory
-        self._lane = ThreadPoolExecutor(_LANES, "build-files")
+    Content hashes are cached in `cache_dir`.
+    """
+
+    def __init__(self, cache_dir: Path) -> None:
+        cache_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+        remove_temporary_files(cache_dir)
+        remove_stale_files(cache_dir)
+        self._cache_dir = cache_dir
+        self._executor = ThreadPoolExecutor(_MAX_THREADS, "build-files")
 
     async def digest(
         self,
@@ -64,19 +71,24 @@ class FileOps:
         keeps_parents: bool = False,
         with_owners: bool = False,
     ) -> str:
-        """Return a digest of what a part selects."""
-        is_kept = tree.layers == (tree.root,) and not with_owners
-        known = str(memory_of(self._memory, tree.root)) if is_kept else ""
-        choice = _paths(tree, part), list(exclude), keeps_parents, with_owners
+        """Return the content hash of the files that a part selects.
+
+        It covers names, file types, permissions, links and contents. Times do not count; owners
+        count only with `with_owners` (files of another stage).
+        Errors:  NoSuchSource, for a path without wildcards.
+        """
+        is_cacheable = tree.layers == (tree.root,) and not with_owners
+        cache_file = str(cache_file_of(self._cache_dir, tree.root)) if is_cacheable else ""
+        selection = _source_patterns(tree, part), list(exclude), keeps_parents, with_owners
 
         def run(processes: ProcessRunner) -> str:
-            if known and not os.path.exists(known):
-                forget_gone(self._memory)
-            with _opened(tree.root) as root:
+            if cache_file and not os.path.exists(cache_file):
+                remove_stale_files(self._cache_dir)
+            with _open_directory(tree.root) as root:
                 try:
-                    return jobs.digest(root, known, *choice, budget=jobs.FEW_ENTRIES)
+                    return jobs.digest(root, cache_file, *selection, budget=jobs.MAX_THREAD_ENTRIES)
                 except HashBudgetExceeded:
-                    return run_job(processes, "digest", (root, known, *choice), [root])
+                    return run_job(processes, "digest", (root, cache_file, *selection), [root])
 
         return await self._run(run)
 
@@ -87,38 +99,50 @@ class FileOps:
         layer: NewLayer,
         ids: IdMaps | None = None,
     ) -> None:
-        """Copy the parts into a layer."""
+        """Copy the parts into a layer, each from the tree at the same position in `trees`.
+
+        `ids` are the maps of the daemon's user namespace, whose ids the trees and the layer have on
+        disk.
+        Errors:  NoSuchSource, InvalidArgument (a file where a directory is needed, no such user),
+                 NoSpaceLeft. The layer is unusable afterwards.
+        """
         await self._run(partial(_copy, trees, action, layer, ids))
 
     async def checksums(self, tree: FileTree) -> dict[str, str]:
-        """Return the checksum of each regular file."""
-        return await self._run(lambda _: _read(tree, read_files.checksums))
+        """Return the `sha256:` digest of each regular file, by path."""
+        return await self._run(lambda _: _with_open_root(tree, read_files.compute_checksums))
 
-    async def read_directory(self, tree: FileTree, folder: str) -> dict[str, bytes]:
-        """Return the files in a folder."""
+    async def read_directory(self, tree: FileTree, path: str) -> dict[str, bytes]:
+        """Return the files of a directory by name, {} if it does not exist.
+
+        Errors:  InvalidArgument (too large).
+        """
         return await self._run(
-            lambda _: _read(tree, lambda top: read_files.read_directory(top, folder))
+            lambda _: _with_open_root(tree, lambda root: read_files.read_directory(root, path))
         )
 
     async def make_directory(
         self, action: MakeDirectory, layer: NewLayer, ids: IdMaps | None = None
     ) -> None:
-        """Make a directory and those above it, if it is not there."""
+        """Create a directory and its missing parents, with mode 0755.
+
+        Errors:  InvalidArgument (the path is not a directory, no such user), NoSpaceLeft.
+        """
 
         def run(_: ProcessRunner) -> None:
             with ExitStack() as stack:
-                upper, below = _open_layer(stack, layer)
-                owner = _owner(action.user, below, ids) if action.user else None
-                jobs.make_directory((upper, below, ""), action.path, owner, ids)
+                upper, lower = _open_layer(stack, layer)
+                owner = _resolve_host_owner(action.user, lower, ids) if action.user else None
+                jobs.make_directory((upper, lower, ""), action.path, owner, ids)
 
         await self._run(run)
 
     def close(self) -> None:
         """Stop the threads."""
-        self._lane.shutdown(wait=False, cancel_futures=True)
+        self._executor.shutdown(wait=False, cancel_futures=True)
 
     async def _run(self, work: Callable[[ProcessRunner], Result]) -> Result:
-        return await run_with_processes(self._lane, partial(_translate, work))
+        return await run_with_processes(self._executor, partial(_translate_errors, work))
 
 
 def _copy(
@@ -131,66 +155,66 @@ def _copy(
     if action.is_link:
         layer = NewLayer(layer.upper)
     with ExitStack() as stack:
-        upper, below = _open_layer(stack, layer)
+        upper, lower = _open_layer(stack, layer)
         if action.is_link and not action.owner.replace(":", "").isdecimal() and action.owner:
-            raise NamesWithLink(action.owner)
-        owner = _owner(action.owner, below, ids) if action.owner else None
+            raise NamedOwnerWithLink(action.owner)
+        owner = _resolve_host_owner(action.owner, lower, ids) if action.owner else None
         parts = [
             (
-                stack.enter_context(_opened(tree.root)),
-                [stack.enter_context(_opened(each)) for each in tree.layers],
-                _paths(tree, part),
+                stack.enter_context(_open_directory(tree.root)),
+                [stack.enter_context(_open_directory(path)) for path in tree.layers],
+                _source_patterns(tree, part),
                 _may_unpack(part.source, action.unpack),
             )
             for tree, part in zip(trees, action.parts, strict=True)
         ]
-        rules = list(action.exclude), action.keeps_parents
-        rest = (
-            parts, action.destination, owner, action.mode, *rules, ids.text() if ids else "",
+        selection = list(action.exclude), action.keeps_parents
+        job_arguments = (
+            parts, action.destination, owner, action.mode, *selection, ids.text() if ids else "",
         )  # fmt: skip
-        keeps_looks = not (action.owner or action.mode or ids)
-        if not jobs.is_large(parts, *rules, keeps_looks=keeps_looks):
-            jobs.copy((upper, below, ""), *rest)
+        preserves_attributes = not (action.owner or action.mode or ids)
+        if not jobs.is_large(parts, *selection, preserves_attributes=preserves_attributes):
+            jobs.copy((upper, lower, ""), *job_arguments)
             return
         scratch = Path(tempfile.mkdtemp(prefix="unpack-", dir=layer.upper.parent))
         stack.callback(delete_tree, scratch)
-        held = [upper, *([below] if below >= 0 else []), *_descriptors(parts)]
-        run_job(processes, "copy", ((upper, below, str(scratch)), *rest), held)
+        descriptors = [upper, *([lower] if lower >= 0 else []), *_descriptors(parts)]
+        run_job(processes, "copy", ((upper, lower, str(scratch)), *job_arguments), descriptors)
 
 
-def _read(tree: FileTree, read: Callable[[int], Result]) -> Result:
-    with _opened(tree.root) as top:
-        return read(top)
+def _with_open_root(tree: FileTree, read: Callable[[int], Result]) -> Result:
+    with _open_directory(tree.root) as root:
+        return read(root)
 
 
 def _descriptors(parts: Sequence[jobs.Part]) -> Iterator[int]:
-    for root, shared, _, _ in parts:
+    for root, layers, _, _ in parts:
         yield root
-        yield from shared
+        yield from layers
 
 
-def _paths(tree: FileTree, part: CopyPart) -> list[str]:
-    """Return what is read of a source; the names of its own files are no patterns."""
+def _source_patterns(tree: FileTree, part: CopyPart) -> list[str]:
+    """Return the patterns to read; names of here-documents and downloads are literal."""
     match part.source:
         case InlineFiles():
-            return [escape_wildcards(each) for each in part.paths]
+            return [escape_wildcards(name) for name in part.paths]
         case RemoteFile() if part.paths == ("/",):
-            return [escape_wildcards(each) for each in os.listdir(tree.root)]
+            return [escape_wildcards(name) for name in os.listdir(tree.root)]
         case _:
             return list(part.paths)
 
 
-def _may_unpack(source: Source, wish: bool | None) -> bool:
-    """Tell whether archives of a source are unpacked; downloaded ones only where asked for."""
+def _may_unpack(source: Source, unpack: bool | None) -> bool:
+    """Return whether a source's archives are unpacked; downloads only on request."""
     if isinstance(source, GitFiles):
         return False
-    return not isinstance(source, RemoteFile) if wish is None else wish
+    return not isinstance(source, RemoteFile) if unpack is None else unpack
 
 
-def _owner(spec: str, below: int, ids: IdMaps | None) -> tuple[int, int]:
-    """Return the host's numbers of an owner that is looked up in a tree."""
+def _resolve_host_owner(spec: str, lower: int, ids: IdMaps | None) -> tuple[int, int]:
+    """Look up an owner in the lower layers, and return its host ids."""
     passwd, group = (
-        (read_small(below, f"/etc/{name}", _ACCOUNTS_BYTES) if below >= 0 else None) or b""
+        (read_small_file(lower, f"/etc/{name}", _MAX_PASSWD_BYTES) if lower >= 0 else None) or b""
         for name in ("passwd", "group")
     )
     owner = resolve_owner(spec, passwd, group)
@@ -201,21 +225,21 @@ def _owner(spec: str, below: int, ids: IdMaps | None) -> tuple[int, int]:
 
 
 def _open_layer(stack: ExitStack, layer: NewLayer) -> tuple[int, int]:
-    upper = stack.enter_context(_opened(layer.upper))
-    return upper, stack.enter_context(_opened(layer.below)) if layer.below else -1
+    upper = stack.enter_context(_open_directory(layer.upper))
+    return upper, stack.enter_context(_open_directory(layer.lower)) if layer.lower else -1
 
 
 @contextmanager
-def _opened(path: Path) -> Iterator[int]:
-    directory = os.open(path, _DIRECTORY)
+def _open_directory(path: Path) -> Iterator[int]:
+    directory = os.open(path, _DIRECTORY_FLAGS)
     try:
         yield directory
     finally:
         os.close(directory)
 
 
-def _translate(work: Callable[[ProcessRunner], Result], processes: ProcessRunner) -> Result:
+def _translate_errors(work: Callable[[ProcessRunner], Result], processes: ProcessRunner) -> Result:
     try:
         return work(processes)
-    except (MissingPath, Refused, OSError) as error:
-        raise translated(words(error)) from error
+    except (MissingPath, CopyConflict, OSError) as error:
+        raise decode_error(encode_error(error)) from error

@@ -1,7 +1,7 @@
-"""What is known of a folder's files, kept on disk so that an unchanged directory is not read again.
+"""On-disk cache of content hashes, so that unchanged directories are not read again.
 
-One file for each folder: the folder's path and a line break, a checksum, then a marshalled mapping
-of paths to `Directory`. It is only a memory: a damaged one, or another version's, is forgotten.
+Each tree has one file: the tree's path and a newline, a CRC-32, then a marshalled mapping of paths
+to `DirectoryRecord`. A corrupt file, or a file of another version, is ignored.
 """
 
 from __future__ import annotations
@@ -14,125 +14,132 @@ import zlib
 
 from process.atomic_files import replace_file_unsynced
 
-TYPE_CHECKING = False  # the modules typing and pathlib cost a process milliseconds
+TYPE_CHECKING = False  # importing typing and pathlib would slow down the worker process
 if TYPE_CHECKING:
     from pathlib import Path
 
 VERSION = 1
-# Two changes within one tick of the kernel's clock leave the same time of change.
+# Two changes within one tick of the kernel's clock have the same ctime.
 _TICK_NS = 20_000_000
 
 _Packed = tuple[int, int, bytes, bytes, tuple[str, ...], bytes]
 
 
-class Directory:
-    """A directory as it was read; its time of change and inode tell whether that still holds.
+class DirectoryRecord:
+    """The hashes of one directory, valid while its ctime and inode are unchanged.
 
-    `own` is a digest of its attributes, `files` that of all entries but directories, `below` the
-    directories' names, `entries` the others, marshalled.
+    `attributes_hash` covers its extended attributes, and `files_hash` all entries except
+    subdirectories. `subdirs` are their names; `entries` are the other entries, marshalled.
     """
 
-    __slots__ = ("below", "changed_ns", "entries", "files", "inode", "own")
+    __slots__ = ("attributes_hash", "ctime_ns", "entries", "files_hash", "inode", "subdirs")
 
     def __init__(
         self,
-        changed_ns: int,
+        ctime_ns: int,
         inode: int,
-        own: bytes,
-        files: bytes,
-        below: tuple[str, ...],
+        attributes_hash: bytes,
+        files_hash: bytes,
+        subdirs: tuple[str, ...],
         entries: bytes,
     ) -> None:
-        self.changed_ns = changed_ns
+        self.ctime_ns = ctime_ns
         self.inode = inode
-        self.own = own
-        self.files = files
-        self.below = below
+        self.attributes_hash = attributes_hash
+        self.files_hash = files_hash
+        self.subdirs = subdirs
         self.entries = entries
 
-    def packed(self) -> _Packed:
-        """Return the values in order."""
-        return self.changed_ns, self.inode, self.own, self.files, self.below, self.entries
+    def to_tuple(self) -> _Packed:
+        """Return the fields in their stored order."""
+        return (
+            self.ctime_ns,
+            self.inode,
+            self.attributes_hash,
+            self.files_hash,
+            self.subdirs,
+            self.entries,
+        )
 
 
-def memory_of(memory: Path, folder: Path) -> Path:
-    """Return the file that has what is known of a folder."""
-    return memory / hashlib.sha256(os.fsencode(folder)).hexdigest()[:32]
+def cache_file_of(cache_dir: Path, root: Path) -> Path:
+    """Return the cache file of a tree."""
+    return cache_dir / hashlib.sha256(os.fsencode(root)).hexdigest()[:32]
 
 
-def forget_half_written(memory: Path) -> None:
-    """Delete the temporary files of killed builds; only while no build runs."""
-    for file in memory.glob("*.*"):
+def remove_temporary_files(cache_dir: Path) -> None:
+    """Delete the temporary files of killed builds. No build may be running."""
+    for file in cache_dir.glob("*.*"):
         file.unlink()
 
 
-def forget_gone(memory: Path) -> None:
-    """Delete the files of removed folders. Other builds may write and delete meanwhile."""
-    for file in memory.iterdir():
+def remove_stale_files(cache_dir: Path) -> None:
+    """Delete the cache files of removed trees. Other builds may write and delete concurrently."""
+    for file in cache_dir.iterdir():
         try:
-            with file.open("rb") as opened:
-                folder = os.fsdecode(opened.readline().rstrip(b"\n"))
+            with file.open("rb") as stream:
+                root = os.fsdecode(stream.readline().rstrip(b"\n"))
         except FileNotFoundError:
             continue
-        if not file.suffix and not os.path.isdir(folder):
+        if not file.suffix and not os.path.isdir(root):
             file.unlink(missing_ok=True)
 
 
-class KnownFiles:
-    """The directories of one folder by their paths, as `digest.py` learns them.
+class HashCache:
+    """The directory records of one tree, by path.
 
-    Nobody changes the folder between the first `get` and the end of `save`.
+    The tree must not change between the first `get` and the end of `save`.
     """
 
-    def __init__(self, folder: str, file: str) -> None:
-        self._folder = os.fsencode(folder)
+    def __init__(self, root: str, file: str) -> None:
+        self._root = os.fsencode(root)
         self._file = file
         self._directories = _load(file)
-        self._learnt: list[str] = []
+        self._dirty: list[str] = []
 
-    def get(self, path: str) -> Directory | None:
-        """Return what is known of a directory."""
-        found = self._directories.get(path)
-        return None if found is None else Directory(*found)
+    def get(self, path: str) -> DirectoryRecord | None:
+        """Return the record of a directory."""
+        record = self._directories.get(path)
+        return None if record is None else DirectoryRecord(*record)
 
-    def learn(self, path: str, directory: Directory) -> None:
-        """Keep a directory that was read just now, and forget what it no longer has."""
-        before = self._directories.get(path)
-        if before is not None:
-            for name in set(before[4]).difference(directory.below):
-                self._forget(f"{path}/{name}")
-        self._directories[path] = directory.packed()
-        self._learnt.append(path)
+    def put(self, path: str, directory: DirectoryRecord) -> None:
+        """Store a new record, and drop the records of removed subdirectories."""
+        previous = self._directories.get(path)
+        if previous is not None:
+            for name in set(previous[4]).difference(directory.subdirs):
+                self._remove_subtree(f"{path}/{name}")
+        self._directories[path] = directory.to_tuple()
+        self._dirty.append(path)
 
     def save(self) -> None:
-        """Write what was learnt, if anything was. Errors: OSError."""
-        if not self._learnt:
+        """Write the cache file if any record has changed. Errors: OSError."""
+        if not self._dirty:
             return
         limit_ns = time.time_ns() - _TICK_NS
-        for path in self._learnt:
-            found = self._directories.get(path)
-            if found is not None and found[0] > limit_ns:
-                self._directories[path] = (0, *found[1:])  # to be read again next time
-        self._learnt = []
+        for path in self._dirty:
+            record = self._directories.get(path)
+            if record is not None and record[0] > limit_ns:
+                self._directories[path] = (0, *record[1:])  # too recent to trust: rehash
+        self._dirty = []
         content = marshal.dumps((VERSION, self._directories))
-        header = self._folder + b"\n" + zlib.crc32(content).to_bytes(4, "big")
+        header = self._root + b"\n" + zlib.crc32(content).to_bytes(4, "big")
         temporary = f"{self._file}.{os.getpid()}-{id(self)}"
         replace_file_unsynced(self._file, header + content, temporary=temporary)
 
-    def _forget(self, path: str) -> None:
+    def _remove_subtree(self, path: str) -> None:
         pending = [path]
         while pending:
-            gone = pending.pop()
-            known = self._directories.pop(gone, None)
-            if known is not None:
-                pending += [f"{gone}/{name}" for name in known[4]]
+            removed = pending.pop()
+            record = self._directories.pop(removed, None)
+            if record is not None:
+                pending += [f"{removed}/{name}" for name in record[4]]
 
 
 def _load(file: str) -> dict[str, _Packed]:
     try:
-        with open(file, "rb") as opened:
-            opened.readline()
-            checksum, content = opened.read(4), opened.read()
+        with open(file, "rb") as stream:
+            stream.readline()
+            checksum, content = stream.read(4), stream.read()
     except FileNotFoundError:
         return {}
     if zlib.crc32(content).to_bytes(4, "big") != checksum:

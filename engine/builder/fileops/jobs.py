@@ -1,6 +1,7 @@
-"""What is done with the files of a build, in plain words: by a thread, or by a process.
+"""The file jobs of a build, which run in a thread or in the worker process.
 
-The arguments can be marshalled; descriptors are those of open directories.
+All arguments can be marshalled; descriptors refer to open directories. A daemon of the previous
+release may call `digest` and `copy` by name, so their names and parameter order must not change.
 """
 
 from __future__ import annotations
@@ -8,50 +9,52 @@ from __future__ import annotations
 import os
 import stat
 
-from engine.builder.fileops.archives import Unpacker, looks_packed, open_archive
-from engine.builder.fileops.content_hash import Digester
-from engine.builder.fileops.copy import Copier, Look, Source
-from engine.builder.fileops.core.chmod import ModeChange
-from engine.builder.fileops.hash_cache import KnownFiles
-from engine.builder.fileops.layer_directory import Place
-from engine.builder.fileops.select_sources import DIRECTORY, find, open_pick
+from engine.builder.fileops.archives import ArchiveUnpacker, has_archive_header, open_archive
+from engine.builder.fileops.content_hash import ContentHasher
+from engine.builder.fileops.copy import Copier, CopyAttributes, SourceDirectory
+from engine.builder.fileops.core.chmod import ChmodSpec
+from engine.builder.fileops.hash_cache import HashCache
+from engine.builder.fileops.layer_directory import LayerDirectory
+from engine.builder.fileops.select_sources import DIRECTORY_FLAGS, open_source, select_sources
 from engine.core.runtime.id_maps import IdMaps
 
-TYPE_CHECKING = False  # the module typing costs a process milliseconds
+TYPE_CHECKING = False  # importing typing would slow down the worker process
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    # An open tree, the layers that its files may be shared with, paths, whether to unpack archives.
+    # An open tree, the layers to hard-link its files from, paths, and whether to unpack archives.
     Part = tuple[int, Sequence[int], Sequence[str], bool]
-    # `upper`, what is `below` or -1, an empty directory on the same file system.
+    # The upper directory, the lower directory or -1, a scratch directory on the same file system.
     Layer = tuple[int, int, str]
 
-# What a thread has done before a process has started.
-FEW_ENTRIES = 2000
-_FEW_BYTES = 32 << 20
+# A thread finishes this much work in the time that a worker process needs to start.
+MAX_THREAD_ENTRIES = 2000
+_MAX_THREAD_BYTES = 32 << 20
 
 
 def digest(
     root: int,
-    known_file: str,
+    cache_file: str,
     paths: Sequence[str],
     exclude: Sequence[str],
     keeps_parents: bool,
     with_owners: bool,
     budget: int = -1,
 ) -> str:
-    """Return the digest of what paths select; `known_file` "" for a tree that may change.
+    """Return the content hash of the selected paths; `cache_file` is "" for a mutable tree.
 
-    Errors:  MissingPath, TooMuch (more than `budget` to read), InvalidArgument, OSError.
+    Errors:  MissingPath, HashBudgetExceeded, InvalidArgument, OSError.
     """
-    picks = find(root, paths, exclude, keeps_parents=keeps_parents)
-    known = None
-    if known_file:
-        known = KnownFiles(os.readlink(f"/proc/self/fd/{root}"), known_file)
-    found = Digester(root, known, with_owners=with_owners, budget=budget).digest(picks)
-    if known is not None:
-        known.save()
-    return found
+    matches = select_sources(root, paths, exclude, keeps_parents=keeps_parents)
+    cache = None
+    if cache_file:
+        cache = HashCache(os.readlink(f"/proc/self/fd/{root}"), cache_file)
+    content_hash = ContentHasher(root, cache, with_owners=with_owners, budget=budget).digest(
+        matches
+    )
+    if cache is not None:
+        cache.save()
+    return content_hash
 
 
 def copy(
@@ -64,107 +67,111 @@ def copy(
     keeps_parents: bool,
     ids: str,
 ) -> None:
-    """Copy parts into a layer; `ids` is the text of the maps of the daemon's user namespace.
+    """Copy parts into a layer.
 
-    `owner` has the host's numbers.
-    Errors:  MissingPath, Refused, InvalidArgument, OSError.
+    `ids` is the text form of the daemon's user namespace maps. `owner` has host ids.
+    Errors:  MissingPath, CopyConflict, InvalidArgument, OSError.
     """
     maps = IdMaps.from_text(ids)
-    inside = maps.to_container(*owner) if maps and owner else owner
-    top = Place.top(layer[0], layer[1])
+    container_owner = maps.to_container(*owner) if maps and owner else owner
+    target = LayerDirectory.open_root(layer[0], layer[1])
     try:
-        copier = Copier(top, Look(owner, ModeChange(mode) if mode else None, maps))
-        for root, shared, paths, unpacks in parts:
-            source = Source(root, shared)
-            for pick in find(root, paths, exclude, keeps_parents=keeps_parents):
-                archive = open_archive(root, pick.path) if unpacks else None
+        copier = Copier(target, CopyAttributes(owner, ChmodSpec(mode) if mode else None, maps))
+        for root, layers, paths, unpacks in parts:
+            source = SourceDirectory(root, layers)
+            for match in select_sources(root, paths, exclude, keeps_parents=keeps_parents):
+                archive = open_archive(root, match.path) if unpacks else None
                 if archive is None:
-                    copier.copy(source, pick, destination)
+                    copier.copy(source, match, destination)
                     continue
                 try:
-                    directory = copier.make(destination, os.fstat(archive))
-                    Unpacker(*layer).unpack(archive, directory, inside, maps)
+                    directory = copier.make_directory(destination, os.fstat(archive))
+                    ArchiveUnpacker(*layer).unpack(archive, directory, container_owner, maps)
                 finally:
                     os.close(archive)
     finally:
-        top.close()
+        target.close()
 
 
 def make_directory(
     layer: Layer, path: str, owner: tuple[int, int] | None, ids: IdMaps | None
 ) -> None:
-    """Make a directory and those above it, as far as they are missing. Errors: Refused, OSError."""
-    top = Place.top(layer[0], layer[1])
+    """Create a directory and its missing parents. Errors: CopyConflict, OSError."""
+    target = LayerDirectory.open_root(layer[0], layer[1])
     try:
-        Copier(top, Look(owner, None, ids)).make(path, None)
+        Copier(target, CopyAttributes(owner, None, ids)).make_directory(path, None)
     finally:
-        top.close()
+        target.close()
 
 
 def is_large(
-    parts: Sequence[Part], exclude: Sequence[str], keeps_parents: bool, *, keeps_looks: bool
+    parts: Sequence[Part],
+    exclude: Sequence[str],
+    keeps_parents: bool,
+    *,
+    preserves_attributes: bool,
 ) -> bool:
-    """Tell whether a copy is work for a process: many files, large ones, or an archive.
+    """Return whether a copy needs the worker process: many files, large files, or an archive.
 
-    Files that keep their owners and modes may be shared; how large these are does not matter.
+    Files that keep their owner and mode are hard-linked, so their size does not count.
     """
-    count = _Count()
-    for root, shared, paths, unpacks in parts:
-        count.has_sizes = not (shared and keeps_looks)
-        for pick in find(root, paths, exclude, keeps_parents=keeps_parents):
-            opened = open_pick(root, pick.path, os.O_PATH)
+    counter = _SizeCounter()
+    for root, layers, paths, unpacks in parts:
+        counter.counts_bytes = not (layers and preserves_attributes)
+        for match in select_sources(root, paths, exclude, keeps_parents=keeps_parents):
+            fd = open_source(root, match.path, os.O_PATH)
             try:
-                found = os.fstat(opened)
-                name = f"/proc/self/fd/{opened}"
-                if stat.S_ISDIR(found.st_mode):
-                    count.directory(os.open(name, os.O_RDONLY | os.O_CLOEXEC))
-                elif stat.S_ISREG(found.st_mode):
-                    count.file(found.st_size)
-                    if unpacks and _looks_packed(name):
+                status = os.fstat(fd)
+                name = f"/proc/self/fd/{fd}"
+                if stat.S_ISDIR(status.st_mode):
+                    counter.add_directory(os.open(name, os.O_RDONLY | os.O_CLOEXEC))
+                elif stat.S_ISREG(status.st_mode):
+                    counter.add_file(status.st_size)
+                    if unpacks and _is_archive_path(name):
                         return True
             finally:
-                os.close(opened)
-            if count.is_large:
+                os.close(fd)
+            if counter.is_large:
                 return True
     return False
 
 
-class _Count:
-    """Counts files until there are many; their sizes count if `has_sizes`."""
+class _SizeCounter:
+    """Counts entries until a limit is exceeded; sizes count only if `counts_bytes`."""
 
     def __init__(self) -> None:
         self._entries = 0
         self._bytes = 0
-        self.has_sizes = True
+        self.counts_bytes = True
 
     @property
     def is_large(self) -> bool:
-        return self._entries > FEW_ENTRIES or self._bytes > _FEW_BYTES
+        return self._entries > MAX_THREAD_ENTRIES or self._bytes > _MAX_THREAD_BYTES
 
-    def file(self, size: int) -> None:
+    def add_file(self, size: int) -> None:
         """Count a file."""
         self._entries += 1
-        self._bytes += size if self.has_sizes else 0
+        self._bytes += size if self.counts_bytes else 0
 
-    def directory(self, opened: int) -> None:
-        """Count what is in an open directory, and close it."""
+    def add_directory(self, fd: int) -> None:
+        """Count the contents of an open directory, and close it."""
         try:
-            with os.scandir(opened) as items:
+            with os.scandir(fd) as items:
                 for item in items:
                     if self.is_large:
                         return
                     if item.is_dir(follow_symlinks=False):
-                        self.file(0)
-                        self.directory(os.open(item.name, DIRECTORY, dir_fd=opened))
+                        self.add_file(0)
+                        self.add_directory(os.open(item.name, DIRECTORY_FLAGS, dir_fd=fd))
                     else:
-                        self.file(item.stat(follow_symlinks=False).st_size)
+                        self.add_file(item.stat(follow_symlinks=False).st_size)
         finally:
-            os.close(opened)
+            os.close(fd)
 
 
-def _looks_packed(name: str) -> bool:
-    opened = os.open(name, os.O_RDONLY | os.O_CLOEXEC)
+def _is_archive_path(name: str) -> bool:
+    fd = os.open(name, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        return looks_packed(opened)
+        return has_archive_header(fd)
     finally:
-        os.close(opened)
+        os.close(fd)

@@ -1,8 +1,8 @@
-"""A directory of the tree that a new layer makes together with what is below it.
+"""Write directories of a new layer on top of its lower layers, without a mount.
 
-The layer is written as overlayfs would write it: a directory that is only below is made in the
-layer with the attributes it has there, before something is put into it. Nobody else works in the
-layer meanwhile. Helper processes load this file.
+The layer is written as overlayfs would write it: a directory that exists only in the lower layers
+is copied up with its attributes before an entry is added. Nothing else may write to the layer
+meanwhile. The worker process imports this module.
 """
 
 from __future__ import annotations
@@ -11,108 +11,111 @@ import errno
 import os
 import stat
 
-from engine.builder.fileops.select_sources import DIRECTORY, MAX_DEPTH
-from engine.builder.fileops.xattrs import attributes, set_attribute
+from engine.builder.fileops.select_sources import DIRECTORY_FLAGS, MAX_DEPTH
+from engine.builder.fileops.xattrs import read_xattrs, set_xattr
 
 _NONE = -1
 _MAX_LINKS = 40
-_MADE = 0o755
+_NEW_DIRECTORY_MODE = 0o755
 _OPAQUE = "trusted.overlay.opaque"
 
 
-class Refused(Exception):
-    """The tree has something where a copy needs something else; the text says what."""
+class CopyConflict(Exception):
+    """A copy cannot proceed, for example because a file is where a directory is needed."""
 
 
-class Place:
-    """One directory; `upper` is it in the layer, `below` under the layer, -1 where it is not there.
+class LayerDirectory:
+    """A directory, open in the new layer (`upper`) and in the lower layers (`lower`).
 
-    `times` (of access and change, in ns) are those that it has once it is closed.
+    A descriptor is -1 where the directory does not exist. `close` sets `times` (atime and mtime in
+    ns), because adding entries changes them.
     """
 
-    __slots__ = ("_is_new", "above", "below", "name", "times", "upper")
+    __slots__ = ("_is_new", "lower", "name", "parent", "times", "upper")
 
     def __init__(
         self,
-        above: Place | None,
+        parent: LayerDirectory | None,
         name: str,
         upper: int,
-        below: int,
+        lower: int,
         times: tuple[int, int] | None = None,
         *,
         is_new: bool = False,
     ) -> None:
-        self.above = above
+        self.parent = parent
         self.name = name
         self.upper = upper
-        self.below = below
+        self.lower = lower
         self.times = times
         self._is_new = is_new
 
     @classmethod
-    def top(cls, upper: int, below: int) -> Place:
-        """Return the root of a tree, from open directories; an empty layer gets its looks."""
-        if below != _NONE and not os.listdir(upper):
-            inherit(below, upper)
-        found = os.fstat(upper)
+    def open_root(cls, upper: int, lower: int) -> LayerDirectory:
+        """Return the root directory. An empty layer copies the lower root's attributes."""
+        if lower != _NONE and not os.listdir(upper):
+            copy_up_attributes(lower, upper)
+        status = os.fstat(upper)
         return cls(
-            None, "", os.dup(upper), os.dup(below) if below != _NONE else _NONE, _times(found)
+            None, "", os.dup(upper), os.dup(lower) if lower != _NONE else _NONE, _times(status)
         )
 
     @property
     def path(self) -> str:
         """The path from the root, for messages."""
-        return f"{self.above.path.rstrip('/')}/{self.name}" if self.above else "/"
+        return f"{self.parent.path.rstrip('/')}/{self.name}" if self.parent else "/"
 
-    def look(self, name: str) -> os.stat_result | None:
+    def stat_entry(self, name: str) -> os.stat_result | None:
         """Return the status of an entry, None if there is none."""
         if self._is_new:
             return None
-        for directory in (self.upper, self.below):
+        for directory in (self.upper, self.lower):
             if directory != _NONE:
                 try:
-                    found = os.stat(name, dir_fd=directory, follow_symlinks=False)
+                    status = os.stat(name, dir_fd=directory, follow_symlinks=False)
                 except FileNotFoundError:
                     continue
-                return None if _is_whiteout(found) else found
+                return None if _is_whiteout(status) else status
         return None
 
     def read_link(self, name: str) -> str:
-        """Return where a link leads to."""
+        """Return the target of a symlink."""
         try:
             return (
-                os.readlink(name, dir_fd=self.upper) if self.upper != _NONE else self._below(name)
+                os.readlink(name, dir_fd=self.upper)
+                if self.upper != _NONE
+                else self._read_lower_link(name)
             )
         except FileNotFoundError:
-            return self._below(name)
+            return self._read_lower_link(name)
 
-    def enter(self, name: str) -> Place:
-        """Return a directory that is there; to be closed."""
-        upper = _opened(name, self.upper)
-        below = _NONE if upper != _NONE and _is_opaque(upper) else _opened(name, self.below)
-        found = os.fstat(upper if upper != _NONE else below)
-        return Place(self, name, upper, below, _times(found))
+    def enter(self, name: str) -> LayerDirectory:
+        """Open an existing subdirectory. The caller must close it."""
+        upper = _open_directory(name, self.upper)
+        lower = _NONE if upper != _NONE and _is_opaque(upper) else _open_directory(name, self.lower)
+        status = os.fstat(upper if upper != _NONE else lower)
+        return LayerDirectory(self, name, upper, lower, _times(status))
 
-    def future(self, name: str) -> Place:
-        """Return a directory that is not there, and is made once something is put into it."""
-        return Place(self, name, _NONE, _NONE, is_new=True)
+    def new_child(self, name: str) -> LayerDirectory:
+        """Return a missing subdirectory, which is created when it gets its first entry."""
+        return LayerDirectory(self, name, _NONE, _NONE, is_new=True)
 
-    def make(self) -> int:
-        """Return the open directory in the layer, made if need be, with those above it."""
+    def ensure_upper(self) -> int:
+        """Return the descriptor in the new layer, creating the directory and its parents."""
         if self.upper == _NONE:
-            assert self.above is not None
-            parent = self.above.make()
-            hides = self._is_new and self.above.clear(self.name)
-            os.mkdir(self.name, 0o700, dir_fd=parent)
-            self.upper = os.open(self.name, DIRECTORY, dir_fd=parent)
-            if hides:
+            assert self.parent is not None
+            parent_fd = self.parent.ensure_upper()
+            is_opaque = self._is_new and self.parent.unlink(self.name)
+            os.mkdir(self.name, 0o700, dir_fd=parent_fd)
+            self.upper = os.open(self.name, DIRECTORY_FLAGS, dir_fd=parent_fd)
+            if is_opaque:
                 os.setxattr(self.upper, _OPAQUE, b"y")
-            if self.below != _NONE:
-                inherit(self.below, self.upper)
+            if self.lower != _NONE:
+                copy_up_attributes(self.lower, self.upper)
         return self.upper
 
-    def clear(self, name: str) -> bool:
-        """Delete what the layer itself has at a name, which is no directory; True if it had."""
+    def unlink(self, name: str) -> bool:
+        """Delete a non-directory entry from the new layer; return whether it existed."""
         if self.upper == _NONE or self._is_new:
             return False
         try:
@@ -122,67 +125,70 @@ class Place:
         return True
 
     def close(self) -> None:
-        """Set the times and close the directory; those above it stay open."""
+        """Set the times and close the directory. Its parents stay open."""
         if self.upper != _NONE:
             if self.times is not None:
                 os.utime(self.upper, ns=self.times)
             os.close(self.upper)
-        if self.below != _NONE:
-            os.close(self.below)
+        if self.lower != _NONE:
+            os.close(self.lower)
 
-    def _below(self, name: str) -> str:
-        return os.readlink(name, dir_fd=self.below)
+    def _read_lower_link(self, name: str) -> str:
+        return os.readlink(name, dir_fd=self.lower)
 
 
-class Way:
-    """The directories from the root to where a path leads, links followed inside the tree.
+class ResolvedPath:
+    """The open directories along a path, with symlinks resolved inside the tree.
 
-    `missing` are the names behind the last directory: not there, or there and no directory.
+    `directory` is the last directory that exists. `missing` are the remaining components, which do
+    not exist or are not directories.
     """
 
-    def __init__(self, top: Place, path: str) -> None:
-        """Go as far as there are directories. Errors: Refused, OSError."""
-        self._top = top
-        self._entered: list[Place] = []
-        self.end = top
+    def __init__(self, root: LayerDirectory, path: str) -> None:
+        """Resolve the path as far as its directories exist. Errors: CopyConflict, OSError."""
+        self._root = root
+        self._entered: list[LayerDirectory] = []
+        self.directory = root
         self.missing: list[str] = []
         try:
-            self._go(path)
+            self._resolve(path)
         except BaseException:
             self.close()
             raise
 
-    def make(
+    def make_directories(
         self,
         names: list[str],
         owner: tuple[int, int],
         times: tuple[int, int] | None,
         *,
-        takes_group: bool = False,
-    ) -> Place:
-        """Make missing directories at the end, mode 0755; return the last. Errors: Refused.
+        inherits_group: bool = False,
+    ) -> LayerDirectory:
+        """Create missing directories with mode 0755, and return the last. Errors: CopyConflict.
 
-        A set-group-id bit goes on from above, and with `takes_group` so does the group.
+        They inherit the parent's setgid bit, and with `inherits_group` also its group.
         """
         for name in names:
-            if self.end.look(name) is not None:
-                raise Refused(f"cannot copy to non-directory: {self.end.path.rstrip('/')}/{name}")
-            made = self.end.future(name)
-            self._entered.append(made)
-            opened = made.make()
-            passed_on = os.fstat(opened).st_mode & stat.S_ISGID  # as by any mkdir
-            os.fchown(opened, owner[0], -1 if passed_on and takes_group else owner[1])
-            os.fchmod(opened, _MADE | passed_on)
-            made.times = times
-            self.end = made
-        return self.end
+            if self.directory.stat_entry(name) is not None:
+                raise CopyConflict(
+                    f"cannot copy to non-directory: {self.directory.path.rstrip('/')}/{name}"
+                )
+            directory = self.directory.new_child(name)
+            self._entered.append(directory)
+            fd = directory.ensure_upper()
+            setgid_bit = os.fstat(fd).st_mode & stat.S_ISGID  # mkdir inherits it
+            os.fchown(fd, owner[0], -1 if setgid_bit and inherits_group else owner[1])
+            os.fchmod(fd, _NEW_DIRECTORY_MODE | setgid_bit)
+            directory.times = times
+            self.directory = directory
+        return self.directory
 
     def close(self) -> None:
         """Close all directories but the root, the innermost first."""
         while self._entered:
             self._entered.pop().close()
 
-    def _go(self, path: str) -> None:
+    def _resolve(self, path: str) -> None:
         parts = path.split("/")[::-1]
         links = 0
         while parts:
@@ -190,59 +196,59 @@ class Way:
             if part in {"", "."}:
                 continue
             if part == "..":
-                self._up()
+                self._leave()
                 continue
-            found = None if self.missing else self.end.look(part)
-            if found is None:
+            status = None if self.missing else self.directory.stat_entry(part)
+            if status is None:
                 self.missing.append(part)
-            elif stat.S_ISLNK(found.st_mode):
+            elif stat.S_ISLNK(status.st_mode):
                 links += 1
                 if links > _MAX_LINKS:
                     raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
-                target = self.end.read_link(part)
+                target = self.directory.read_link(part)
                 if target.startswith("/"):
-                    self.end = self._top
+                    self.directory = self._root
                 parts += target.split("/")[::-1]
-            elif stat.S_ISDIR(found.st_mode):
+            elif stat.S_ISDIR(status.st_mode):
                 self._enter(part)
-            elif any(each not in {"", "."} for each in parts):
-                raise Refused(f"{self.end.path.rstrip('/')}/{part}: not a directory")
+            elif any(later_part not in {"", "."} for later_part in parts):
+                raise CopyConflict(f"{self.directory.path.rstrip('/')}/{part}: not a directory")
             else:
                 self.missing.append(part)
 
-    def _up(self) -> None:
+    def _leave(self) -> None:
         if self.missing:
             self.missing.pop()
         else:
-            self.end = self.end.above or self.end
+            self.directory = self.directory.parent or self.directory
 
     def _enter(self, name: str) -> None:
         if len(self._entered) > MAX_DEPTH:
             raise OSError(errno.ELOOP, "directories nest too deep", name)
-        self.end = self.end.enter(name)
-        self._entered.append(self.end)
+        self.directory = self.directory.enter(name)
+        self._entered.append(self.directory)
 
 
-def inherit(source: int, target: int) -> None:
+def copy_up_attributes(source: int, target: int) -> None:
     """Give an open directory the owner, attributes, mode and times of another."""
-    found = os.fstat(source)
-    os.fchown(target, found.st_uid, found.st_gid)
-    for name, value in attributes(source).items():
-        set_attribute(target, name, value)
-    os.fchmod(target, stat.S_IMODE(found.st_mode))
-    os.utime(target, ns=_times(found))
+    status = os.fstat(source)
+    os.fchown(target, status.st_uid, status.st_gid)
+    for name, value in read_xattrs(source).items():
+        set_xattr(target, name, value)
+    os.fchmod(target, stat.S_IMODE(status.st_mode))
+    os.utime(target, ns=_times(status))
 
 
-def _times(found: os.stat_result) -> tuple[int, int]:
-    return found.st_atime_ns, found.st_mtime_ns
+def _times(status: os.stat_result) -> tuple[int, int]:
+    return status.st_atime_ns, status.st_mtime_ns
 
 
-def _opened(name: str, parent: int) -> int:
-    """Open a directory, -1 if there is none."""
+def _open_directory(name: str, parent: int) -> int:
+    """Open a subdirectory; return -1 if it does not exist."""
     if parent == _NONE:
         return _NONE
     try:
-        return os.open(name, DIRECTORY, dir_fd=parent)
+        return os.open(name, DIRECTORY_FLAGS, dir_fd=parent)
     except (FileNotFoundError, NotADirectoryError):
         return _NONE
     except OSError as error:
@@ -251,8 +257,8 @@ def _opened(name: str, parent: int) -> int:
         raise
 
 
-def _is_whiteout(found: os.stat_result) -> bool:
-    return stat.S_ISCHR(found.st_mode) and found.st_rdev == 0
+def _is_whiteout(status: os.stat_result) -> bool:
+    return stat.S_ISCHR(status.st_mode) and status.st_rdev == 0
 
 
 def _is_opaque(directory: int) -> bool:

@@ -12,7 +12,7 @@ from engine.adapters.worker_launcher import (
     parse_worker_error,
     worker_command,
 )
-from engine.builder.fileops.errors import translated
+from engine.builder.fileops.errors import decode_error
 
 
 def run_job(
@@ -23,5 +23,5 @@ def run_job(
     request = marshal.dumps((name, arguments))
     code, stdout, stderr = runner.run(command, request, descriptors=descriptors)
     if code != 0:
-        raise translated(parse_worker_error(stderr))
+        raise decode_error(parse_worker_error(stderr))
     return os.fsdecode(stdout)

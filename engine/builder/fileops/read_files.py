@@ -1,4 +1,4 @@
-"""Read finished trees: what attestations tell of them, and what generators wrote into them."""
+"""Read finished snapshots for attestations: file checksums, and the output of SBOM generators."""
 
 from __future__ import annotations
 
@@ -7,48 +7,55 @@ import os
 import stat
 
 from api.errors import InvalidArgument
-from engine.builder.fileops.select_sources import DIRECTORY, MissingPath, open_pick, read_small
+from engine.builder.fileops.select_sources import (
+    DIRECTORY_FLAGS,
+    MissingPath,
+    open_source,
+    read_small_file,
+)
 
-_FOLDER_BYTES = 256 << 20
+_MAX_DIRECTORY_BYTES = 256 << 20
 
 
-def checksums(root: int) -> dict[str, str]:
+def compute_checksums(root: int) -> dict[str, str]:
     """Return `sha256:<hex>` of each regular file of an open tree, by its path, in order."""
-    found = {}
-    for above, folders, names, opened in os.fwalk(".", dir_fd=root):
-        folders.sort()
+    checksums = {}
+    for parent, subdirs, names, fd in os.fwalk(".", dir_fd=root):
+        subdirs.sort()
         for name in sorted(names):
-            if not stat.S_ISREG(os.stat(name, dir_fd=opened, follow_symlinks=False).st_mode):
+            if not stat.S_ISREG(os.stat(name, dir_fd=fd, follow_symlinks=False).st_mode):
                 continue
-            descriptor = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=opened)
+            descriptor = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=fd)
             with os.fdopen(descriptor, "rb") as file:
                 digest = hashlib.file_digest(file, "sha256").hexdigest()
-            path = os.fsencode(os.path.join(above, name)).decode(errors="replace")
-            found[path.removeprefix("./")] = f"sha256:{digest}"
-    return found
+            path = os.fsencode(os.path.join(parent, name)).decode(errors="replace")
+            checksums[path.removeprefix("./")] = f"sha256:{digest}"
+    return checksums
 
 
-def read_directory(root: int, folder: str) -> dict[str, bytes]:
-    """Return the files of a folder in an open tree, {} without it; links stay in the tree.
+def read_directory(root: int, directory: str) -> dict[str, bytes]:
+    """Return the files of a directory, {} if it is missing. Symlinks resolve inside the tree.
 
     Errors:  InvalidArgument (too large), OSError.
     """
     try:
-        opened = open_pick(root, folder, DIRECTORY)
+        fd = open_source(root, directory, DIRECTORY_FLAGS)
     except MissingPath:
         return {}
     try:
-        names = sorted(os.listdir(opened))
+        names = sorted(os.listdir(fd))
     finally:
-        os.close(opened)
-    found: dict[str, bytes] = {}
-    left = _FOLDER_BYTES
+        os.close(fd)
+    contents: dict[str, bytes] = {}
+    remaining_bytes = _MAX_DIRECTORY_BYTES
     for name in names:
-        content = read_small(root, f"{folder}/{name}", left + 1)
+        content = read_small_file(root, f"{directory}/{name}", remaining_bytes + 1)
         if content is None:
             continue
-        left -= len(content)
-        if left < 0:
-            raise InvalidArgument(f"files in {folder} are larger than {_FOLDER_BYTES >> 20} MiB")
-        found[name] = content
-    return found
+        remaining_bytes -= len(content)
+        if remaining_bytes < 0:
+            raise InvalidArgument(
+                f"files in {directory} are larger than {_MAX_DIRECTORY_BYTES >> 20} MiB"
+            )
+        contents[name] = content
+    return contents

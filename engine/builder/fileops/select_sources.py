@@ -1,7 +1,7 @@
-"""What a COPY or a mount reads of a tree: paths with wildcards as files and directories found.
+"""Resolve the source paths of a COPY or a mount, with wildcards, to files and directories.
 
-Everything is opened as if the tree's root were /, and no link in a directory is followed on the
-way down. Helper processes load this file.
+Paths are resolved as if the tree's root were /. Symlinks inside a matched directory are never
+followed. The worker process imports this module.
 """
 
 from __future__ import annotations
@@ -13,203 +13,208 @@ import stat
 
 from engine.adapters.openat2 import open_in_root
 
-TYPE_CHECKING = False  # the modules typing and re2 cost a process milliseconds
+TYPE_CHECKING = False  # importing typing and re2 would slow down the worker process
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from engine.builder.dockerfile.path_patterns import PathPatterns
 
-DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-READ = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY
+DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+READ_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY
 MAX_DEPTH = 400
 _PIVOT = "/./"
-_ABSENT = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENAMETOOLONG})
+_NOT_FOUND_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENAMETOOLONG})
 
 
 class MissingPath(Exception):
-    """A path without wildcards that the tree does not have."""
+    """A source path without wildcards does not exist."""
 
     def __init__(self, path: str) -> None:
         super().__init__(path)
         self.path = path
 
 
-class Rules:
-    """Which entries below a directory are taken; paths are relative to it.
+class PathFilter:
+    """Selects entries below a directory, by their paths relative to it.
 
-    `include` None takes all. `lead` are the directories that everything included is in.
+    If `include` is None, everything is included. `prefix` holds the leading directories that all
+    included paths share.
     """
 
-    __slots__ = ("_exclude", "_include", "_lead", "takes_all")
+    __slots__ = ("_exclude", "_include", "_prefix", "includes_all")
 
     def __init__(
         self,
         include: PathPatterns | None = None,
         exclude: PathPatterns | None = None,
-        lead: Sequence[str] = (),
+        prefix: Sequence[str] = (),
     ) -> None:
         self._include = include
         self._exclude = exclude
-        self._lead = lead
-        self.takes_all = include is None and exclude is None
+        self._prefix = prefix
+        self.includes_all = include is None and exclude is None
 
-    def takes(self, path: str) -> bool:
-        """Tell whether an entry is taken itself."""
+    def includes(self, path: str) -> bool:
+        """Return whether the entry itself is included."""
         if self._include is not None and not self._include.matches(path):
             return False
         return self._exclude is None or not self._exclude.matches(path)
 
-    def may_take_below(self, path: str) -> bool:
-        """Tell whether something in a directory may be taken."""
+    def may_include_children(self, path: str) -> bool:
+        """Return whether a directory may contain an included entry."""
         if self._exclude is not None and self._exclude.matches(path):
             return self._exclude.has_exceptions
         parts = path.split("/")
-        return all(one == other for one, other in zip(parts, self._lead, strict=False))
+        return all(part == expected for part, expected in zip(parts, self._prefix, strict=False))
 
 
-ALL = Rules()
+_NO_FILTER = PathFilter()
 
 
-class Pick:
-    """A file or directory that was found: its path in the tree and the name that it is copied by.
+class SourceMatch:
+    """A matched file or directory: its path in the tree, and the name of its copy.
 
-    Of a directory the content is meant, as far as the rules take it.
+    A directory stands for the part of its contents that `filter` includes.
     """
 
-    __slots__ = ("name", "path", "rules")
+    __slots__ = ("filter", "name", "path")
 
-    def __init__(self, path: str, name: str, rules: Rules) -> None:
+    def __init__(self, path: str, name: str, path_filter: PathFilter) -> None:
         self.path = path
         self.name = name
-        self.rules = rules
+        self.filter = path_filter
 
 
-def find(
+def select_sources(
     root: int, paths: Sequence[str], exclude: Sequence[str] = (), *, keeps_parents: bool = False
-) -> list[Pick]:
-    """Return what paths mean in the tree `root`, in their order.
+) -> list[SourceMatch]:
+    """Resolve source paths in the tree `root`, in order.
 
     Errors:  MissingPath, InvalidArgument (a malformed pattern), OSError.
     """
     patterns = None
     if exclude:
-        from engine.builder.dockerfile.path_patterns import PathPatterns  # noqa: PLC0415 rare
+        from engine.builder.dockerfile.path_patterns import PathPatterns  # noqa: PLC0415 lazy
 
         patterns = PathPatterns(exclude) or None
-    found: list[Pick] = []
+    matches: list[SourceMatch] = []
     for path in paths:
-        found += (
-            _with_parents(root, path, patterns) if keeps_parents else _plain(root, path, patterns)
+        matches += (
+            _select_with_parents(root, path, patterns)
+            if keeps_parents
+            else _select(root, path, patterns)
         )
-    return found
+    return matches
 
 
-def open_pick(root: int, path: str, flags: int) -> int:
-    """Open what a path means, links followed inside the tree. Errors: MissingPath, OSError."""
+def open_source(root: int, path: str, flags: int) -> int:
+    """Open a path, resolving symlinks inside the tree. Errors: MissingPath, OSError."""
     try:
         return open_in_root(root, path, flags)
     except OSError as error:
-        if error.errno in _ABSENT:
+        if error.errno in _NOT_FOUND_ERRNOS:
             raise MissingPath(path) from None
         raise
 
 
-def read_small(root: int, path: str, limit: int) -> bytes | None:
-    """Return the first `limit` bytes of a file, None where there is none. Errors: OSError."""
+def read_small_file(root: int, path: str, limit: int) -> bytes | None:
+    """Return the first `limit` bytes of a file, None if it is missing. Errors: OSError."""
     try:
-        opened = open_pick(root, path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
+        fd = open_source(root, path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
     except MissingPath:
         return None
     try:
-        found = os.fstat(opened)
-        if not stat.S_ISREG(found.st_mode):
+        status = os.fstat(fd)
+        if not stat.S_ISREG(status.st_mode):
             return None
-        return os.read(opened, min(found.st_size, limit))
+        return os.read(fd, min(status.st_size, limit))
     finally:
-        os.close(opened)
+        os.close(fd)
 
 
-def _plain(root: int, path: str, exclude: PathPatterns | None) -> Iterator[Pick]:
-    rules = Rules(exclude=exclude) if exclude else ALL
+def _select(root: int, path: str, exclude: PathPatterns | None) -> Iterator[SourceMatch]:
+    path_filter = PathFilter(exclude=exclude) if exclude else _NO_FILTER
     clean = posixpath.normpath("/" + path.lstrip("/"))
     if not _is_pattern(clean):
-        name = _meant(clean)
-        os.close(open_pick(root, name, os.O_PATH))
-        yield Pick(name, posixpath.basename(name), rules)
+        name = _unescape(clean)
+        os.close(open_source(root, name, os.O_PATH))
+        yield SourceMatch(name, posixpath.basename(name), path_filter)
         return
-    for match in _matches(root, clean):
+    for match in _glob(root, clean):
         name = posixpath.basename(match)
         if exclude is None or not exclude.matches(name):
-            yield Pick(match, name, rules)
+            yield SourceMatch(match, name, path_filter)
 
 
-def _with_parents(root: int, path: str, exclude: PathPatterns | None) -> Iterator[Pick]:
-    """Yield the directories that the kept parents begin in: the root, or what `/./` ends."""
-    from engine.builder.dockerfile.path_patterns import PathPatterns  # noqa: PLC0415 rare
+def _select_with_parents(
+    root: int, path: str, exclude: PathPatterns | None
+) -> Iterator[SourceMatch]:
+    """Yield the base directories for `--parents`: the root, or the part before `/./`."""
+    from engine.builder.dockerfile.path_patterns import PathPatterns  # noqa: PLC0415 lazy
 
-    above, pivot, rest = path.partition(_PIVOT)
+    parent, pivot, rest = path.partition(_PIVOT)
     if not pivot:
-        above, rest = "/", path
+        parent, rest = "/", path
     clean = posixpath.normpath("/" + rest.lstrip("/"))[1:]
-    if clean and not _is_pattern(above) and not _is_pattern(clean):
-        whole = posixpath.join(posixpath.normpath("/" + above.lstrip("/")), clean)
-        os.close(open_pick(root, _meant(whole), os.O_PATH))
-    lead = []
+    if clean and not _is_pattern(parent) and not _is_pattern(clean):
+        full_path = posixpath.join(posixpath.normpath("/" + parent.lstrip("/")), clean)
+        os.close(open_source(root, _unescape(full_path), os.O_PATH))
+    prefix = []
     for part in clean.split("/")[:-1]:
         if _is_pattern(part):
             break
-        lead.append(_meant(part))
-    rules = Rules(PathPatterns([clean]) if clean else None, exclude, lead)
-    for pick in _plain(root, above, None):
-        yield Pick(pick.path, pick.name, rules)
+        prefix.append(_unescape(part))
+    path_filter = PathFilter(PathPatterns([clean]) if clean else None, exclude, prefix)
+    for match in _select(root, parent, None):
+        yield SourceMatch(match.path, match.name, path_filter)
 
 
-def _matches(root: int, pattern: str) -> list[str]:
-    """Return the paths that a pattern matches, in the order of their names."""
-    from engine.builder.dockerfile.wildcards import Regex, translate  # noqa: PLC0415 rare
+def _glob(root: int, pattern: str) -> list[str]:
+    """Return the paths that match a pattern, sorted by name."""
+    from engine.builder.dockerfile.wildcards import Regex, translate  # noqa: PLC0415 lazy
 
     parts = pattern.strip("/").split("/")
-    found = ["/"]
+    paths = ["/"]
     while parts and not _is_pattern(parts[0]):
-        found = [posixpath.join(found[0], _meant(parts.pop(0)))]
-    for at, part in enumerate(parts):
-        expression = Regex(translate(part))
-        is_last = at == len(parts) - 1
-        found = [
-            posixpath.join(above, name)
-            for above in found
-            for name, is_directory in _names(root, above)
-            if (is_last or is_directory) and expression.matches(name)
+        paths = [posixpath.join(paths[0], _unescape(parts.pop(0)))]
+    for index, part in enumerate(parts):
+        regex = Regex(translate(part))
+        is_last = index == len(parts) - 1
+        paths = [
+            posixpath.join(parent, name)
+            for parent in paths
+            for name, is_directory in _list_directory(root, parent)
+            if (is_last or is_directory) and regex.matches(name)
         ]
-    return found
+    return paths
 
 
-def _names(root: int, path: str) -> list[tuple[str, bool]]:
-    """Return what a directory holds; nothing if it is none."""
+def _list_directory(root: int, path: str) -> list[tuple[str, bool]]:
+    """Return (name, is a directory) for each entry, or nothing if the path is not a directory."""
     try:
-        opened = open_in_root(root, path, os.O_RDONLY | os.O_DIRECTORY)
+        fd = open_in_root(root, path, os.O_RDONLY | os.O_DIRECTORY)
     except OSError as error:
-        if error.errno in _ABSENT:
+        if error.errno in _NOT_FOUND_ERRNOS:
             return []
         raise
     try:
-        with os.scandir(opened) as entries:
-            return sorted((each.name, each.is_dir(follow_symlinks=False)) for each in entries)
+        with os.scandir(fd) as entries:
+            return sorted((entry.name, entry.is_dir(follow_symlinks=False)) for entry in entries)
     finally:
-        os.close(opened)
+        os.close(fd)
 
 
 def _is_pattern(text: str) -> bool:
     if not any(letter in text for letter in "*?[\\"):
         return False
-    from engine.builder.dockerfile.wildcards import has_wildcards  # noqa: PLC0415 rare
+    from engine.builder.dockerfile.wildcards import has_wildcards  # noqa: PLC0415 lazy
 
     return has_wildcards(text)
 
 
-def _meant(text: str) -> str:
+def _unescape(text: str) -> str:
     if "\\" not in text:
         return text
-    from engine.builder.dockerfile.wildcards import unescape  # noqa: PLC0415 rare
+    from engine.builder.dockerfile.wildcards import unescape  # noqa: PLC0415 lazy
 
     return unescape(text)

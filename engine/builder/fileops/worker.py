@@ -10,7 +10,7 @@ import marshal
 import os
 import sys
 
-from engine.builder.fileops.errors import words
+from engine.builder.fileops.errors import encode_error
 
 _MAX_ERROR_CHARACTERS = 2000
 
@@ -25,6 +25,6 @@ def main(arguments: list[str]) -> str | None:
     try:
         result = getattr(jobs, name)(*job_arguments) or ""
     except Exception as error:  # the daemon raises it again
-        return words(error)[:_MAX_ERROR_CHARACTERS]
+        return encode_error(error)[:_MAX_ERROR_CHARACTERS]
     os.write(1, result.encode(errors="surrogateescape"))
     return None

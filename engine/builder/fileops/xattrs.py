@@ -1,4 +1,4 @@
-"""Extended attributes of files that are content: an image has them, and a build compares them."""
+"""The extended attributes that count as file content: they are copied into images, and hashed."""
 
 from __future__ import annotations
 
@@ -7,39 +7,39 @@ import os
 from contextlib import suppress
 
 CAPABILITY = "security.capability"
-_FOREIGN = ("security.", "system.", "trusted.overlay.", "user.overlay.")
-_UNSUPPORTED = frozenset({errno.ENOTSUP, errno.EPERM, errno.ENODATA})
+_EXCLUDED_PREFIXES = ("security.", "system.", "trusted.overlay.", "user.overlay.")
+_UNSUPPORTED_ERRNOS = frozenset({errno.ENOTSUP, errno.EPERM, errno.ENODATA})
 
 
-def attributes(opened: int) -> dict[str, bytes]:
+def read_xattrs(fd: int) -> dict[str, bytes]:
     """Return the attributes of an open file or directory, in order. Errors: OSError."""
     try:
-        names = os.listxattr(opened)
+        names = os.listxattr(fd)
     except OSError as error:
-        if error.errno in _UNSUPPORTED:
+        if error.errno in _UNSUPPORTED_ERRNOS:
             return {}
         raise
     return (
         {
-            name: os.getxattr(opened, name)
+            name: os.getxattr(fd, name)
             for name in sorted(names)
-            if name == CAPABILITY or not name.startswith(_FOREIGN)
+            if name == CAPABILITY or not name.startswith(_EXCLUDED_PREFIXES)
         }
         if names
         else {}
     )
 
 
-def set_attribute(opened: int, name: str, value: bytes) -> None:
-    """Set an attribute where the file system has such. Errors: OSError."""
+def set_xattr(fd: int, name: str, value: bytes) -> None:
+    """Set an attribute, if the file system supports it. Errors: OSError."""
     try:
-        os.setxattr(opened, name, value)
+        os.setxattr(fd, name, value)
     except OSError as error:
-        if error.errno not in _UNSUPPORTED:
+        if error.errno not in _UNSUPPORTED_ERRNOS:
             raise
 
 
-def drop_attributes(root: str) -> None:
+def remove_xattrs(root: str) -> None:
     """Remove all attributes below a directory, except capabilities and the host's SELinux labels.
 
     Archivers record the origin of downloads and the like, which does not belong in an image.
@@ -50,10 +50,10 @@ def drop_attributes(root: str) -> None:
             for entry in entries:
                 if entry.is_dir(follow_symlinks=False):
                     pending.append(entry.path)
-                _drop(entry.path)
+                _remove_from_path(entry.path)
 
 
-def _drop(path: str) -> None:
+def _remove_from_path(path: str) -> None:
     with suppress(OSError):
         for name in os.listxattr(path, follow_symlinks=False):
             if name not in {CAPABILITY, "security.selinux"}:

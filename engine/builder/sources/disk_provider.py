@@ -14,11 +14,11 @@ from api.errors import InvalidArgument
 from api.url_credentials import redact_credentials
 from engine.builder.client import SMALL_FILE_BYTES
 from engine.builder.fileops.archives import open_archive
-from engine.builder.fileops.errors import translated, words
+from engine.builder.fileops.errors import decode_error, encode_error
 from engine.builder.fileops.file_tree import FileTree, NewLayer
 from engine.builder.fileops.files import FileOps
-from engine.builder.fileops.select_sources import read_small
-from engine.builder.fileops.xattrs import drop_attributes
+from engine.builder.fileops.select_sources import read_small_file
+from engine.builder.fileops.xattrs import remove_xattrs
 from engine.builder.plan.git_url import GitUrl
 from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles, RemoteFile
 from engine.builder.sources.git import GitSource
@@ -129,7 +129,7 @@ class DiskSourceProvider:
         staging = await asyncio.to_thread(self._cache.create_staging)
         try:
             await self._files.copy([tree], copy, NewLayer(staging / "files"))
-            await finish_in_thread(drop_attributes, str(staging / "files"))
+            await finish_in_thread(remove_xattrs, str(staging / "files"))
             await self._cache.commit(staging, metadata)
         except BaseException:
             self._cache.discard_staging(staging)
@@ -147,7 +147,7 @@ class DiskSourceProvider:
                 path.chmod(source.mode)
         except OSError as error:
             self._cache.discard_staging(staging)
-            raise translated(words(error)) from error
+            raise decode_error(encode_error(error)) from error
         return staging
 
 
@@ -167,7 +167,7 @@ def _is_archive(directory: Path) -> bool:
 def _read_file(root: Path, path: str) -> bytes | None:
     root_fd = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        content = read_small(root_fd, path, SMALL_FILE_BYTES + 1)
+        content = read_small_file(root_fd, path, SMALL_FILE_BYTES + 1)
     finally:
         os.close(root_fd)
     if content is not None and len(content) > SMALL_FILE_BYTES:

@@ -22,7 +22,7 @@ from engine.builder.client import (
     RegistryCredentials,
 )
 from engine.builder.dockerfile.path_patterns import PathPatterns
-from engine.builder.fileops.xattrs import drop_attributes
+from engine.builder.fileops.xattrs import remove_xattrs
 from engine.builder.plan.options import CONTEXT
 from engine.core.images.auth import registry_domain
 from engine.ports.archiver import Archiver, ExtractRequest, StoppedRootfs
@@ -84,7 +84,7 @@ class UploadedContexts:
             await self._archiver.extract(StoppedRootfs(files), request, _prepend(head, chunks))
         except InvalidArgument as error:
             raise InvalidArgument(f"{_NOT_A_TAR}: {error.message}") from error
-        await finish_in_thread(drop_attributes, str(files))
+        await finish_in_thread(remove_xattrs, str(files))
 
 
 class UploadedClient:

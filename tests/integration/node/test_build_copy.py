@@ -14,7 +14,7 @@ import pytest
 
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.errors import NoSuchSource
-from engine.builder.fileops.core.chown import NamesWithLink
+from engine.builder.fileops.core.chown import NamedOwnerWithLink
 from engine.core.runtime.id_maps import IdMap, IdMaps
 from engine.core.runtime.users import NoSuchUser
 from tests.integration.node.build_tree import BuildTree, facts, fill, listing
@@ -184,7 +184,7 @@ async def test_owner_is_that_of_everything_new(
 async def test_unknown_owner_is_refused(tree: BuildTree) -> None:
     with pytest.raises(NoSuchUser):
         await tree.copy("a.txt", "/new", owner="nobody")
-    with pytest.raises(NamesWithLink):
+    with pytest.raises(NamedOwnerWithLink):
         await tree.copy("a.txt", "/new", owner="web", is_link=True)
 
 

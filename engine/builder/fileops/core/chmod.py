@@ -1,6 +1,6 @@
-"""Permission bits as `--chmod` writes them: `755`, or letters such as `u=rwX,go+r`.
+"""Parse and apply `--chmod`: octal (`755`) or symbolic (`u=rwX,go+r`).
 
-Source:  chmod(1p). Without u, g, o or a, a change is meant for all three.
+Source:  chmod(1p). A clause without u, g, o or a applies to all three classes.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ _ALL = 0o7777
 
 
 class BadMode(InvalidArgument):
-    """A `--chmod` is neither octal nor made of letters that chmod knows."""
+    """A `--chmod` value is neither octal nor symbolic."""
 
     def __init__(self, text: str) -> None:
         super().__init__(
@@ -24,37 +24,37 @@ class BadMode(InvalidArgument):
         )
 
 
-class ModeChange:
-    """What a `--chmod` does to the bits of a file or directory."""
+class ChmodSpec:
+    """A parsed `--chmod` value."""
 
     __slots__ = ("_changes", "octal")
 
     def __init__(self, text: str) -> None:
-        """Read a `--chmod`. Errors: BadMode."""
+        """Parse a `--chmod` value. Errors: BadMode."""
         self.octal: int | None = None
         self._changes: list[tuple[str, str, str]] = []
         if text[:1].isdigit():
-            self.octal = _octal(text)
+            self.octal = _parse_octal(text)
         else:
             for clause in text.split(","):
-                self._changes += _clause(clause, text)
+                self._changes += _parse_clause(clause, text)
 
     def apply(self, mode: int, *, is_directory: bool) -> int:
-        """Return the new permission bits (with set-user-id and the like) for present ones."""
+        """Return the new permission bits, including setuid, setgid and sticky."""
         if self.octal is not None:
             return self.octal
-        for who, sign, what in self._changes:
-            changed = _bits(who, what, mode, is_directory=is_directory)
-            if sign == "+":
+        for classes, operator, permissions in self._changes:
+            changed = _permission_bits(classes, permissions, mode, is_directory=is_directory)
+            if operator == "+":
                 mode |= changed
-            elif sign == "-":
+            elif operator == "-":
                 mode &= ~changed
             else:
-                mode = mode & ~_owned(who, is_directory=is_directory) | changed
+                mode = mode & ~_cleared_bits(classes, is_directory=is_directory) | changed
         return mode & _ALL
 
 
-def _octal(text: str) -> int:
+def _parse_octal(text: str) -> int:
     try:
         mode = int(text, 8)
     except ValueError:
@@ -64,39 +64,39 @@ def _octal(text: str) -> int:
     return mode
 
 
-def _clause(clause: str, text: str) -> list[tuple[str, str, str]]:
-    """Return the (who, sign, what) of a clause such as `ug+rw-x`."""
+def _parse_clause(clause: str, text: str) -> list[tuple[str, str, str]]:
+    """Return the (classes, operator, permissions) of a clause such as `ug+rw-x`."""
     rest = clause.lstrip("ugoa")
-    who = clause[: len(clause) - len(rest)]
-    who = "ugo" if not who or "a" in who else who
-    found = []
+    classes = clause[: len(clause) - len(rest)]
+    classes = "ugo" if not classes or "a" in classes else classes
+    changes = []
     while rest:
-        sign, rest = rest[0], rest[1:]
-        what = rest[: len(rest) - len(rest.lstrip("rwxXstugo"))]
-        rest = rest[len(what) :]
-        is_copy = what in _SHIFTS
-        if sign not in "+-=" or (not is_copy and what.strip("rwxXst")):
+        operator, rest = rest[0], rest[1:]
+        permissions = rest[: len(rest) - len(rest.lstrip("rwxXstugo"))]
+        rest = rest[len(permissions) :]
+        is_copy = permissions in _SHIFTS
+        if operator not in "+-=" or (not is_copy and permissions.strip("rwxXst")):
             raise BadMode(text)
-        found.append((who, sign, what))
-    if not found:
+        changes.append((classes, operator, permissions))
+    if not changes:
         raise BadMode(text)
-    return found
+    return changes
 
 
-def _bits(who: str, what: str, mode: int, *, is_directory: bool) -> int:
-    if what in _SHIFTS:
-        one = mode >> _SHIFTS[what] & 7
+def _permission_bits(classes: str, permissions: str, mode: int, *, is_directory: bool) -> int:
+    if permissions in _SHIFTS:
+        rwx = mode >> _SHIFTS[permissions] & 7
     else:
-        one = sum(_BITS[letter] for letter in set(what) & _BITS.keys())
-        if "X" in what and (is_directory or mode & 0o111):
-            one |= 1
-    bits = sum(one << _SHIFTS[each] for each in set(who))
-    if "s" in what:
-        bits |= sum(_SET_ID.get(each, 0) for each in set(who))
-    return bits | (_STICKY if "t" in what else 0)
+        rwx = sum(_BITS[letter] for letter in set(permissions) & _BITS.keys())
+        if "X" in permissions and (is_directory or mode & 0o111):
+            rwx |= 1
+    bits = sum(rwx << _SHIFTS[user_class] for user_class in set(classes))
+    if "s" in permissions:
+        bits |= sum(_SET_ID.get(user_class, 0) for user_class in set(classes))
+    return bits | (_STICKY if "t" in permissions else 0)
 
 
-def _owned(who: str, *, is_directory: bool) -> int:
-    """Return the bits that `=` clears; directories keep theirs that are no permissions."""
-    special = 0 if is_directory else sum(_SET_ID.get(each, 0) for each in set(who))
-    return sum(7 << _SHIFTS[each] for each in set(who)) | special
+def _cleared_bits(classes: str, *, is_directory: bool) -> int:
+    """Return the bits that `=` clears; directories keep their setuid and setgid bits."""
+    special = 0 if is_directory else sum(_SET_ID.get(user_class, 0) for user_class in set(classes))
+    return sum(7 << _SHIFTS[user_class] for user_class in set(classes)) | special

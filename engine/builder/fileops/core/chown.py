@@ -1,4 +1,4 @@
-"""Owners of what a build makes: the text of `--chown`, or the user of a stage."""
+"""Resolve the owner of new files, from `--chown` or from the stage's USER."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from api.errors import InvalidArgument
 from engine.core.runtime.users import resolve_user
 
 
-class NamesWithLink(InvalidArgument):
-    """A linked copy stands on no tree in which names could be looked up."""
+class NamedOwnerWithLink(InvalidArgument):
+    """`COPY --link` has no lower layers in which to look up user and group names."""
 
     def __init__(self, spec: str) -> None:
         super().__init__(
@@ -17,9 +17,9 @@ class NamesWithLink(InvalidArgument):
 
 
 def resolve_owner(spec: str, passwd: bytes, group: bytes) -> tuple[int, int]:
-    """Return the uid and gid that a text means in a tree with these files.
+    """Resolve `user[:group]` to a uid and gid, using the given passwd and group files.
 
-    A number without a group is that of its group, too; a name has the group that passwd says.
+    A numeric user without a group is also the gid; a named user gets its primary group.
     Errors:  NoSuchUser, NoSuchGroup, IdOutOfRange.
     Source:  the Dockerfile reference, `COPY --chown`.
     """

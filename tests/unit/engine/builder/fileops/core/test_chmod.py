@@ -1,10 +1,10 @@
-"""`--chmod`: octal, and letters as chmod(1p) reads them."""
+"""`--chmod`: octal and symbolic modes. Source: chmod(1p)."""
 
 from __future__ import annotations
 
 import pytest
 
-from engine.builder.fileops.core.chmod import BadMode, ModeChange
+from engine.builder.fileops.core.chmod import BadMode, ChmodSpec
 
 
 @pytest.mark.parametrize(
@@ -26,25 +26,25 @@ from engine.builder.fileops.core.chmod import BadMode, ModeChange
         ("ug+rw-x", 0o751, 0o661),
     ],
 )
-def test_bits_of_a_file_change_as_chmod_says(text: str, before: int, after: int) -> None:
-    assert oct(after) == oct(ModeChange(text).apply(before, is_directory=False))
+def test_octal_and_symbolic_modes_follow_chmod(text: str, before: int, after: int) -> None:
+    assert oct(after) == oct(ChmodSpec(text).apply(before, is_directory=False))
 
 
 @pytest.mark.parametrize(
     ("before", "is_directory", "after"),
     [(0o644, False, 0o644), (0o744, False, 0o755), (0o600, True, 0o755)],
 )
-def test_capital_x_means_directories_and_programs(
+def test_capital_x_applies_to_directories_and_executables(
     before: int, is_directory: bool, after: int
 ) -> None:
-    assert oct(after) == oct(ModeChange("u=rwX,go=rX").apply(before, is_directory=is_directory))
+    assert oct(after) == oct(ChmodSpec("u=rwX,go=rX").apply(before, is_directory=is_directory))
 
 
 def test_directory_keeps_its_set_group_id_when_permissions_are_set() -> None:
-    assert 0o2755 == ModeChange("u=rwx,go=rx").apply(0o2700, is_directory=True)
+    assert 0o2755 == ChmodSpec("u=rwx,go=rx").apply(0o2700, is_directory=True)
 
 
 @pytest.mark.parametrize("text", ["888", "17777", "", "u", "u+q", "z+x", "u+x,", "+gx", "7 5"])
-def test_nonsense_is_refused_with_its_text(text: str) -> None:
+def test_invalid_mode_is_rejected_and_quoted(text: str) -> None:
     with pytest.raises(BadMode, match=f"invalid chmod parameter: '{text}'".replace("+", r"\+")):
-        ModeChange(text)
+        ChmodSpec(text)

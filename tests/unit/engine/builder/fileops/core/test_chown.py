@@ -1,4 +1,4 @@
-"""`--chown` as the Dockerfile reference says it."""
+"""`--chown`. Source: the Dockerfile reference."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ GROUP = b"root:x:0:\nstaff:x:50:web\n"
         (":7", (0, 7)),
     ],
 )
-def test_owner_is_looked_up_in_the_tree(spec: str, owner: tuple[int, int]) -> None:
+def test_owner_is_resolved_from_passwd_and_group(spec: str, owner: tuple[int, int]) -> None:
     assert owner == resolve_owner(spec, PASSWD, GROUP)
 
 
