@@ -85,18 +85,16 @@ class Attester:
         document = document if manifest is original else encode_manifest(manifest)
         platform = self._image.target.platform
         image = replace(describe(document, manifest.mediaType or media_type), platform=platform)
-        attestations_manifest, blobs = await self._get_manifest(image, manifest)
+        attestation, blobs = await self._get_manifest(image, manifest)
         for blob in blobs:
             await upload_document(registry, target, blob)
-        attestations_document = encode_manifest(attestations_manifest)
-        attestations_descriptor = as_attestation(
-            describe(attestations_document, OCI_MANIFEST), image
-        )
-        index = encode_index([image, attestations_descriptor], {})
+        attestation_bytes = encode_manifest(attestation)
+        attestation_entry = as_attestation(describe(attestation_bytes, OCI_MANIFEST), image)
+        index = encode_index([image, attestation_entry], {})
         index_descriptor = describe(index, OCI_INDEX)
         for descriptor, content in (
             (image, document),
-            (attestations_descriptor, attestations_document),
+            (attestation_entry, attestation_bytes),
             (index_descriptor, index),
         ):
             reference = repository.with_digest(descriptor.digest)
@@ -112,7 +110,7 @@ class Attester:
         image_descriptor, document = manifest_of(images, image)
         manifest = read_manifest(document)
         assert isinstance(manifest, Manifest)
-        attestations_manifest, blobs = await self._get_manifest(image_descriptor, manifest)
+        attestation, blobs = await self._get_manifest(image_descriptor, manifest)
         for blob in blobs:
             await store_document(images, blob, held)
-        return await store_attestation(images, image_descriptor, attestations_manifest, held)
+        return await store_attestation(images, image_descriptor, attestation, held)

@@ -83,9 +83,8 @@ class CopyAttributes:
 
     def is_preserved(self, status: os.stat_result) -> bool:
         """Return whether a copy keeps the owner and mode of its source."""
-        return self.owner(status) == (status.st_uid, status.st_gid) and self.mode(
-            status
-        ) == stat.S_IMODE(status.st_mode)
+        keeps_owner = self.owner(status) == (status.st_uid, status.st_gid)
+        return keeps_owner and self.mode(status) == stat.S_IMODE(status.st_mode)
 
     def apply(self, source: int, target: int, status: os.stat_result) -> None:
         """Set the owner, extended attributes, mode and times of an open copy.

@@ -145,7 +145,7 @@ def _load(file: str) -> dict[str, _Packed]:
     if zlib.crc32(content).to_bytes(4, "big") != checksum:
         return {}
     try:
-        version, directories = marshal.loads(content)  # noqa: S302 written by `save` alone
+        version, directories = marshal.loads(content)  # noqa: S302 only `save` writes it
     except (ValueError, EOFError, TypeError):
         return {}
     return directories if version == VERSION else {}

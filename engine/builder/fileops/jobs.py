@@ -49,9 +49,8 @@ def digest(
     cache = None
     if cache_file:
         cache = HashCache(os.readlink(f"/proc/self/fd/{root}"), cache_file)
-    content_hash = ContentHasher(root, cache, with_owners=with_owners, budget=budget).digest(
-        matches
-    )
+    hasher = ContentHasher(root, cache, with_owners=with_owners, budget=budget)
+    content_hash = hasher.digest(matches)
     if cache is not None:
         cache.save()
     return content_hash

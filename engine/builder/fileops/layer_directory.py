@@ -105,6 +105,7 @@ class LayerDirectory:
         if self.upper == _NONE:
             assert self.parent is not None
             parent_fd = self.parent.ensure_upper()
+            # A directory that replaces a whiteout must be opaque, to keep lower entries hidden.
             is_opaque = self._is_new and self.parent.unlink(self.name)
             os.mkdir(self.name, 0o700, dir_fd=parent_fd)
             self.upper = os.open(self.name, DIRECTORY_FLAGS, dir_fd=parent_fd)

@@ -205,7 +205,7 @@ def _list_directory(root: int, path: str) -> list[tuple[str, bool]]:
 
 
 def _is_pattern(text: str) -> bool:
-    if not any(letter in text for letter in "*?[\\"):
+    if not any(char in text for char in "*?[\\"):
         return False
     from engine.builder.dockerfile.wildcards import has_wildcards  # noqa: PLC0415 lazy
 

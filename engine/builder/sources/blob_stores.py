@@ -33,16 +33,16 @@ class RemoteBlobStore:
     async def fetch_manifest(self, platform: Platform) -> Manifest:
         """Fetch the manifest, selecting the platform from an index. Errors: as `Registry`."""
         registry, reference = self.images.registry, self.reference
-        manifest_or_index = read_manifest((await registry.manifest(reference, self.auth)).document)
-        if isinstance(manifest_or_index, ImageIndex):
-            entry = choose_manifest(manifest_or_index, platform)
+        parsed = read_manifest((await registry.manifest(reference, self.auth)).document)
+        if isinstance(parsed, ImageIndex):
+            entry = choose_manifest(parsed, platform)
             platform_reference = reference.bare().with_digest(entry.digest)
-            manifest_or_index = read_manifest(
+            parsed = read_manifest(
                 (await registry.manifest(platform_reference, self.auth)).document
             )
-        if isinstance(manifest_or_index, ImageIndex):
+        if isinstance(parsed, ImageIndex):
             raise InvalidArgument(f"{reference.familiar} is an index of indexes")
-        return manifest_or_index
+        return parsed
 
     async def fetch_blob(self, blob: Descriptor, limit_bytes: int) -> bytes:
         """Fetch a small blob. Errors: InvalidArgument (too large, digest mismatch)."""

@@ -39,7 +39,7 @@ _CONTEXT_KIND = "source.http"
 
 
 class DiskSourceProvider:
-    """Implements `BuildSources`."""
+    """Implements `SourceProvider`."""
 
     def __init__(self, root: Path, files: FileOps, clock: Clock) -> None:
         self._files = files

@@ -40,7 +40,7 @@ class LocalContexts:
         for name, follow in paths.items():
             request = LocalFilesRequest(name, follow, ignored if name == CONTEXT else ())
             future = self._trees[name] = asyncio.get_running_loop().create_future()
-            holder = asyncio.create_task(self._hold(request), name=f"folder:{name}")
+            holder = asyncio.create_task(self._hold(request), name=f"local-context:{name}")
             holder.add_done_callback(partial(_propagate_failure, future=future))
             self._holders.append(holder)
 

@@ -12,7 +12,7 @@ from engine.builder.plan.git_url import GitUrl
 from engine.builder.plan.steps import InlineFiles, RemoteFile
 
 DownloadProgress = Callable[[int, int], None]
-"""Receives the number of bytes received so far, and the total, 0 if unknown."""
+"""A callback for the bytes received so far and the total, 0 if unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,7 @@ class SourceProvider(Protocol):
     async def download(
         self, source: RemoteFile, progress: DownloadProgress, authorization: str = ""
     ) -> SourceLease:
-        """Provide a directory with one file, mode 0600, with the server's name and time for it.
+        """Provide a directory with one file: mode 0600, named after the URL, with Last-Modified.
 
         A cached file is downloaded again only if the server has a newer one. `authorization` is
         the value of that header for the URL's host.
@@ -69,7 +69,7 @@ class SourceProvider(Protocol):
         """
 
     async def clone(self, url: GitUrl, credentials: GitCredentials) -> SourceLease:
-        """Provide the tree of a commit.
+        """Provide the checkout of a commit.
 
         Errors:  NotFound (no such ref or subdir), InvalidArgument (checksum mismatch, git's
                  message), Unsupported (git is not installed), NoSpaceLeft.

@@ -66,7 +66,7 @@ async def read_definition(
             title = f"[internal] load {IGNORE_FILE}"
             return await read(title, "transferring context:", CONTEXT, [IGNORE_FILE])
         except NotFound:
-            return {}  # no context at all, as with a Dockerfile alone
+            return {}  # the client sent a Dockerfile without a context
 
     title = f"[internal] load build definition from {name}"
     files, ignore_files = await asyncio.gather(

@@ -109,7 +109,7 @@ def _source_op(source: Source) -> Json:
             ]
             return _file_op([{"mkfile": mkfile} for mkfile in mkfiles], _NONE)
         case StepFiles():
-            raise AssertionError("a step is listed before those that read it")
+            raise AssertionError("a step is listed before the steps that read it")
 
 
 def _action_op(

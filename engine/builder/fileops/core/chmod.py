@@ -87,7 +87,7 @@ def _permission_bits(classes: str, permissions: str, mode: int, *, is_directory:
     if permissions in _SHIFTS:
         rwx = mode >> _SHIFTS[permissions] & 7
     else:
-        rwx = sum(_BITS[letter] for letter in set(permissions) & _BITS.keys())
+        rwx = sum(_BITS[char] for char in set(permissions) & _BITS.keys())
         if "X" in permissions and (is_directory or mode & 0o111):
             rwx |= 1
     bits = sum(rwx << _SHIFTS[user_class] for user_class in set(classes))
