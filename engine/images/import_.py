@@ -24,7 +24,11 @@ _BAD_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2})")
 
 @dataclass(frozen=True, slots=True)
 class ImportSpec:
-    """Properties of the new image: its name (or ""), comment and configuration."""
+    """Properties of the new image: its name (or ""), comment and configuration.
+
+    `apply_changes` applies the Dockerfile instructions of `--change` to the config. The route
+    supplies it, because the Dockerfile parser belongs to a higher layer.
+    """
 
     repository: str = ""
     tag: str = ""

@@ -23,7 +23,7 @@ class FakeBuildClient:
     tars: dict[int, bytes] = field(default_factory=dict)
     sent: dict[int, list[str]] = field(default_factory=dict)
     stores: dict[str, Registry] = field(default_factory=dict)
-    lent: int = 0
+    open_count: int = 0
 
     async def read(self, name: str, paths: Sequence[str]) -> dict[str, bytes]:
         """Return small files of a local context."""
@@ -35,7 +35,7 @@ class FakeBuildClient:
         self, request: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AsyncIterator[Path]:
         """Yield the context's directory itself."""
-        self.lent += 1
+        self.open_count += 1
         yield self.folders[request.name]
 
     async def credentials(self, host: str) -> RegistryCredentials | None:

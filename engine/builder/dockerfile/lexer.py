@@ -71,7 +71,7 @@ def decode_source(source: bytes) -> SourceLines:
             f"Dockerfile exceeds maximum allowed size ({_MAX_BYTES >> 20} MiB, {_MAX_LINES} lines)"
         )
     if source.startswith(_UTF_16) or b"\0" in source:
-        raise DockerfileError("the Dockerfile is no UTF-8 text")
+        raise DockerfileError("the Dockerfile is not UTF-8 text")
     # One wide character makes Python store four bytes for each character of its text.
     if len(source) > _MAX_BYTES // 4 and not source.removeprefix(_BYTE_ORDER_MARK).isascii():
         raise DockerfileError(

@@ -25,12 +25,12 @@ _SUPPORTED = _FLAGS | {
 }  # fmt: skip
 
 
-def is_enabled(arguments: Mapping[str, str | None], name: str) -> bool:
+def is_enabled(build_args: Mapping[str, str | None], name: str) -> bool:
     """Return whether a boolean build argument is true."""
-    return read_bool(arguments.get(name) or "") is True
+    return read_bool(build_args.get(name) or "") is True
 
 
-def check_build_args(arguments: Mapping[str, str | None], dockerfile: Dockerfile) -> list[str]:
+def check_build_args(build_args: Mapping[str, str | None], dockerfile: Dockerfile) -> list[str]:
     """Return a warning for each `BUILDKIT_` argument that neither builder nor Dockerfile uses."""
     instructions = [
         instruction for stage in dockerfile.stages for instruction in stage.instructions
@@ -42,7 +42,7 @@ def check_build_args(arguments: Mapping[str, str | None], dockerfile: Dockerfile
         for name, _ in instruction.variables
     }
     warnings = []
-    for name, value in sorted(arguments.items()):
+    for name, value in sorted(build_args.items()):
         is_used = name in _SUPPORTED or name in declared or name.startswith("BUILDKIT_ATTEST_")
         if name in _FLAGS and value and read_bool(value) is None:
             warnings.append(f"build argument {name} is neither true nor false and has no effect")

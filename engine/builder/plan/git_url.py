@@ -78,7 +78,7 @@ def parse_git_url(url: str, *, keeps_git_dir: bool = False, checksum: str = "") 
     )
     parsed = _apply_query(url, parsed, query)
     if parsed.checksum and not _COMMIT_PREFIX.fullmatch(parsed.checksum):
-        raise InvalidGitUrl(url, f"checksum {parsed.checksum[:80]!r} is no commit")
+        raise InvalidGitUrl(url, f"checksum {parsed.checksum[:80]!r} is not a commit")
     parsed = replace(parsed, ref=parsed.ref or parsed.checksum, subdir=_clean_subdir(parsed.subdir))
     if parsed.ref and _BAD_REF.match(parsed.ref):
         raise InvalidGitUrl(url, f"{parsed.ref[:80]!r} cannot be the name of a branch or tag")

@@ -1,4 +1,4 @@
-"""The paths that a plan reads from local contexts, so that the client sends only those."""
+"""Collect the paths that a plan reads from local contexts, so that the client sends no more."""
 
 from __future__ import annotations
 

@@ -90,7 +90,7 @@ def plan_sbom_scan(
     use = UseImage(reference=generator.reference, chain_ids=generator.chain_ids)
     steps = [_create_step(use, f"docker-image://{generator.reference}", None)]
     mkdir = MakeDirectory(path=SBOM_OUTPUT_DIR)
-    steps.append(_create_step(mkdir, f"[{platform}] making room for the sbom", steps[-1]))
+    steps.append(_create_step(mkdir, f"[{platform}] creating the sbom output directory", steps[-1]))
     steps.append(
         _create_step(command, title, steps[-1], ignores_cache=scope.options.no_cache == ())
     )

@@ -76,9 +76,9 @@ def apply_reset(state: StageState, values: Collection[str]) -> StageState:
     if "env" in fields:
         state = _remove_variables(state, list(variables_of(state.config)))
     changes = {name: getattr(_EMPTY_CONFIG, name) for name in map(_FIELDS.__getitem__, fields)}
-    has_directory = state.has_workdir or "workdir" in fields
+    has_workdir = state.has_workdir or "workdir" in fields
     state = state.with_config(structs.replace(state.config, **changes))
-    return replace(state, has_workdir=has_directory)
+    return replace(state, has_workdir=has_workdir)
 
 
 def _remove_variables(state: StageState, names: Sequence[str]) -> StageState:

@@ -36,11 +36,9 @@ def plan_stages(scope: PlatformScope) -> PlannedStages | MissingImages:
     stages = resolve_stages(scope)
     dependencies = find_dependencies(scope, stages, find_target(stages, scope.options.target))
     missing = tuple(request for request in dependencies.images if request not in scope.images)
-    return (
-        MissingImages(missing)
-        if missing
-        else PlannedStages(_dispatch_stages(scope, stages, dependencies.stages))
-    )
+    if missing:
+        return MissingImages(missing)
+    return PlannedStages(_dispatch_stages(scope, stages, dependencies.stages))
 
 
 def _dispatch_stages(

@@ -313,7 +313,7 @@ ERROR_PREFIX = "dockerfile parse error on line "
         (b"", "the Dockerfile (Dockerfile) cannot be empty"),
         (b"# only\n\n", "file with no instructions"),
         (b"ARG A", "dockerfile contains no stages to build"),
-        ("FROM a".encode("utf-16"), "the Dockerfile is no UTF-8 text"),
+        ("FROM a".encode("utf-16"), "the Dockerfile is not UTF-8 text"),
         (b"#" * (17 << 20), "Dockerfile exceeds maximum allowed size (16 MiB, 100000 lines)"),
         (b"\n" * 200_000, "Dockerfile exceeds maximum allowed size (16 MiB, 100000 lines)"),
         (

@@ -45,7 +45,7 @@ def test_git_url_is_parsed_into_remote_ref_and_subdir(url: str, expected: GitUrl
         (f"{REPO}?what=a", "unexpected query"),
         (f"{REPO}?subdir=", "has no value"),
         (f"{REPO}?submodules=maybe", "invalid submodules"),
-        (f"{REPO}?checksum=nope", "is no commit"),
+        (f"{REPO}?checksum=nope", "is not a commit"),
     ],
 )
 def test_invalid_git_url_is_rejected(url: str, reason: str) -> None:
