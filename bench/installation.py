@@ -15,7 +15,7 @@ from pathlib import Path
 from bench.cases import seconds
 from bench.disk import copy_s
 from tests.helm.kubernetes import kubernetes
-from tests.integration.cluster.docker_host import docker_beside_skep
+from tests.integration.cluster.docker_host import REFERENCE_DIRECTORY, docker_beside_skep
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan import run
 from tests.integration.node.debian import RELEASES, booted
@@ -55,7 +55,7 @@ def _package() -> None:
 
 
 def _start() -> None:
-    with docker_beside_skep() as daemons:
+    with docker_beside_skep(packages=REFERENCE_DIRECTORY) as daemons:
         rounds = [[_restart_s(each) for each in daemons] for _ in range(7)]
     dockers_s, ours_s = map(statistics.median, zip(*rounds, strict=True))
     _show("start to the first ping", ours_s, "dockerd", dockers_s)
@@ -69,7 +69,7 @@ def _restart_s(daemon: Host) -> float:
 
 
 def _migration() -> None:
-    with docker_beside_skep() as (docker, skep):
+    with docker_beside_skep(packages=REFERENCE_DIRECTORY) as (docker, skep):
         _fill(docker)
         migrate = ("migrate", "--yes", "--from", docker.url)
         for what, kinds, folder in (

@@ -65,7 +65,7 @@ class Skep:
 
 
 class Reference:
-    """Debian's dockerd: on PATH, or unpacked under build/reference or another directory."""
+    """Debian's dockerd: unpacked by packaging/other_builders.sh, or else on the PATH."""
 
     def __init__(self, directory: Path = REFERENCE_DIRECTORY) -> None:
         self._path = path_with(directory)
@@ -116,7 +116,7 @@ class Reference:
             self._process.wait(60)
         # dockerd leaves its rules and the bridge of swarm mode behind
         for table in _tables() - self._tables_before:
-            if table in {"ip nat", "ip filter", "ip6 nat", "ip6 filter"}:
+            if table in {"ip nat", "ip filter", "ip raw", "ip6 nat", "ip6 filter", "ip6 raw"}:
                 subprocess.run(["nft", "delete", "table", *table.split()], check=False)
         for bridge in (self._bridge, "docker_gwbridge"):
             subprocess.run(["ip", "link", "del", bridge], check=False, capture_output=True)

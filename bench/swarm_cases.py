@@ -82,8 +82,8 @@ def add_secret(swarm: Swarm) -> tuple[float]:
 
 def _scale_figures(where: str) -> tuple[Figure, ...]:
     return (
-        Figure(f"0 to {REPLICAS} replicas, {where}", "s", faster=2),
-        Figure(f"{REPLICAS} replicas to 0, {where}", "s", faster=2),
+        Figure(f"0 to {REPLICAS} replicas, {where}", "s", max_ratio=0.5),
+        Figure(f"{REPLICAS} replicas to 0, {where}", "s", max_ratio=0.5),
         Figure("processor time until all run", "s"),
     )
 
@@ -93,6 +93,11 @@ ONE_NODE = [
     Case("killed", (Figure("killed task replaced", "s", most=0.5),), replace_killed, 3),
     Case("secret", (Figure("secret readable in a new task", "s", most=0.8),), add_secret, 3),
     Case("scale-1", _scale_figures("1 node"), scale, 1),
-    Case("rolling", (Figure(f"rolling update of {_UPDATED}", "s", faster=4),), rolling_update, 1),
+    Case(
+        "rolling",
+        (Figure(f"rolling update of {_UPDATED}", "s", max_ratio=0.25),),
+        rolling_update,
+        1,
+    ),
 ]
 SCALE_ON_THREE = Case("scale-3", _scale_figures("3 nodes"), scale, 2, nodes=3)

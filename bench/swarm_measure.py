@@ -14,13 +14,13 @@ from bench.swarms import Swarm
 class Figure:
     """What a case measures, less being better.
 
-    faster:  how many times as fast as the reference it should be; None for no target of that kind.
-    most:    the most that it should be, in its unit; None likewise.
+    max_ratio:  the target for Skep's value divided by dockerd's; None for no such target.
+    most:       the target for Skep's value, in its unit; None likewise.
     """
 
     name: str
     unit: str
-    faster: float | None = None
+    max_ratio: float | None = None
     most: float | None = None
 
 
@@ -45,19 +45,18 @@ class Result:
     load: float
 
     @property
-    def faster(self) -> float | None:
-        """How many times as fast as the reference; None where there is none."""
-        if "dockerd" not in self.medians or self.medians["skep"] == 0:
-            return None
-        return self.medians["dockerd"] / self.medians["skep"]
+    def ratio(self) -> float | None:
+        """Skep's value divided by dockerd's; None without a value of dockerd."""
+        reference = self.medians.get("dockerd")
+        return self.medians["skep"] / reference if reference else None
 
     def misses(self) -> list[str]:
         """Return what is not as it should be, in words."""
         figure, value, said = self.figure, self.medians["skep"], []
         if figure.most is not None and value > figure.most:
             said.append(f"{value:.2f} {figure.unit}, at most {figure.most:g} is the target")
-        if figure.faster and self.faster is not None and self.faster < figure.faster:
-            said.append(f"{self.faster:.1f} times as fast, {figure.faster:g} is the target")
+        if figure.max_ratio and self.ratio is not None and self.ratio > figure.max_ratio:
+            said.append(f"ratio {self.ratio:.2f}, at most {figure.max_ratio:g} is the target")
         return said
 
     def line(self) -> str:
@@ -68,9 +67,9 @@ class Result:
             f"{self.medians[name]:9.2f}" if name in self.medians else f"{'-':>9}"
             for name in ("skep", "dockerd")
         )
-        row += f"{'-':>8} " if self.faster is None else f"{self.faster:7.1f}x "
+        row += f"{'-':>8} " if self.ratio is None else f"{self.ratio:8.2f} "
         targets = ["" if figure.most is None else f"<= {figure.most:g} {figure.unit}"]
-        targets.append("" if figure.faster is None else f">= {figure.faster:g}x")
+        targets.append("" if figure.max_ratio is None else f"ratio <= {figure.max_ratio:g}")
         verdict = "MISSED" if self.misses() else "ok" if any(targets) else ""
         return f"{row} {', '.join(filter(None, targets)):20}{self.load:5.1f}  {verdict}"
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Put the builders that ours is measured beside into build/builders: Docker 20.10 and 26.1, and Buildah,
-# which is what `podman build` runs. Nothing is installed; runc is the machine's own.
+# Unpack other engines into build/builders: Docker 26.1 for tests; for benchmarks the newest Docker that
+# Debian has, and Buildah, the builder of `podman build`. Nothing is installed; runc is the machine's own.
 #   other_builders.sh [NAME]    only this one
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -11,6 +11,6 @@ take() { # take SUITE NAME PACKAGE...: unless it is there
     [ -d "build/builders/$2" ] || packaging/take_packages.sh "$1" "build/builders/$2" "${@:3}" ||
         echo "Without $2: it cannot be downloaded." >&2
 }
-take bookworm docker-20.10 docker.io containerd
+take sid docker-newest docker.io containerd
 take trixie docker-26.1 docker.io containerd
 take bookworm buildah buildah netavark aardvark-dns

@@ -51,14 +51,12 @@ def open_builders(stack: ExitStack, chosen: str) -> list[Builder]:
     """Start ours, and of those that `packaging/other_builders.sh` has unpacked the chosen ones."""
     builders: list[Builder] = []
     daemons: dict[str, Skep | Reference] = {"skep": Skep()}
-    for path in sorted(BUILDERS.glob("docker-*")):
-        daemons[path.name] = Reference(path)
+    if Reference.is_installed():
+        daemons["dockerd"] = Reference()
     for name, daemon in daemons.items():
         if name == "skep" or chosen in name:
             stack.callback(daemon.stop)
-            # The builder that the release has for those who choose none.
-            is_classic = name == "docker-20.10"
-            builders.append(Docker(name, daemon.start(), is_classic=is_classic))
+            builders.append(Docker(name, daemon.start()))
     program = BUILDERS / "buildah/usr/bin/buildah"
     if program.exists() and chosen in "buildah":
         root = Path(tempfile.mkdtemp(prefix="skep-buildah-"))
@@ -71,18 +69,25 @@ def open_builders(stack: ExitStack, chosen: str) -> list[Builder]:
 class Docker:
     """Fulfils `Builder` with a daemon and docker's own client."""
 
-    def __init__(self, name: str, server: Server, *, is_classic: bool) -> None:
+    def __init__(self, name: str, server: Server) -> None:
         self.name = name
         self._server = server
-        self._progress = "-q" if is_classic else "--progress=rawjson"
-        choice = {"DOCKER_BUILDKIT": "0"} if is_classic else {"DOCKER_CONFIG": str(CONFIGS[-1])}
-        self._environment = {**os.environ, **choice}
+        self._environment = {**os.environ, "DOCKER_CONFIG": str(CONFIGS[-1])}
         server.docker("load", stdin=busybox_archive())
 
     def build(self, folder: Path, *, is_new: bool) -> Details:
         """Fulfil `Builder.build`."""
         flags = ["--no-cache"] if is_new else []
-        command = ["docker", "-H", self._server.url, "build", self._progress, "-t", "built", *flags]
+        command = [
+            "docker",
+            "-H",
+            self._server.url,
+            "build",
+            "--progress=rawjson",
+            "-t",
+            "built",
+            *flags,
+        ]
         process = Path(f"/proc/{self._server.pid}")
         (process / "clear_refs").write_text("5")  # resets the peak: proc(5)
         begun = time.time()

@@ -12,9 +12,9 @@ from pathlib import Path
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
 
-_BUILD = Path(__file__).parents[3] / "build"
-REFERENCE_DIRECTORY = _BUILD / "reference"
-DOCKER_26 = _BUILD / "builders/docker-26.1"  # from packaging/other_builders.sh
+_BUILDERS = Path(__file__).parents[3] / "build/builders"  # from packaging/other_builders.sh
+REFERENCE_DIRECTORY = _BUILDERS / "docker-newest"
+DOCKER_26 = _BUILDERS / "docker-26.1"
 
 
 def path_with(directory: Path) -> str:
@@ -55,12 +55,14 @@ class DockerHost(Host):
 
 
 @contextmanager
-def docker_beside_skep(configuration: str = "{}") -> Iterator[tuple[DockerHost, Host]]:
+def docker_beside_skep(
+    configuration: str = "{}", packages: Path = DOCKER_26
+) -> Iterator[tuple[DockerHost, Host]]:
     """Lend both daemons on one host, as a user has them before a migration."""
     with hosts_on_a_lan(1) as (skep,):
         docker = DockerHost(
             skep.root / "d", skep.name, (*skep.flags, "--exec-opt=native.cgroupdriver=cgroupfs"),
-            lan=skep.lan, packages=DOCKER_26, configuration=configuration,
+            lan=skep.lan, packages=packages, configuration=configuration,
         )  # fmt: skip
         try:
             start_all([docker, skep])
