@@ -1,6 +1,6 @@
-# The verbs to know. Each does its own set-up; see packaging/ for how.
+# Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up down upgrade test test-environment test-long test-soak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-gateway bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
+.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-gateway bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -10,18 +10,27 @@ SPREAD = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 WITH_DOCKER = docker=$$(packaging/docker_cli.sh) && export PATH="$$(dirname "$$docker"):$$PATH";
 export PYTHON
 
-help: ## say what there is
+help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 20
 
 up: ## start a node on this machine and show that it works (root)
 	@packaging/system_packages.sh run
 	@packaging/environment.sh run
+	@packaging/link_commands.sh
 	@packaging/up.sh
 
-down: ## stop it; PURGE=1 deletes its data
-	@packaging/down.sh
+cluster: ## start a swarm of three nodes on this machine, with demo images (root)
+	@packaging/system_packages.sh cluster
+	@packaging/environment.sh run
+	@packaging/link_commands.sh
+	@packaging/cluster.sh up
 
-upgrade: ## restart the node with what is checked out, or TO=COMMIT; containers go on running
+down: ## remove the cluster, and stop the single node; PURGE=1 deletes that node's data too
+	@packaging/cluster.sh down
+	@packaging/down.sh
+	@packaging/link_commands.sh --remove
+
+upgrade: ## restart the node with what is checked out, or TO=COMMIT; containers keep running
 	@packaging/upgrade.sh
 
 environment:
@@ -36,6 +45,9 @@ test-environment:
 
 test: test-environment ## run all tests; TESTS=tests/unit for some
 	@$(WITH_DOCKER) timeout --foreground -s INT -k 60 5100 $(BIN)/pytest $(SPREAD) $(TESTS)
+
+test-quick: environment ## run the unit tests, without root
+	@$(BIN)/pytest -q -n auto --dist worksteal tests/unit
 
 test-long: test-environment ## run the property tests with fresh seeds and FACTOR=20 times the examples; TESTS=...
 	@$(WITH_DOCKER) SKEP_EXAMPLES_FACTOR=$(or $(FACTOR),20) \
@@ -67,7 +79,7 @@ lint: environment ## ruff, mypy --strict, layers, fresh stubs
 type: environment ## mypy --strict alone
 	$(BIN)/mypy
 
-format: environment ## let ruff lay out the code
+format: environment ## format the code with ruff
 	$(BIN)/ruff check --fix-only .
 	$(BIN)/ruff format .
 
@@ -83,10 +95,12 @@ fuzz: environment ## search for inputs that make a parser slow or large; ARGS=--
 
 bench: environment ## measure this engine beside others; ARGS=--help for how
 	@packaging/system_packages.sh bench
+	@packaging/other_builders.sh docker-newest
 	$(BIN)/python -m bench $(ARGS)
 
 bench-swarm: environment ## measure services beside others, and the managers alone; ARGS=--help
 	@packaging/system_packages.sh test
+	@packaging/other_builders.sh docker-newest
 	@missed=0; \
 	$(BIN)/python -m bench.swarm_services $(ARGS) || missed=$$?; \
 	if [ -z "$(ARGS)" ] && [ $$missed -le 1 ]; then \
@@ -139,10 +153,10 @@ helm-test: environment ## install, upgrade and break the chart on a real Kuberne
 
 bench-install: environment ## measure the package, the daemon's start, a migration, the chart; ARGS=--help
 	@packaging/system_packages.sh bench
-	@packaging/other_builders.sh docker-26.1
+	@packaging/other_builders.sh docker-newest
 	$(BIN)/python -m bench.installation $(ARGS)
 
-clean: ## remove what building and testing left here
+clean: ## remove the files of builds and tests
 	rm -rf build dist .venv *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis \
 		.import_linter_cache
 	find . -name __pycache__ -prune -exec rm -rf {} +

@@ -137,6 +137,6 @@ rm -f "$socket"
 if [ "${PURGE:-}" = 1 ]; then
     delete "$data_root" "$data_root"/engine.db "$data_root"/*.*/engine.db
     echo "The node is down and its data deleted."
-else
+elif [ -e "$data_root" ]; then
     echo "The node is down. Its data is kept in $data_root (make down PURGE=1 deletes it)."
 fi

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Install the programs that Skep stands on, where they are missing.
-#   system_packages.sh run     what the daemon needs; exits 1 naming what is missing
-#   system_packages.sh test    these, and what the tests start; missing ones are only told
-#   system_packages.sh bench   these, and what the measurements start
+# Install the programs that Skep depends on, where they are missing.
+#   system_packages.sh run       for the daemon; exits 1 if one cannot be installed
+#   system_packages.sh cluster   also for `make cluster`
+#   system_packages.sh test      also for the tests; a missing one is only reported
+#   system_packages.sh bench     also for the benchmarks
 # Installs through apt as root; elsewhere it says which packages to install.
 set -euo pipefail
 
@@ -38,7 +39,8 @@ if [ "$purpose" = bench ]; then
     need iperf3 has iperf3
     need nghttp2-client has h2load
 fi
-if [ "$purpose" != run ]; then
+if [ "$purpose" != run ]; then need slirp4netns has slirp4netns; fi
+if [ "$purpose" = test ] || [ "$purpose" = bench ]; then
     need crun has crun
     need docker-registry has docker-registry
     need skopeo has skopeo
@@ -83,7 +85,7 @@ fi
     echo "These Debian/Ubuntu packages are missing: ${missing[*]}"
     echo "Install them as root:  apt-get install ${missing[*]}"
 } >&2
-if [ "$purpose" != run ]; then
+if [ "$purpose" = test ] || [ "$purpose" = bench ]; then
     echo "Going on without them: what needs them will be skipped." >&2
     exit 0
 fi

@@ -1,4 +1,4 @@
-"""The README's first commands, typed in a terminal."""
+"""The README's commands for one node, typed in a terminal."""
 
 from __future__ import annotations
 
@@ -8,15 +8,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from tests.integration.cluster.lan import descendants, kill_all
+from tests.manual import fresh_machine
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import ROOT, example
 
 pytestmark = needs_hosts
-
-# The node's default directories and network are private, and end with the namespaces.
-_FRESH_MACHINE = """
-mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /var/lib; ip link set lo up
-"""
 
 
 def read_until(terminal: int, text: str | None) -> str:
@@ -30,11 +26,11 @@ def read_until(terminal: int, text: str | None) -> str:
 
 def test_first_container_has_a_shell(tmp_path: Path) -> None:
     terminal, other_end = os.openpty()
-    commands = _FRESH_MACHINE + example("README.md", "first-container")
+    script = example("README.md", "first-container", {"make down  ": "skep version; make down  "})
     process = subprocess.Popen(
-        ["unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "bash", "-ec", commands],
+        fresh_machine.command(script),
         cwd=ROOT,
-        env={**os.environ, "SKEP_STATE": str(tmp_path), "DOCKER_CONFIG": str(tmp_path / "cli")},
+        env=fresh_machine.environment(tmp_path),
         stdin=other_end, stdout=other_end, stderr=other_end, start_new_session=True,
     )  # fmt: skip
     os.close(other_end)

@@ -1,4 +1,4 @@
-"""The examples of docs/swarm.md and docs/operations.md, in the life of one cluster."""
+"""The examples of cluster-setup.md, swarm.md and operations.md, in the life of one cluster."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ def hosts() -> Iterator[Cluster]:
     with hosts_on_a_lan(3) as hosts:
         start_all(hosts)
         address = {"10.0.0.1": hosts[0].address}
-        printed = shell.run(hosts[0], example("swarm.md", "init", address))
+        printed = shell.run(hosts[0], example("cluster-setup.md", "init", address))
         worker_token, manager_token = re.findall(r"SWMTKN-\S+", printed)
         for host, token in ((hosts[1], manager_token), (hosts[2], worker_token)):
-            shell.run(host, example("swarm.md", "join", {**address, "SWMTKN-1-...": token}))
+            shell.run(host, example("cluster-setup.md", "join", {**address, "SWMTKN-1-...": token}))
         until_managers(hosts[0], 2)
         hosts[0].docker("config", "create", "kept", "/etc/hosts")
         yield hosts
@@ -51,6 +51,10 @@ def test_nodes_have_their_roles(hosts: Cluster) -> None:
     statuses = {name: node["ManagerStatus"] for name, node in nodes(hosts[1]).items()}
 
     assert statuses == {"host0": "Leader", "host1": "Reachable", "host2": ""}
+
+
+def test_new_cluster_passes_the_check(hosts: Cluster) -> None:
+    assert "Leader" in shell.run(hosts[1], example("cluster-setup.md", "check"))
 
 
 def test_prune_frees_containers_and_images(hosts: Cluster) -> None:

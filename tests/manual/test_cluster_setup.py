@@ -1,0 +1,98 @@
+"""`make cluster` as the README uses it, and its failures."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.manual import fresh_machine
+from tests.manual.conftest import needs_hosts
+from tests.manual.pages import ROOT, example
+
+pytestmark = needs_hosts
+
+# Starting a cluster takes long, so these checks run on the README's, before its `make down`.
+_CHECKS = """
+until [ "$(curl -s '10.199.0.12:8080/?[1-8]' | grep -c 'version 2')" = 8 ]; do sleep 0.2; done
+echo "nodes with tasks: $(docker service ps web --format '{{.Node}}' | sort -u | xargs)"
+echo "context: $(DOCKER_HOST= docker --context skep-cluster info --format '{{.Name}}')"
+
+mkdir /run/www; echo 'reached from a container' >/run/www/index.html
+ip address add 192.0.2.1/32 dev lo
+busybox httpd -f -p 192.0.2.1:80 -h /run/www & server=$!
+until curl -sf -o /dev/null http://192.0.2.1/; do sleep 0.1; done
+docker run --rm web:1 wget -q -O - http://192.0.2.1/
+kill $server; wait $server || true
+
+kill -9 $(cat /run/skep-cluster/node2.pid)
+until docker node ls --format '{{.Hostname}} {{.Status}}' | grep 'node2 Down'; do sleep 0.2; done
+make cluster >/dev/null
+echo "nodes after the restart: $(docker node ls --format '{{.Status}}' | xargs)"
+echo "secrets after the restart: $(docker secret ls --format '{{.Name}}')"
+make down
+"""
+_LEFTOVERS = """
+echo "left: $(
+    ps -e -o comm= | grep -E 'skep|python|conmon|haproxy|httpd|slirp'
+    ip -brief link | grep -v '^lo '
+    find /run/skep* /run/netns/* /var/lib/* "$SKEP_BIN"/* 2>/dev/null
+    DOCKER_HOST= docker context ls -q | grep skep
+    nft list tables
+)."
+"""
+
+
+def run_on_fresh_machine(script: str, home: Path) -> str:
+    result = subprocess.run(
+        fresh_machine.command(script), cwd=ROOT, env=fresh_machine.environment(home),
+        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+        text=True, check=False,
+    )  # fmt: skip
+    assert result.returncode == 0, result.stdout
+    return result.stdout
+
+
+@pytest.mark.timeout(400)
+def test_readme_releases_a_canary_on_three_nodes(tmp_path: Path) -> None:
+    script = example("README.md", "first-cluster", {"make down  ": _CHECKS})
+
+    output = run_on_fresh_machine(script + _LEFTOVERS, tmp_path)
+
+    assert sorted(re.findall(r"Bonjour from version (\d)", output)) == list("11111122"), output
+    assert "nodes with tasks: node1 node2 node3\n" in output
+    assert "context: node1\n" in output
+    assert "reached from a container\n" in output
+    assert "nodes after the restart: Ready Ready Ready\n" in output
+    assert "secrets after the restart: greeting\n" in output
+    assert output.endswith("left: .\n")
+
+
+def test_cluster_refuses_a_network_in_use_and_leaves_nothing(tmp_path: Path) -> None:
+    script = "ip route add 10.199.0.0/25 dev lo; packaging/cluster.sh up || echo failed"
+
+    output = run_on_fresh_machine(script + _LEFTOVERS, tmp_path)
+
+    assert output.endswith("make cluster SKEP_CLUSTER_NET=10.198.0\nfailed\nleft: .\n")
+
+
+def test_cluster_whose_node_cannot_start_shows_why_and_leaves_nothing(tmp_path: Path) -> None:
+    script = "mount --bind /bin/false .venv/bin/skep; packaging/cluster.sh up || echo failed"
+
+    output = run_on_fresh_machine(script + _LEFTOVERS, tmp_path)
+
+    assert "node1 did not start" in output
+    assert output.endswith("failed\nleft: .\n")
+
+
+def test_another_skep_command_is_neither_hidden_nor_removed(tmp_path: Path) -> None:
+    other = tmp_path / "bin/skep"
+    other.parent.mkdir()
+    other.symlink_to("/bin/true")
+
+    output = run_on_fresh_machine("packaging/link_commands.sh; make -s down", tmp_path)
+
+    assert f"The command skep is {other}" in output
+    assert other.readlink() == Path("/bin/true")
