@@ -93,17 +93,17 @@ async def test_an_authority_is_trusted_for_its_host_alone(
     put(tmp_path / host, keys, ("ca.pem", "ca.crt"))
     certificates = RegistryCertificates([tmp_path])
 
-    context = await certificates.of(host, verify=True)
+    context = await certificates.context_for(host, verify=True)
 
     assert isinstance(context, ssl.SSLContext)
     assert ssl.CERT_REQUIRED == context.verify_mode
     subjects = [each["subject"] for each in context.get_ca_certs()]
     assert ((("commonName", "ca"),),) in subjects
-    assert await certificates.of(host, verify=True) is context
-    other = await certificates.of("other:5000", verify=True)
+    assert await certificates.context_for(host, verify=True) is context
+    other = await certificates.context_for("other:5000", verify=True)
     assert subjects != [each["subject"] for each in other.get_ca_certs()]
-    assert await certificates.of("another", verify=True) is other
-    assert ssl.CERT_NONE == (await certificates.of("..", verify=False)).verify_mode
+    assert await certificates.context_for("another", verify=True) is other
+    assert ssl.CERT_NONE == (await certificates.context_for("..", verify=False)).verify_mode
 
 
 @pytest.mark.parametrize("trusted", ["issuing.pem", "below.pem"])
@@ -117,8 +117,8 @@ async def test_what_is_named_is_trusted_as_it_is(keys: Path, tmp_path: Path, tru
     async with serve(context) as served:
         put(tmp_path / served, keys, (trusted, "ca.crt"), ("ext", "a.crt"))
         (tmp_path / served / "empty.crt").touch()
-        tls = await RegistryCertificates([tmp_path]).of(served, verify=True)
-        stranger = await RegistryCertificates([]).of(served, verify=True)
+        tls = await RegistryCertificates([tmp_path]).context_for(served, verify=True)
+        stranger = await RegistryCertificates([]).context_for(served, verify=True)
         url = f"https://{served}/v2/x/manifests/latest"
 
         async with ClientSession() as session:
@@ -137,7 +137,7 @@ async def test_a_broken_certificate_among_good_ones_is_passed_over(
     bundle = broken + b"words\n" + (keys / "ca.pem").read_bytes()
     (tmp_path / "host" / "ca.crt").write_bytes(bundle)
 
-    context = await RegistryCertificates([tmp_path]).of("host", verify=True)
+    context = await RegistryCertificates([tmp_path]).context_for("host", verify=True)
 
     assert ((("commonName", "ca"),),) in [each["subject"] for each in context.get_ca_certs()]
 
@@ -156,4 +156,4 @@ async def test_files_that_cannot_be_used_are_named(
     put(tmp_path / "host", keys, *names)
 
     with pytest.raises(UnusableCertificate, match=words):
-        await RegistryCertificates([tmp_path]).of("host", verify=True)
+        await RegistryCertificates([tmp_path]).context_for("host", verify=True)

@@ -78,31 +78,33 @@ class FakeTables(FakeNftRunner):
 
     async def run(self, key: str, namespace_path: str, text: str) -> None:
         await super().run(key, namespace_path, text)
-        tables = {place: dict(elements) for place, elements in self.tables.items()}
-        for verb, kind, table, name, elements in _COMMAND.findall(text):
-            place = namespace_path, table
+        tables = {table_key: dict(elements) for table_key, elements in self.tables.items()}
+        for command, kind, table, name, elements in _COMMAND.findall(text):
+            table_key = namespace_path, table
             if kind == "table":
-                tables.pop(place, None)
-                if verb == "delete" and f"table inet {table} {{" in text:
-                    tables[place] = {}
+                tables.pop(table_key, None)
+                if command == "delete" and f"table inet {table} {{" in text:
+                    tables[table_key] = {}
                 continue
             for element in (f"{name} {element}" for element in elements.split(", ")):
                 key_ = element.partition(" : ")[0]
-                if place not in tables or (verb == "delete" and key_ not in tables[place]):
+                if table_key not in tables or (
+                    command == "delete" and key_ not in tables[table_key]
+                ):
                     raise Internal("No such file or directory")
-                if verb == "delete":
-                    del tables[place][key_]
+                if command == "delete":
+                    del tables[table_key][key_]
                 else:
-                    assert tables[place].setdefault(key_, element) == element
+                    assert tables[table_key].setdefault(key_, element) == element
         self.tables = tables
 
     async def run_all(self, transactions: Sequence[NftTransaction]) -> dict[str, SkepError]:
         failed: dict[str, SkepError] = {}
-        for order in transactions:
+        for transaction in transactions:
             try:
-                await self.run(order.key, order.namespace_path, order.text)
+                await self.run(transaction.key, transaction.namespace_path, transaction.text)
             except SkepError as error:
-                failed[order.key] = error
+                failed[transaction.key] = error
         return failed
 
     async def elements(

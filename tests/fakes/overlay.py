@@ -1,4 +1,4 @@
-"""Overlay networks in memory: namespaces as tables, transactions as texts."""
+"""In-memory fakes for overlay networks: namespaces as tables, nftables transactions as text."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def overlay_network(
     is_ingress: bool = False,
     **fields: Any,
 ) -> NetworkRecord:
-    """Return an overlay network with a tunnel for each (subnet, VNI), on a node at the address."""
+    """Return the record of an overlay network with a tunnel for each (subnet, VNI)."""
     return NetworkRecord(
         id=network_id,
         name=name,
@@ -46,50 +46,50 @@ def overlay_network(
 
 
 class FakeOverlayNamespaces:
-    """Implements `Overlays`; `spaces` are those in the kernel."""
+    """Implements `OverlayNamespaces`; `tables_by_key` holds the open namespaces."""
 
     def __init__(self) -> None:
-        self.spaces: dict[str, KernelTables] = {}
-        self.transactions: dict[str, OverlayNamespaceSpec] = {}
+        self.tables_by_key: dict[str, KernelTables] = {}
+        self.specs: dict[str, OverlayNamespaceSpec] = {}
 
     def path(self, key: str) -> str:
         """Return a path that does not exist."""
         return f"/run/overlay/{key}"
 
     async def open(self, spec: OverlayNamespaceSpec) -> None:
-        """Make a namespace, or keep it."""
-        self.transactions[spec.key] = spec
-        self.spaces.setdefault(spec.key, KernelTables())
+        """Create a namespace, unless it exists."""
+        self.specs[spec.key] = spec
+        self.tables_by_key.setdefault(spec.key, KernelTables())
 
     async def close(self, key: str) -> None:
-        """Forget it."""
-        self.spaces.pop(key, None)
+        """Remove a namespace."""
+        self.tables_by_key.pop(key, None)
 
     async def keys(self) -> set[str]:
-        """Return those that are there."""
-        return set(self.spaces)
+        """Return the open namespaces."""
+        return set(self.tables_by_key)
 
     async def exists(self, key: str) -> bool:
-        """Return whether it is there."""
-        return key in self.spaces
+        """Return whether a namespace is open."""
+        return key in self.tables_by_key
 
     async def tunnels(self, key: str) -> set[int]:
-        """Return those of the order."""
-        return {tunnel.vni for tunnel in self.transactions[key].tunnels}
+        """Return the VNIs of the namespace's spec."""
+        return {tunnel.vni for tunnel in self.specs[key].tunnels}
 
     async def ports(self, key: str) -> set[str]:
-        """Return none."""
+        """Return no links."""
         del key
         return set()
 
     async def tables(self, key: str) -> KernelTables:
-        """Return what was set."""
-        return self.spaces[key]
+        """Return the namespace's tables."""
+        return self.tables_by_key[key]
 
     async def change(self, key: str, change: TablesChange) -> None:
         """Apply a change."""
-        before = self.spaces[key]
-        self.spaces[key] = KernelTables(
+        before = self.tables_by_key[key]
+        self.tables_by_key[key] = KernelTables(
             {
                 **{
                     k: v for k, v in before.neighbours.items() if k not in change.removed_neighbours
@@ -106,10 +106,10 @@ class FakeOverlayNamespaces:
 
 
 class FakeEncryption:
-    """Implements `Encryption`; `lack` is what its kernel lacks, `calls` are what it was asked."""
+    """Implements `Encryption`. Tests set `missing` and `sent`; `calls` records kernel queries."""
 
     def __init__(self) -> None:
-        self.lack = ""
+        self.missing = ""
         self.sent = 0
         self.vnis: set[int] = set()
         self.associations = esp.Associations()
@@ -117,28 +117,28 @@ class FakeEncryption:
         self.calls: list[str] = []
 
     async def missing_support(self, version: int) -> str:
-        """Return what a test says."""
+        """Return `missing`."""
         del version
-        self.calls.append("lacks")
-        return self.lack
+        self.calls.append("missing_support")
+        return self.missing
 
     async def guard(self, vnis: Collection[int], ports: Collection[int]) -> None:
-        """Note the tunnels."""
+        """Record the guarded VNIs."""
         del ports
         self.vnis = set(vnis)
         self.guards.append(self.vnis)
 
     async def guarded_vnis(self) -> set[int]:
-        """Return them."""
+        """Return the guarded VNIs."""
         return self.vnis
 
     async def read_associations(self) -> esp.Associations:
-        """Return what was set."""
-        self.calls.append("present")
+        """Return the current associations."""
+        self.calls.append("read_associations")
         return self.associations
 
     async def max_packets_sent(self) -> int:
-        """Return what a test says."""
+        """Return `sent`."""
         return self.sent
 
     async def change(self, change: esp.AssociationsChange) -> None:
@@ -157,18 +157,18 @@ class FakeEncryption:
 
 
 class FakeNftRunner:
-    """Implements `Balancers`; `texts` are transactions by sandbox."""
+    """Implements `NftRunner`; `texts` records the transactions by sandbox."""
 
     def __init__(self) -> None:
         self.texts: dict[str, list[str]] = {}
 
     async def run(self, key: str, namespace_path: str, text: str) -> None:
-        """Note a transaction."""
+        """Record a transaction."""
         del namespace_path
         self.texts.setdefault(key, []).append(text)
 
     async def run_all(self, transactions: Sequence[NftTransaction]) -> dict[str, SkepError]:
-        """Note transactions."""
+        """Record the transactions."""
         for transaction in transactions:
             await self.run(transaction.key, transaction.namespace_path, transaction.text)
         return {}
@@ -198,7 +198,7 @@ class FakeNftRunner:
 
 
 class FakeFlows:
-    """Implements `TrackedFlows`; `deleted` is what was to be: where, to whom, to which port."""
+    """Implements `TrackedFlows`; `deleted` records (namespace, target, port, kinds)."""
 
     def __init__(self) -> None:
         self.deleted: list[tuple[str, str, int, FlowKind]] = []
@@ -221,7 +221,7 @@ class FakeFlows:
         *,
         by_sockets: bool = False,
     ) -> dict[str, SkepError]:
-        """Note what was to be deleted."""
+        """Record the requested deletions."""
         del by_sockets
         self.deleted += [
             (path, target, port, kinds) for path in namespace_paths for target in targets
@@ -230,11 +230,11 @@ class FakeFlows:
 
 
 class FakeHealthPorts:
-    """Implements `HealthPorts`; `told` is what was told last."""
+    """Implements `HealthPorts`; `counts` holds the latest counts."""
 
     def __init__(self) -> None:
-        self.told: dict[int, tuple[str, int]] = {}
+        self.counts: dict[int, tuple[str, int]] = {}
 
     async def set_counts(self, counts: Mapping[int, tuple[str, int]]) -> None:
-        """Note it."""
-        self.told = dict(counts)
+        """Record the counts."""
+        self.counts = dict(counts)

@@ -1,4 +1,4 @@
-"""A registry that wants bearer tokens, and the server that gives them, on one loopback port."""
+"""A fake registry that requires bearer tokens, and its token server, on one loopback port."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from aiohttp import web
 
 @dataclass
 class TokenRegistry:
-    """Holds answers by path; what it was sent is in `seen`, as (path and query, Authorization).
+    """Serves `answers` by path, and records requests in `seen` as (path and query, Authorization).
 
     `failures` are sent first, once each.
     """
@@ -32,7 +32,7 @@ class TokenRegistry:
     proxy_authorization: str = ""
 
     async def handle(self, request: web.Request) -> web.StreamResponse:
-        """Answer one request."""
+        """Handle one request."""
         authorization = request.headers.get("Authorization", "")
         self.seen.append((request.path_qs, authorization))
         self.proxy_authorization = request.headers.get("Proxy-Authorization", "")
@@ -50,14 +50,14 @@ class TokenRegistry:
             realm = self.realm or f"http://{self.host}/token"
             challenge = f'Bearer realm="{realm}",service="test",scope="repository:x:pull"'
             return web.Response(status=401, headers={"WWW-Authenticate": challenge})
-        found = self.answers.get(request.path_qs, self.answers.get(request.path))
-        if isinstance(found, str):
-            return web.Response(status=307, headers={"Location": found})
-        if isinstance(found, bytes):
+        content = self.answers.get(request.path_qs, self.answers.get(request.path))
+        if isinstance(content, str):
+            return web.Response(status=307, headers={"Location": content})
+        if isinstance(content, bytes):
             kind = self.content_types.get(request.path, "application/octet-stream")
             link = self.links.get(request.path_qs)
             headers = {"Link": f'<{link}>; rel="next"'} if link else {}
-            return web.Response(body=found, content_type=kind, headers=headers)
+            return web.Response(body=content, content_type=kind, headers=headers)
         return web.Response(status=404)
 
     async def _token(self, request: web.Request, authorization: str) -> web.Response:

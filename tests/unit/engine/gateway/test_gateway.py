@@ -57,14 +57,17 @@ def network(number, *services, has_gateway=True, subnet=""):
     members += [member(OWN_ID, f"{prefix}.2", "n1")] if has_gateway else []
     members += [] if number else [member("n1", f"{prefix}.5", "n1")]
     options = {"com.docker.network.driver.overlay.vxlanid_list": str(4096 + number)}
-    described = ClusterNetwork(
+    cluster_network = ClusterNetwork(
         ID=f"net{number}",
         Spec=NetworkSpec(Name=f"name{number}", Ingress=not number),
         DriverState=Driver(Name="overlay", Options=options),
         IPAMOptions=IPAMOptions(Configs=[ClusterIPAMConfig(Subnet=f"{prefix}.0/24")]),
     )
     return NetworkUpdate(
-        network_id=described.ID, network=described, members=tuple(members), services=services
+        network_id=cluster_network.ID,
+        network=cluster_network,
+        members=tuple(members),
+        services=services,
     )
 
 
@@ -97,9 +100,9 @@ class Node:
 
     async def start_client(self):
         self.env.state.placed.add("client")
-        wish = EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.1.7"))
+        settings = EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.1.7"))
         request = SandboxRequest(
-            container_id="client", container_name="c", hostname="c", endpoints={"net1": wish}
+            container_id="client", container_name="c", hostname="c", endpoints={"net1": settings}
         )
         await open_sandbox(self.env.networks, request)
 
@@ -109,7 +112,11 @@ class Node:
     async def on_host(self):
         elements = await self.tables.elements(HOST, "skep-gateway")
         gwbridge_ips = "".join(gwbridge_addresses(self.env)[:1]) or "none"
-        return {e.replace(gwbridge_ips, "gateway") for e in elements if e.startswith("routes4")}
+        return {
+            element.replace(gwbridge_ips, "gateway")
+            for element in elements
+            if element.startswith("routes4")
+        }
 
     async def problem(self):
         return (await self.plane.gateway_report()).problem
@@ -121,10 +128,10 @@ class Node:
 
 @pytest.fixture
 async def node():
-    made = Node()
-    await made.boot()
-    yield made
-    await made.daemon.kill()
+    new_node = Node()
+    await new_node.boot()
+    yield new_node
+    await new_node.daemon.kill()
 
 
 async def test_node_without_routes_loads_no_gateway(node):
@@ -155,7 +162,7 @@ async def test_virtual_address_leads_to_the_route_in_running_and_new_containers(
     assert await node.env.state.gateway.examine() == []
 
 
-async def test_container_is_not_led_to_routes_of_other_networks(node):
+async def test_container_is_not_redirected_to_routes_of_other_networks(node):
     other = replace(WEB, id="api", addresses=("10.0.2.9",))
     await node.update(network(1, WEB), network(2, other), is_complete=True)
 
@@ -239,7 +246,7 @@ async def test_missing_proxy_is_reported_and_nothing_is_steered_until_it_starts(
     assert (await node.problem(), await node.in_client()) == ("", STEERED)
 
 
-async def test_proxy_that_takes_no_change_is_stopped(node):
+async def test_proxy_that_rejects_a_change_is_stopped(node):
     await node.update(network(1, SHOP), is_complete=True)
     await node.start_client()
     node.proxy.error = Internal("no space left")
@@ -316,14 +323,16 @@ async def test_gateway_leaves_a_removed_network_and_stays_on_the_others(node):
     assert await node.plane.drop("net2")
 
 
-async def test_everything_goes_with_the_last_address(node):
+async def test_gateway_is_removed_with_its_last_address(node):
     await node.update(network(1, SHOP), is_complete=True)
     await node.start_client()
 
     await node.change(removed_services=("web",), removed_members=(OWN_ID,))
 
     assert (has_sandbox(node.env), node.proxy.is_running) == (False, False)
-    assert [place for place in node.tables.tables if GATEWAY_SANDBOX not in place[0]] == []
+    assert [
+        table_key for table_key in node.tables.tables if GATEWAY_SANDBOX not in table_key[0]
+    ] == []
     assert await node.plane.gateway_report() is None
 
 
@@ -362,7 +371,7 @@ async def test_gateway_outlives_the_daemon_as_containers_do(node, live_restore):
     assert (has_sandbox(node.env), node.proxy.is_running) == (live_restore, live_restore)
 
 
-async def test_lost_tables_are_named_and_rebuilt_with_the_next_change(node):
+async def test_lost_tables_are_reported_and_rebuilt_with_the_next_change(node):
     await node.update(network(1, WEB), is_complete=True)
     await node.start_client()
     node.tables.tables.clear()

@@ -1,4 +1,4 @@
-"""Credentials that cannot be read are none."""
+"""Malformed registry credentials are ignored."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from engine.images.credentials import parse_credentials
 
 
 @pytest.mark.parametrize("document", [b'{"password":"secret"', b'["secret"]', b'{"auth":"secret"}'])
-def test_a_malformed_header_is_ignored_and_logged_without_its_content(document: bytes) -> None:
-    """As Docker ignores it: a public image needs none."""
+def test_malformed_header_is_ignored_and_logged_without_its_content(document: bytes) -> None:
+    """Docker ignores it too: a public image needs no credentials."""
     header = base64.b64encode(document).decode()
 
     with capture_logs() as lines:

@@ -1,4 +1,4 @@
-"""What names an image, and what a restart remembers."""
+"""Resolution of image references, and their persistence."""
 
 from __future__ import annotations
 
@@ -25,22 +25,20 @@ async def _store(records: FakeRecords) -> ImageStore:
 
 
 @pytest.mark.parametrize(
-    ("ref", "found"),
+    ("ref", "expected"),
     [
         ("a", FIRST), ("a:latest", FIRST), ("docker.io/a", FIRST), (f"a@{DIGEST}", FIRST),
         (f"a:other@{DIGEST}", FIRST), ("ab", FIRST), ("sha256:ab", FIRST), ("ab" * 32, FIRST),
         (FIRST.id, FIRST), ("reg.io/x", SECOND), ("abab:1", SECOND), ("ac", SECOND),
     ],
 )  # fmt: skip
-async def test_images_are_found_by_name_digest_and_id(ref: str, found: ImageRecord) -> None:
-    """As `docker inspect` finds them."""
+async def test_images_resolve_by_name_digest_and_id(ref: str, expected: ImageRecord) -> None:
     store = await _store(FakeRecords())
 
-    assert found == store.resolve(ref)
+    assert expected == store.resolve(ref)
 
 
-async def test_what_names_nothing_is_told() -> None:
-    """Unknown, ambiguous, impossible."""
+async def test_unknown_ambiguous_and_invalid_references_raise() -> None:
     store = await _store(FakeRecords())
 
     for ref in ("nosuch", "sha256:ff", "f" * 64, "a:2"):
@@ -52,22 +50,21 @@ async def test_what_names_nothing_is_told() -> None:
         store.resolve("UPPER")
 
 
-async def test_a_restart_remembers_all() -> None:
-    """Everything went to the records; a dropped image is gone with its names."""
+async def test_store_survives_a_restart() -> None:
+    """A dropped image stays deleted, with its references."""
     records = FakeRecords()
     store = await _store(records)
     await store.untag(["reg.io/x:latest"])
     await store.drop(FIRST.id, [])
 
-    again = ImageStore(records)
-    await again.load()
+    restarted = ImageStore(records)
+    await restarted.load()
 
-    assert again.all() == store.all() == [SECOND]
-    assert dict(again.by_reference()) == {"docker.io/library/abab:1": SECOND.id}
+    assert restarted.all() == store.all() == [SECOND]
+    assert dict(restarted.by_reference()) == {"docker.io/library/abab:1": SECOND.id}
 
 
-async def test_a_moved_name_is_told() -> None:
-    """Who loads an image over a name learns whose it was."""
+async def test_put_returns_the_previous_image_of_a_moved_tag() -> None:
     store = await _store(FakeRecords())
 
     moved = await store.put(SECOND, [], ["docker.io/library/a:latest"])
@@ -75,8 +72,7 @@ async def test_a_moved_name_is_told() -> None:
     assert moved == {"docker.io/library/a:latest": FIRST.id}
 
 
-async def test_what_is_held_is_held_until_the_last() -> None:
-    """Holds count."""
+async def test_holds_are_reference_counted() -> None:
     store = ImageStore(FakeRecords())
 
     with store.holding([DIGEST]):
@@ -87,8 +83,7 @@ async def test_what_is_held_is_held_until_the_last() -> None:
     assert (inside, store.is_held(DIGEST)) == (True, False)
 
 
-async def test_what_was_derived_is_forgotten_at_every_change() -> None:
-    """A listing that is kept must never outlive what it shows."""
+async def test_derived_cache_is_cleared_by_every_change() -> None:
     store = await _store(FakeRecords())
 
     changes: list[Callable[[], Awaitable[object]]] = [

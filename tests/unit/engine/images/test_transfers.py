@@ -1,4 +1,4 @@
-"""Shared downloads: once for all, cancelled when nobody waits."""
+"""Shared transfers run once for all callers, and are cancelled when the last one leaves."""
 
 from __future__ import annotations
 
@@ -13,38 +13,35 @@ from engine.settings import LiveSettings, Settings
 
 
 @dataclass
-class Ear:
-    """A listener that remembers."""
+class RecordingListener:
+    """A transfer listener that records its calls."""
 
-    heard: list[str | int] = field(default_factory=list)
+    events: list[str | int] = field(default_factory=list)
     was_queued: asyncio.Event = field(default_factory=asyncio.Event)
 
     def on_queued(self) -> None:
-        """Remember."""
         self.was_queued.set()
-        self.heard.append("queued")
+        self.events.append("queued")
 
     def on_progress(self, current: int) -> None:
-        """Remember."""
-        self.heard.append(current)
+        self.events.append(current)
 
 
 @dataclass
-class Work:
-    """A transfer that runs until it is let go."""
+class BlockedTransfer:
+    """A transfer that runs until `finish` is set."""
 
-    begun: asyncio.Event = field(default_factory=asyncio.Event)
-    go: asyncio.Event = field(default_factory=asyncio.Event)
+    started: asyncio.Event = field(default_factory=asyncio.Event)
+    finish: asyncio.Event = field(default_factory=asyncio.Event)
     runs: int = 0
     cancelled: int = 0
 
     async def __call__(self, report: ReportBytes) -> None:
-        """Run."""
         self.runs += 1
         report(self.runs)
-        self.begun.set()
+        self.started.set()
         try:
-            await self.go.wait()
+            await self.finish.wait()
         except asyncio.CancelledError:
             self.cancelled += 1
             raise
@@ -55,24 +52,29 @@ def transfers(slots: int = 3) -> Transfers:
     return Transfers(LiveSettings(Settings(max_concurrent_downloads=slots)))
 
 
-async def test_many_who_ask_share_one_transfer() -> None:
-    """It runs once and all hear of it."""
-    shared, work, ears = transfers(), Work(), [Ear(), Ear()]
-    waits = [asyncio.create_task(shared.share("k", work, ear)) for ear in ears]
-    await work.begun.wait()
+async def test_concurrent_callers_share_one_transfer() -> None:
+    shared, work, listeners = (
+        transfers(),
+        BlockedTransfer(),
+        [RecordingListener(), RecordingListener()],
+    )
+    waits = [asyncio.create_task(shared.share("k", work, listener)) for listener in listeners]
+    await work.started.wait()
 
-    work.go.set()
+    work.finish.set()
     await asyncio.gather(*waits)
 
     assert 1 == work.runs
-    assert [[1], [1]] == [ear.heard for ear in ears]
+    assert [[1], [1]] == [listener.events for listener in listeners]
 
 
-async def test_one_who_leaves_does_not_end_what_others_wait_for() -> None:
-    """Only the last one does, and a new one starts anew."""
-    shared, work = transfers(), Work()
-    first, second = (asyncio.create_task(shared.share("k", work, Ear())) for _ in range(2))
-    await work.begun.wait()
+async def test_transfer_is_cancelled_only_by_its_last_caller() -> None:
+    """A later caller starts a new transfer."""
+    shared, work = transfers(), BlockedTransfer()
+    first, second = (
+        asyncio.create_task(shared.share("k", work, RecordingListener())) for _ in range(2)
+    )
+    await work.started.wait()
 
     first.cancel()
     await asyncio.wait([first])
@@ -81,48 +83,50 @@ async def test_one_who_leaves_does_not_end_what_others_wait_for() -> None:
     await asyncio.wait([second])
     assert 1 == work.cancelled
 
-    work.go.set()
-    await shared.share("k", work, Ear())
+    work.finish.set()
+    await shared.share("k", work, RecordingListener())
     assert 2 == work.runs
 
 
-async def test_an_error_reaches_everybody_and_is_not_kept() -> None:
-    """The next try may go well."""
+async def test_error_reaches_all_callers_and_is_not_cached() -> None:
     shared = transfers()
 
     async def fail(_: ReportBytes) -> None:
         raise Internal("no")
 
-    found = await asyncio.gather(
-        *(shared.share("k", fail, Ear()) for _ in range(2)), return_exceptions=True
+    results = await asyncio.gather(
+        *(shared.share("k", fail, RecordingListener()) for _ in range(2)), return_exceptions=True
     )
 
-    assert all(isinstance(result, Internal) for result in found)
+    assert all(isinstance(result, Internal) for result in results)
     with pytest.raises(Internal):
-        await shared.share("k", fail, Ear())
+        await shared.share("k", fail, RecordingListener())
 
 
-async def test_no_more_run_than_there_are_slots() -> None:
-    """Who waits is told."""
-    shared, first, second, ear = transfers(1), Work(), Work(), Ear()
-    running = asyncio.create_task(shared.share("a", first, Ear()))
-    await first.begun.wait()
-    waiting = asyncio.create_task(shared.share("b", second, ear))
-    await ear.was_queued.wait()
+async def test_concurrency_is_limited_and_queued_callers_are_notified() -> None:
+    shared, first, second, listener = (
+        transfers(1),
+        BlockedTransfer(),
+        BlockedTransfer(),
+        RecordingListener(),
+    )
+    running = asyncio.create_task(shared.share("a", first, RecordingListener()))
+    await first.started.wait()
+    waiting = asyncio.create_task(shared.share("b", second, listener))
+    await listener.was_queued.wait()
 
-    assert ["queued"] == ear.heard
+    assert ["queued"] == listener.events
     assert 0 == second.runs
-    first.go.set()
-    second.go.set()
+    first.finish.set()
+    second.finish.set()
     await asyncio.gather(running, waiting)
     assert 1 == second.runs
 
 
-async def test_closing_cancels_everything() -> None:
-    """At the end of the daemon."""
-    shared, work = transfers(), Work()
-    waiting = asyncio.create_task(shared.share("k", work, Ear()))
-    await work.begun.wait()
+async def test_close_cancels_all_transfers() -> None:
+    shared, work = transfers(), BlockedTransfer()
+    waiting = asyncio.create_task(shared.share("k", work, RecordingListener()))
+    await work.started.wait()
 
     await shared.close()
 

@@ -1,4 +1,4 @@
-"""Which network leads outside, and what names a container may ask for."""
+"""The choice of the default gateway, and the DNS view of a container."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ def pair(
     )
 
 
-def test_internal_networks_rank_last_then_priority_then_name_decide() -> None:
-    """As Docker 28 has it."""
+def test_gateway_order_is_internal_last_then_priority_then_name() -> None:
+    """Docker 28 uses the same order."""
     pairs = [pair("inner", internal=True, priority=9), pair("b"), pair("a"), pair("z", priority=1)]
 
     assert [network.name for network, _ in sort_by_priority(pairs)] == ["z", "a", "b", "inner"]
 
 
-def test_each_family_has_its_own_gateway() -> None:
+def test_each_ip_family_has_its_own_gateway() -> None:
     """The first network may have no IPv6."""
     default_gateways = choose_gateways([pair("a"), pair("b", ipv6="fd00::1")])
 
@@ -51,27 +51,25 @@ def test_each_family_has_its_own_gateway() -> None:
     }
 
 
-def test_internal_networks_lead_nowhere() -> None:
-    """No default route, no published port."""
+def test_internal_network_has_no_default_route_and_no_published_ports() -> None:
     default_gateways = choose_gateways([pair("inner", internal=True)])
 
     assert default_gateways == {}
     assert publish_target(default_gateways).settings.EndpointID == ""
 
 
-def test_only_bridges_publish() -> None:
-    """A container on macvlan is reached under its own address."""
+def test_only_bridge_networks_publish_ports() -> None:
+    """A container on macvlan is reached at its own address."""
     assert publish_target(choose_gateways([pair("mv", bridge=False)])).settings.EndpointID == ""
     assert publish_target(choose_gateways([pair("a")])).settings.IPAddress == "a-v4"
 
 
-def test_names_come_once_and_the_containers_own_first() -> None:
-    """An automatic host name is the short id."""
+def test_dns_names_are_unique_and_start_with_the_container_name() -> None:
+    """The default hostname equals the short id."""
     assert dns_names("c" * 64, "web", "c" * 12, ["db", "web"]) == ["web", "db", "c" * 12]
 
 
-def test_the_default_bridge_has_no_names_but_leads_outside() -> None:
-    """Links and entries are of user-defined networks alone."""
+def test_default_bridge_has_no_dns_names_but_forwards_queries() -> None:
     bridge, inner = pair("bridge"), pair("inner", internal=True)
     record = SandboxRecord(container_id="c1", container_name="web", endpoints=[bridge[1], inner[1]])
 

@@ -1,4 +1,4 @@
-"""A driver that the engine does not know serves networks as the built-in ones do."""
+"""A third-party network driver gets the same calls as the built-in drivers."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from tests.fakes.node import Daemon, Machine
 
 
 class Acme(NetworkDriver):
-    """Notes its calls; `failing` names one that fails."""
+    """A driver that records its calls; `failing` names the call that raises."""
 
     def __init__(self, env: NetworksEnv) -> None:
         self._env = env
@@ -39,11 +39,11 @@ class Acme(NetworkDriver):
         return NetworkOptions(mtu=1400)
 
     async def prepare(self, network: NetworkRecord) -> NetworkRecord:
-        self._note("prepare")
+        self._record("prepare")
         return network
 
     async def remove(self, network: NetworkRecord) -> None:
-        self._note("remove")
+        self._record("remove")
 
     def assign_addresses(
         self, network: NetworkRecord, requested: EndpointSettings
@@ -56,15 +56,15 @@ class Acme(NetworkDriver):
         return bridge_link(network, endpoint, default_gateways)
 
     async def join(self, network: NetworkRecord) -> None:
-        self._note("join")
+        self._record("join")
 
     async def after_leave(
         self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]
     ) -> None:
         if any(endpoint.network_name == "far" for endpoint in endpoints):
-            self._note("left")
+            self._record("after_leave")
 
-    def _note(self, name: str) -> None:
+    def _record(self, name: str) -> None:
         self.calls.append(name)
         if name == self.failing:
             raise Internal(f"{name} failed")
@@ -72,7 +72,7 @@ class Acme(NetworkDriver):
 
 @pytest.fixture
 async def daemon() -> AsyncIterator[Daemon]:
-    """Lend a daemon."""
+    """Yield a booted daemon."""
     daemon = Daemon(Machine())
     await daemon.boot()
     yield daemon
@@ -81,20 +81,20 @@ async def daemon() -> AsyncIterator[Daemon]:
 
 @pytest.fixture
 def env(daemon: Daemon) -> NetworksEnv:
-    """Return its networks."""
+    """Return the daemon's network environment."""
     return daemon.env.networks
 
 
 @pytest.fixture
 def acme(env: NetworksEnv) -> Acme:
-    """Return a driver that serves networks of the kind acme."""
+    """Register and return the driver `acme`."""
     driver = Acme(env)
     env.drivers.add("acme", driver)
     return driver
 
 
-def box(*networks: str) -> SandboxRequest:
-    """Return a container on networks."""
+def sandbox_request(*networks: str) -> SandboxRequest:
+    """Return the sandbox request of a container on these networks."""
     return SandboxRequest(
         container_id="box",
         container_name="box",
@@ -106,28 +106,26 @@ def box(*networks: str) -> SandboxRequest:
 FAR = NetworkCreateRequest(Name="far", Driver="acme")
 
 
-async def test_a_driver_follows_a_container_from_its_start_to_its_end(
-    env: NetworksEnv, acme: Acme
-) -> None:
+async def test_driver_is_called_from_network_create_to_remove(env: NetworksEnv, acme: Acme) -> None:
     await create(env, FAR)
-    opened = await open_sandbox(env, box("far"))
+    opened = await open_sandbox(env, sandbox_request("far"))
     await close_sandbox(env, "box")
     await remove(env, "far")
 
     assert opened.endpoints["far"].IPAddress
-    assert ["prepare", "join", "left", "remove"] == acme.calls
+    assert ["prepare", "join", "after_leave", "remove"] == acme.calls
 
 
-async def test_a_driver_follows_connections(env: NetworksEnv, acme: Acme) -> None:
+async def test_driver_is_called_on_connect_and_disconnect(env: NetworksEnv, acme: Acme) -> None:
     await create(env, FAR)
-    await open_sandbox(env, box("bridge"))
+    await open_sandbox(env, sandbox_request("bridge"))
     await connect(env, "box", "far", EndpointSettings())
     await disconnect(env, "box", "far")
 
-    assert ["prepare", "join", "left"] == acme.calls
+    assert ["prepare", "join", "after_leave"] == acme.calls
 
 
-async def test_a_network_that_cannot_be_prepared_is_not_there(env: NetworksEnv, acme: Acme) -> None:
+async def test_failed_prepare_leaves_no_network(env: NetworksEnv, acme: Acme) -> None:
     acme.failing = "prepare"
 
     with pytest.raises(Internal):
@@ -136,39 +134,35 @@ async def test_a_network_that_cannot_be_prepared_is_not_there(env: NetworksEnv, 
     assert env.store.find("far") is None
 
 
-async def test_a_join_that_fails_leaves_no_sandbox_and_no_address(
-    env: NetworksEnv, acme: Acme
-) -> None:
+async def test_failed_join_leaves_no_sandbox_and_no_address(env: NetworksEnv, acme: Acme) -> None:
     await create(env, FAR)
     (subnet,) = env.store.subnets(env.store.get("far").id)
     before = subnet.usage()
     acme.failing = "join"
 
     with pytest.raises(Internal):
-        await open_sandbox(env, box("far"))
+        await open_sandbox(env, sandbox_request("far"))
 
-    assert ["prepare", "join", "left"] == acme.calls
+    assert ["prepare", "join", "after_leave"] == acme.calls
     assert env.store.sandbox("box") is None
     assert before == subnet.usage()
 
 
-async def test_a_network_whose_driver_is_gone_keeps_no_daemon_from_starting(
-    daemon: Daemon, acme: Acme
-) -> None:
-    """Its containers hear what is missing."""
+async def test_daemon_starts_although_a_network_has_no_driver(daemon: Daemon, acme: Acme) -> None:
+    """Containers on that network get an error that names the driver."""
     await create(daemon.env.networks, FAR)
     later = Daemon(daemon.machine)
     await later.boot()
 
     with pytest.raises(NoSuchNetworkDriver, match="acme"):
-        await open_sandbox(later.env.networks, box("far"))
+        await open_sandbox(later.env.networks, sandbox_request("far"))
 
     await later.kill()
 
 
 @pytest.mark.parametrize(("network", "refusal"), [("host", HostNetwork), ("none", NoneNetwork)])
-async def test_no_endpoint_is_made_where_there_can_be_none(
+async def test_host_and_none_networks_reject_endpoints(
     env: NetworksEnv, network: str, refusal: type[Exception]
 ) -> None:
     with pytest.raises(refusal):
-        await open_sandbox(env, box(network))
+        await open_sandbox(env, sandbox_request(network))

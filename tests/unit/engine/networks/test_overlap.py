@@ -1,4 +1,4 @@
-"""Subnets of the cluster's networks and of the node's own: they meet in no container."""
+"""Subnets of overlay networks and of local networks must not overlap in a container."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from tests.fakes.overlay import overlay_network
 
 @pytest.fixture
 async def env() -> AsyncIterator[OverlayEnv]:
-    """Lend the networks of a daemon that knows the overlay network shop_net, 10.0.7.0/24."""
+    """Yield the overlay env of a daemon that knows the overlay network shop_net, 10.0.7.0/24."""
     daemon = Daemon(Machine())
     await daemon.boot()
     overlay = daemon.overlay
@@ -39,38 +39,38 @@ async def env() -> AsyncIterator[OverlayEnv]:
 
 
 def bridge(name: str, subnet: str) -> NetworkCreateRequest:
-    """Return what asks for a bridge network with a subnet."""
+    """Return the request for a bridge network with a subnet."""
     return NetworkCreateRequest(Name=name, IPAM=IPAM(Config=[IPAMConfig(Subnet=subnet)]))
 
 
-def box(*networks: str) -> SandboxRequest:
-    """Return a container on networks, with the address that managers gave it on shop_net."""
-    given = EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.7.2"))
+def sandbox_request(*networks: str) -> SandboxRequest:
+    """Return a container's sandbox request, with its assigned address on shop_net."""
+    assigned = EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.7.2"))
     return SandboxRequest(
         container_id="box",
         container_name="box",
         hostname="box",
         endpoints={
-            network: given if network == "shop_net" else EndpointSettings() for network in networks
+            network: assigned if network == "shop_net" else EndpointSettings()
+            for network in networks
         },
     )
 
 
-async def test_a_bridge_gets_no_subnet_of_an_overlay_network(env: OverlayEnv) -> None:
-    """The node knows of those that it has."""
+async def test_bridge_subnet_must_not_overlap_a_known_overlay_subnet(env: OverlayEnv) -> None:
     with pytest.raises(PoolOverlaps):
         await create(env.networks, bridge("inner", "10.0.7.128/25"))
 
 
-async def test_no_container_is_on_networks_that_share_addresses(env: OverlayEnv) -> None:
-    """Managers gave the subnet when the node's bridge had it already."""
+async def test_container_cannot_join_networks_with_overlapping_subnets(env: OverlayEnv) -> None:
+    """The managers assigned a subnet that a local bridge already had."""
     await create(env.networks, bridge("own", "10.0.8.0/24"))
     await put_overlay(env, shop("10.0.0.0/16"))
 
     with pytest.raises(SubnetsOverlap, match=r"10\.0\.8\.0/24 \(network own\)"):
-        await open_sandbox(env.networks, box("own", "shop_net"))
+        await open_sandbox(env.networks, sandbox_request("own", "shop_net"))
     assert env.networks.store.sandbox("box") is None
-    await open_sandbox(env.networks, box("shop_net"))
+    await open_sandbox(env.networks, sandbox_request("shop_net"))
     with pytest.raises(SubnetsOverlap):
         await connect(env.networks, "box", "own", EndpointSettings())
 

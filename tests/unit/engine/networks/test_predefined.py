@@ -1,4 +1,4 @@
-"""The default bridge as the settings have it."""
+"""The default bridge follows the daemon's settings."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from engine.settings import Settings
 from tests.fakes.node import Daemon, Machine
 
 
-async def test_another_router_than_the_host_has_the_default_route() -> None:
-    """The bridge keeps its own address; no container gets the router's."""
+async def test_default_gateway_setting_replaces_the_bridge_as_default_route() -> None:
+    """The bridge keeps its own address, and no container gets the gateway's address."""
     settings = Settings(
         bip="10.9.0.1/24",
         default_gateway="10.9.0.2",
@@ -31,8 +31,7 @@ async def test_another_router_than_the_host_has_the_default_route() -> None:
     assert ("10.9.0.3", "fd00:9::3") == (endpoint.IPAddress, endpoint.GlobalIPv6Address)
 
 
-async def test_a_router_outside_of_the_subnet_is_refused() -> None:
-    """Containers could not reach it."""
+async def test_default_gateway_outside_the_subnet_is_rejected() -> None:
     settings = Settings(bip="10.9.0.1/24", default_gateway="10.8.0.2")
 
     with pytest.raises(GatewayOutsideSubnet, match="is not in the default bridge"):

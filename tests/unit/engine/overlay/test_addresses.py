@@ -1,4 +1,4 @@
-"""Places on overlay networks: what was given counts, and what comes to nothing is given up."""
+"""Overlay addresses of standalone containers are reserved, and released after failures."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.fakes.node import Daemon, Machine, settled
 
 @pytest.fixture
 async def cluster() -> AsyncIterator[Cluster]:
-    """Lend a daemon in a cluster."""
+    """Yield a fake cluster with a booted daemon."""
     daemon = Daemon(Machine())
     await daemon.boot()
     cluster = Cluster(daemon)
@@ -34,7 +34,7 @@ async def cluster() -> AsyncIterator[Cluster]:
 
 
 def request(*networks: str, mac: str = "") -> SandboxRequest:
-    """Return what a container that is no task asks for."""
+    """Return the sandbox request of a standalone container."""
     return SandboxRequest(
         container_id="box",
         container_name="box",
@@ -43,25 +43,25 @@ def request(*networks: str, mac: str = "") -> SandboxRequest:
     )
 
 
-async def test_a_place_is_the_containers_until_its_sandbox_is_held(cluster: Cluster) -> None:
-    """The managers are told who has places: none may be missing in between."""
+async def test_address_stays_granted_until_the_sandbox_is_registered(cluster: Cluster) -> None:
+    """The node reports its attachments to the managers, so there must be no gap."""
     env = cluster.daemon.env.networks
     state = cluster.daemon.overlay.state
-    seen: list[set[tuple[str, str]]] = []
-    cluster.daemon.machine.records.on_apply = lambda: seen.append(set(state.granted))
+    snapshots: list[set[tuple[str, str]]] = []
+    cluster.daemon.machine.records.on_apply = lambda: snapshots.append(set(state.granted))
 
     await open_sandbox(env, request("bridge", "shop_net"))
 
-    assert {("box", "shop")} in seen
+    assert {("box", "shop")} in snapshots
     assert set() == state.granted
-    box = env.store.sandbox("box")
-    assert box is not None
-    assert ["bridge", "shop_net"] == [endpoint.network_name for endpoint in box.endpoints]
+    sandbox = env.store.sandbox("box")
+    assert sandbox is not None
+    assert ["bridge", "shop_net"] == [endpoint.network_name for endpoint in sandbox.endpoints]
     assert 0 == cluster.looks
 
 
-async def test_a_start_that_fails_gives_its_place_up(cluster: Cluster) -> None:
-    """Or the address would be taken for as long as nobody else leaves the network."""
+async def test_failed_start_releases_the_address(cluster: Cluster) -> None:
+    """Otherwise it would stay taken until another container leaves the network."""
     cluster.daemon.machine.failing = {"netns.take"}
 
     with pytest.raises(Internal):
@@ -71,8 +71,8 @@ async def test_a_start_that_fails_gives_its_place_up(cluster: Cluster) -> None:
     assert 1 == cluster.looks
 
 
-async def test_an_answer_that_was_lost_gives_its_place_up(cluster: Cluster) -> None:
-    """The managers may have given it."""
+async def test_lost_attach_response_releases_the_address(cluster: Cluster) -> None:
+    """The managers may have assigned it."""
     cluster.failing = True
 
     with pytest.raises(Internal):
@@ -81,7 +81,7 @@ async def test_an_answer_that_was_lost_gives_its_place_up(cluster: Cluster) -> N
     assert 1 == cluster.looks
 
 
-async def test_a_connection_that_fails_gives_its_place_up(cluster: Cluster) -> None:
+async def test_failed_connect_releases_the_address(cluster: Cluster) -> None:
     env = cluster.daemon.env.networks
     await open_sandbox(env, request("bridge"))
     cluster.daemon.machine.failing = {"link.take"}
@@ -93,8 +93,8 @@ async def test_a_connection_that_fails_gives_its_place_up(cluster: Cluster) -> N
     assert 1 == cluster.looks
 
 
-async def test_to_know_a_network_keeps_no_place(cluster: Cluster) -> None:
-    """A container that does not run gets one when it starts."""
+async def test_ensure_network_known_keeps_no_address(cluster: Cluster) -> None:
+    """A stopped container gets its address when it starts."""
     env = cluster.daemon.env.networks
 
     await ensure_network_known(env, "box", "box", "shop_net")
@@ -103,20 +103,20 @@ async def test_to_know_a_network_keeps_no_place(cluster: Cluster) -> None:
     assert 1 == cluster.looks
 
 
-async def test_a_network_made_anew_is_found_by_its_name(cluster: Cluster) -> None:
-    """For a moment the node knows the old one only, which the managers have no more."""
+async def test_recreated_network_is_found_by_name(cluster: Cluster) -> None:
+    """For a moment the node knows only the old network, which the managers have removed."""
     env = cluster.daemon.env.networks
     await put_overlay(cluster.daemon.overlay, replace(SHOP, id="past"))
 
     await open_sandbox(env, request("shop_net"))
 
-    box = env.store.sandbox("box")
-    assert box is not None
-    assert ["shop"] == [endpoint.network_id for endpoint in box.endpoints]
+    sandbox = env.store.sandbox("box")
+    assert sandbox is not None
+    assert ["shop"] == [endpoint.network_id for endpoint in sandbox.endpoints]
 
 
-async def test_a_mac_address_is_not_chosen_on_an_overlay_network(cluster: Cluster) -> None:
-    """The other nodes would send to the one that follows from its IP address."""
+async def test_static_mac_address_is_rejected_on_overlay_network(cluster: Cluster) -> None:
+    """Other nodes derive the MAC address from the IP address."""
     env = cluster.daemon.env.networks
 
     with pytest.raises(StaticMacUnsupported):
@@ -125,14 +125,16 @@ async def test_a_mac_address_is_not_chosen_on_an_overlay_network(cluster: Cluste
     assert 1 == cluster.looks
 
 
-async def test_a_start_that_is_cancelled_while_managers_think_leaves_nothing(
+async def test_start_cancelled_during_attach_leaves_nothing(
     cluster: Cluster,
 ) -> None:
-    """As the answer comes it is found that nobody waits for it any more."""
+    """The response arrives after the caller has stopped waiting."""
     daemon = cluster.daemon
     cluster.answer.clear()
-    wanted = ContainerCreateRequest(Image="busybox", HostConfig=HostConfig(NetworkMode="shop_net"))
-    container_id = (await create(daemon.env, wanted, "box")).Id
+    create_request = ContainerCreateRequest(
+        Image="busybox", HostConfig=HostConfig(NetworkMode="shop_net")
+    )
+    container_id = (await create(daemon.env, create_request, "box")).Id
     before = set(daemon.machine.held)
     starting = asyncio.ensure_future(start(daemon.env, container_id))
     await cluster.asked.wait()

@@ -1,4 +1,4 @@
-"""Encrypted networks as they come and go on a node: guarded first, keyed when keys are told."""
+"""Encrypted overlay networks: guarded first, and keyed once the managers send keys."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ PEER = Member(
 
 @asynccontextmanager
 async def node() -> AsyncIterator[tuple[OverlayEnv, FakeEncryption]]:
-    """Lend a node that knows an encrypted network, and its kernel."""
+    """Yield a node that knows an encrypted network, and its kernel."""
     daemon = Daemon(Machine())
     await daemon.boot()
     env = daemon.overlay
@@ -44,9 +44,9 @@ async def node() -> AsyncIterator[tuple[OverlayEnv, FakeEncryption]]:
 async def start(env: OverlayEnv) -> None:
     """Open a sandbox on the network."""
     env.state.placed.add("box")
-    wish = EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.7.2"))
+    settings = EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.7.2"))
     request = SandboxRequest(
-        container_id="box", container_name="box", hostname="box", endpoints={"shop": wish}
+        container_id="box", container_name="box", hostname="box", endpoints={"shop": settings}
     )
     await open_sandbox(env.networks, request)
 
@@ -56,10 +56,9 @@ def policies(kernel: FakeEncryption) -> set[str]:
     return {peer for _, peer, _ in kernel.associations.policies}
 
 
-async def test_where_the_kernel_cannot_encrypt_nothing_is_opened() -> None:
-    """The reason is in the error."""
+async def test_network_is_not_opened_if_kernel_lacks_esp() -> None:
     async with node() as (env, kernel):
-        kernel.lack = "its kernel has no ESP"
+        kernel.missing = "its kernel has no ESP"
 
         with pytest.raises(EncryptionUnavailable, match=r"cannot encrypt: its kernel has no ESP;"):
             await start(env)
@@ -68,8 +67,8 @@ async def test_where_the_kernel_cannot_encrypt_nothing_is_opened() -> None:
         assert kernel.guards == []
 
 
-async def test_a_network_is_guarded_without_peers_and_without_keys() -> None:
-    """A network with one endpoint takes in nothing either (CVE-2023-28842)."""
+async def test_network_is_guarded_without_peers_and_keys() -> None:
+    """A network with one endpoint must drop cleartext too (CVE-2023-28842)."""
     async with node() as (env, kernel):
         await start(env)
 
@@ -77,8 +76,7 @@ async def test_a_network_is_guarded_without_peers_and_without_keys() -> None:
         assert policies(kernel) == set()
 
 
-async def test_peers_and_keys_may_come_in_any_order() -> None:
-    """And both may go."""
+async def test_peers_and_keys_are_added_and_removed_in_any_order() -> None:
     async with node() as (env, kernel):
         await start(env)
         await set_members(env, "shop", {"b": PEER})
@@ -93,8 +91,7 @@ async def test_peers_and_keys_may_come_in_any_order() -> None:
         assert policies(kernel) == set()
 
 
-async def test_the_guard_goes_with_the_last_container() -> None:
-    """And the associations with it."""
+async def test_last_container_removes_guard_and_associations() -> None:
     async with node() as (env, kernel):
         await start(env)
         await set_members(env, "shop", {"b": PEER})
@@ -106,8 +103,8 @@ async def test_the_guard_goes_with_the_last_container() -> None:
         assert not kernel.associations.states
 
 
-async def test_a_key_is_worn_when_half_of_its_packets_are_sent() -> None:
-    """A sequence number never comes twice: the kernel would rather send nothing."""
+async def test_rekeying_is_due_at_half_of_the_sequence_numbers() -> None:
+    """The kernel stops sending rather than reuse a sequence number."""
     async with node() as (env, kernel):
         kernel.sent = 1 << 31
         assert not await is_rekeying_due(env)
@@ -117,8 +114,8 @@ async def test_a_key_is_worn_when_half_of_its_packets_are_sent() -> None:
         assert not await is_rekeying_due(env)
 
 
-async def test_a_node_without_encrypted_networks_asks_its_kernel_for_nothing() -> None:
-    """No module is loaded for what is not used."""
+async def test_kernel_is_not_queried_without_encrypted_networks() -> None:
+    """A query would load kernel modules."""
     async with node() as (env, kernel):
         await put_overlay(env, SHOP)
         await start(env)

@@ -1,4 +1,4 @@
-"""Flows of datagrams to targets that get nothing new: when they are deleted, and when not."""
+"""When conntrack flows to retired and removed targets are deleted."""
 
 from __future__ import annotations
 
@@ -25,20 +25,20 @@ BOX = "/run/netns/box"
 
 @pytest.fixture
 async def env() -> AsyncIterator[OverlayEnv]:
-    """Lend the networks of a daemon with the container box on an overlay network of two tasks."""
+    """Yield the env of a daemon with the container box on an overlay network of two tasks."""
     daemon = Daemon(Machine())
     await daemon.boot()
     overlay = daemon.overlay
     await put_overlay(overlay, SHOP)
     overlay.state.placed.add("box")
-    given = EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.7.2"))
+    settings = EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.7.2"))
     await open_sandbox(
         overlay.networks,
         SandboxRequest(
             container_id="box",
             container_name="box",
             hostname="box",
-            endpoints={"shop_net": given},
+            endpoints={"shop_net": settings},
         ),
     )
     tasks = {
@@ -52,8 +52,8 @@ async def env() -> AsyncIterator[OverlayEnv]:
     await daemon.kill()
 
 
-async def lead_to(env: OverlayEnv, *names: str) -> None:
-    """Have the service lead to these tasks."""
+async def set_service_targets(env: OverlayEnv, *names: str) -> None:
+    """Make these tasks the service's targets."""
     service = OverlayService(
         id="web", names=("web",), addresses=("10.0.7.100",), targets=dict.fromkeys(names, 1)
     )
@@ -61,15 +61,15 @@ async def lead_to(env: OverlayEnv, *names: str) -> None:
 
 
 def deleted(env: OverlayEnv) -> list[tuple[str, str, int, FlowKind]]:
-    """Return what was to be deleted: where, to whom, to which port, which of them."""
+    """Return the requested deletions: (namespace, target, port, kinds)."""
     return cast("FakeFlows", env.flows).deleted
 
 
-async def test_a_target_that_was_taken_out_has_time_to_end(env: OverlayEnv) -> None:
-    """It may be that of a lost node, so that nobody will ever tell of its end."""
-    await lead_to(env, "t1", "t2")
+async def test_flows_to_retired_target_are_deleted_after_a_grace_period(env: OverlayEnv) -> None:
+    """The task may be on a lost node, so that its exit is never reported."""
+    await set_service_targets(env, "t1", "t2")
 
-    await lead_to(env, "t1")
+    await set_service_targets(env, "t1")
     await age_flows(env)
     early = [*deleted(env)]
     await age_flows(env)
@@ -78,20 +78,20 @@ async def test_a_target_that_was_taken_out_has_time_to_end(env: OverlayEnv) -> N
     assert [(BOX, "10.0.7.4", 0, FlowKind.DATAGRAMS | FlowKind.STUCK)] == deleted(env)
 
 
-async def test_a_target_that_came_back_keeps_what_it_has(env: OverlayEnv) -> None:
-    """As one that was unhealthy for a moment."""
-    await lead_to(env, "t1", "t2")
+async def test_reinstated_target_keeps_its_flows(env: OverlayEnv) -> None:
+    """For example, a task that was briefly unhealthy."""
+    await set_service_targets(env, "t1", "t2")
 
-    await lead_to(env, "t1")
+    await set_service_targets(env, "t1")
     await age_flows(env)
-    await lead_to(env, "t1", "t2")
+    await set_service_targets(env, "t1", "t2")
     await age_flows(env)
 
     assert [] == deleted(env)
 
 
-async def test_flows_to_a_container_that_is_gone_are_forgotten_at_once(env: OverlayEnv) -> None:
-    """Its address on the bridge may be another's soon; one of others has time to end."""
+async def test_host_flows_to_removed_container_are_deleted_immediately(env: OverlayEnv) -> None:
+    """Its bridge address may be reused soon. Existing containers get a grace period."""
     before = {"172.18.0.9 . 53", "10.0.7.2 . 53"}
 
     for protocol in ("tcp", "udp"):
@@ -106,10 +106,12 @@ async def test_flows_to_a_container_that_is_gone_are_forgotten_at_once(env: Over
     ] == deleted(env)
 
 
-async def test_streams_are_looked_at_soon_and_for_as_long_as_it_takes(env: OverlayEnv) -> None:
-    """Only those that nobody answers are refused: others have the grace period of their task."""
-    await lead_to(env, "t1", "t2")
-    await lead_to(env, "t1")
+async def test_stuck_streams_to_retired_target_are_checked_early_and_repeatedly(
+    env: OverlayEnv,
+) -> None:
+    """Streams that get replies keep their task's grace period."""
+    await set_service_targets(env, "t1", "t2")
+    await set_service_targets(env, "t1")
 
     await delete_unanswered_flows(env)
     for _ in range(4):
@@ -120,10 +122,10 @@ async def test_streams_are_looked_at_soon_and_for_as_long_as_it_takes(env: Overl
     assert [stuck, (*stuck[:3], FlowKind.DATAGRAMS | FlowKind.STUCK), stuck, stuck] == deleted(env)
 
 
-async def test_all_flows_to_a_task_that_is_gone_are_forgotten(env: OverlayEnv) -> None:
-    """At once where something is sent again, and some time later everywhere; then it is over."""
-    await lead_to(env, "t1", "t2")
-    await lead_to(env, "t1")
+async def test_all_flows_to_removed_task_are_deleted_twice(env: OverlayEnv) -> None:
+    """First in namespaces that are sending, later in all namespaces."""
+    await set_service_targets(env, "t1", "t2")
+    await set_service_targets(env, "t1")
 
     await set_members(env, "shop", {"t2": None})
     for _ in range(3):
@@ -133,15 +135,15 @@ async def test_all_flows_to_a_task_that_is_gone_are_forgotten(env: OverlayEnv) -
     assert [(BOX, "10.0.7.4", 0, FlowKind.ALL)] * 2 == deleted(env)
 
 
-async def test_an_address_that_is_given_again_is_left_alone(env: OverlayEnv) -> None:
-    """What leads there from then on is the new task's."""
+async def test_flows_to_reused_address_are_kept(env: OverlayEnv) -> None:
+    """They belong to the new task."""
     await set_members(env, "shop", {"t2": None})
     early = [*deleted(env)]
 
-    again = Member(
+    new_task = Member(
         id="t3", names=("t3",), addresses=("10.0.7.4",), node_id="n2", node_address="192.0.2.2"
     )
-    await set_members(env, "shop", {"t3": again})
+    await set_members(env, "shop", {"t3": new_task})
     for _ in range(2):
         await age_flows(env)
 

@@ -1,4 +1,4 @@
-"""The node's sandbox on the ingress network: of both families, where the kernel has both."""
+"""The node's ingress sandbox, with IPv4 and, if the kernel has it, IPv6."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ OWN = ("10.0.0.2", "fd00::2")
 
 @pytest.fixture
 async def env() -> AsyncIterator[OverlayEnv]:
-    """Lend the networks of a daemon that knows the ingress network, with a task elsewhere."""
+    """Yield the env of a daemon that knows the ingress network, with a task elsewhere."""
     daemon = Daemon(Machine())
     await daemon.boot()
     overlay = daemon.overlay
@@ -42,44 +42,44 @@ async def env() -> AsyncIterator[OverlayEnv]:
     await daemon.kill()
 
 
-def led_to(env: OverlayEnv) -> list[str]:
-    """Return whom the host leads a published port to, when all tasks are elsewhere."""
+def host_targets(env: OverlayEnv) -> list[str]:
+    """Return the host's targets for a published port whose tasks are all on other nodes."""
     service = OverlayService(
         id="s",
         names=("s",),
         ports=(PortConfig(Protocol="tcp", PublishedPort=8080, TargetPort=80),),
         targets={"t": 1},
     )
-    here, _ = published_targets(env, env.networks.store.get("mesh"), [service])
-    return sorted(here["tcp", 8080])
+    on_host, _ = published_targets(env, env.networks.store.get("mesh"), [service])
+    return sorted(on_host["tcp", 8080])
 
 
-async def test_ports_are_led_to_the_sandbox_in_both_families(env: OverlayEnv) -> None:
+async def test_published_port_targets_the_sandbox_in_both_families(env: OverlayEnv) -> None:
     await open_ingress(env, "mesh", OWN)
 
-    box = env.networks.store.sandbox(INGRESS_SANDBOX)
-    assert box is not None
-    assert box.endpoints[0].settings.GlobalIPv6Address == OWN[1]
-    assert [target.count(":") > 1 for target in led_to(env)] == [False, True]
+    sandbox = env.networks.store.sandbox(INGRESS_SANDBOX)
+    assert sandbox is not None
+    assert sandbox.endpoints[0].settings.GlobalIPv6Address == OWN[1]
+    assert [target.count(":") > 1 for target in host_targets(env)] == [False, True]
 
 
-async def test_a_kernel_without_ipv6_has_the_other_family(
+async def test_kernel_without_ipv6_publishes_on_ipv4(
     env: OverlayEnv, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Managers give both to every node; one that lacks one of them is not without ports."""
+    """The managers assign addresses of both families to every node."""
     monkeypatch.setattr(env.networks.links, "has_ipv6", lambda: False)
 
     await open_ingress(env, "mesh", OWN)
 
-    box = env.networks.store.sandbox(INGRESS_SANDBOX)
-    assert box is not None
-    assert {endpoint.settings.GlobalIPv6Address for endpoint in box.endpoints} == {""}
+    sandbox = env.networks.store.sandbox(INGRESS_SANDBOX)
+    assert sandbox is not None
+    assert {endpoint.settings.GlobalIPv6Address for endpoint in sandbox.endpoints} == {""}
     assert not env.networks.store.get(GWBRIDGE).ipv6
-    assert [target.count(":") for target in led_to(env)] == [0]
+    assert [target.count(":") for target in host_targets(env)] == [0]
 
 
-async def test_a_service_of_the_local_policy_is_not_led_elsewhere(env: OverlayEnv) -> None:
-    """And the node says that it has none of its tasks."""
+async def test_local_only_service_has_no_remote_targets(env: OverlayEnv) -> None:
+    """The health port reports zero local tasks."""
     await open_ingress(env, "mesh", OWN)
     service = OverlayService(
         id="s",
@@ -96,4 +96,4 @@ async def test_a_service_of_the_local_policy_is_not_led_elsewhere(env: OverlayEn
         dict(targets["tcp", 8080])
         for targets in published_targets(env, env.networks.store.get("mesh"), [service])
     ]
-    assert {90: ("web", 0)} == getattr(env.health, "told", None)
+    assert {90: ("web", 0)} == env.health.counts

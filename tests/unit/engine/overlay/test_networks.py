@@ -1,4 +1,4 @@
-"""Overlay networks as they come and go on a node."""
+"""Adding and removing overlay networks on a node."""
 
 from __future__ import annotations
 
@@ -16,18 +16,17 @@ from tests.fakes.cluster import SHOP
 from tests.fakes.node import Daemon, Machine
 
 
-async def test_a_network_that_is_dropped_while_its_last_container_goes_leaves_nothing() -> None:
-    """The managers' word comes while the kernel is still at work on the container."""
+async def test_network_dropped_while_last_container_closes_leaves_no_namespace() -> None:
     daemon = Daemon(Machine())
     await daemon.boot()
     env = daemon.env.networks
     daemon.overlay.state.placed.add("box")
     await put_overlay(daemon.overlay, SHOP)
-    wish = EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.7.2"))
+    settings = EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.7.2"))
     await open_sandbox(
         env,
         SandboxRequest(
-            container_id="box", container_name="box", hostname="box", endpoints={"shop": wish}
+            container_id="box", container_name="box", hostname="box", endpoints={"shop": settings}
         ),
     )
     closing = asyncio.ensure_future(close_sandbox(env, "box"))
@@ -41,20 +40,20 @@ async def test_a_network_that_is_dropped_while_its_last_container_goes_leaves_no
     await daemon.kill()
 
 
-async def test_a_network_made_anew_under_its_name_is_not_taken_for_the_one_before() -> None:
-    """`docker stack rm` and `deploy`: the old one's containers end while the new one's begin."""
+async def test_recreated_network_takes_over_the_name() -> None:
+    """After `docker stack rm` and `deploy`, old containers stop while new ones start."""
     daemon = Daemon(Machine())
     await daemon.boot()
     env = daemon.env
     old, new = replace(SHOP, id="old"), replace(SHOP, id="new")
-    wish = EndpointSettings()
+    settings = EndpointSettings()
     await put_overlay(daemon.overlay, old)
-    assert {"shop_net": wish} == key_by_network_name(env, "old", {"old": wish})
+    assert {"shop_net": settings} == key_by_network_name(env, "old", {"old": settings})
 
     await put_overlay(daemon.overlay, new)
 
-    assert {"shop_net": wish} == key_by_network_name(env, "new", {"new": wish})
-    assert {"old": wish} == key_by_network_name(env, "old", {"old": wish})
+    assert {"shop_net": settings} == key_by_network_name(env, "new", {"new": settings})
+    assert {"old": settings} == key_by_network_name(env, "old", {"old": settings})
     assert "new" == env.networks.store.get("shop_net").id
     assert await drop_overlay(daemon.overlay, "old")
     assert "new" == env.networks.store.get("shop_net").id

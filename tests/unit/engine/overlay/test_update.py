@@ -1,4 +1,4 @@
-"""What the managers tell of a network, on its way into the engine's tables."""
+"""Applying the managers' network updates to the engine's state."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ from tests.fakes.node import Daemon, Machine
 VNIS = "com.docker.network.driver.overlay.vxlanid_list"
 
 
-def told(**options: str) -> ClusterNetwork:
-    """Return the ingress network as managers tell of it."""
+def ingress_network(**options: str) -> ClusterNetwork:
+    """Return the ingress network as the managers describe it."""
     return ClusterNetwork(
         ID="mesh",
         Spec=NetworkSpec(Name="ingress", Ingress=True),
@@ -45,9 +45,9 @@ def member(name: str, node: str, address: str) -> Member:
 WEB = OverlayService(
     id="s", names=("web",), targets={"t1": 1}, ports=(PortConfig(PublishedPort=80, TargetPort=8),)
 )
-WHOLE = NetworkUpdate(
+COMPLETE_UPDATE = NetworkUpdate(
     network_id="mesh",
-    network=told(),
+    network=ingress_network(),
     members=(
         member("n1", "n1", "10.0.0.2"),
         member("t1", "n2", "10.0.0.3"),
@@ -59,61 +59,65 @@ WHOLE = NetworkUpdate(
 
 @pytest.fixture
 async def env() -> AsyncIterator[OverlayEnv]:
-    """Lend the overlay networks of the node n1, which was told all of the ingress network."""
+    """Yield the overlay env of the node n1, after a complete update of the ingress network."""
     daemon = Daemon(Machine())
     await daemon.boot()
-    await put_overlay(daemon.overlay, overlay_record(told(**{VNIS: "4097"}), "192.0.2.1"))
-    await apply_update(daemon.overlay, WHOLE, "n1")
+    await put_overlay(
+        daemon.overlay, overlay_record(ingress_network(**{VNIS: "4097"}), "192.0.2.1")
+    )
+    await apply_update(daemon.overlay, COMPLETE_UPDATE, "n1")
     yield daemon.overlay
     await daemon.kill()
 
 
-def known(env: OverlayEnv) -> NetworkState:
+def ingress_state(env: OverlayEnv) -> NetworkState:
     """Return the members and services that the engine knows."""
     return network_state(env, env.networks.store.get("mesh"))
 
 
-async def test_the_whole_of_the_ingress_network_opens_the_nodes_sandbox(env: OverlayEnv) -> None:
-    """Tunnels lead to the other nodes, not to this one."""
-    assert {"n1", "t1", "t2"} == known(env).members.keys()
-    assert {"192.0.2.2", "192.0.2.3"} == known(env).peers.nodes
+async def test_complete_ingress_update_opens_the_ingress_sandbox(env: OverlayEnv) -> None:
+    """The peers are the other nodes only."""
+    assert {"n1", "t1", "t2"} == ingress_state(env).members.keys()
+    assert {"192.0.2.2", "192.0.2.3"} == ingress_state(env).peers.nodes
     assert env.networks.store.sandbox(INGRESS_SANDBOX) is not None
     assert {"s": WEB} == env.state.published
 
 
-async def test_changed_targets_reach_published_ports(env: OverlayEnv) -> None:
-    """They come without the service."""
+async def test_target_changes_reach_published_ports(env: OverlayEnv) -> None:
+    """The update does not repeat the service."""
     change = TargetsChange(service_id="s", targets={"t2": 1}, removed=("t1",))
 
     await apply_update(env, NetworkUpdate(network_id="mesh", targets=(change,)), "n1")
 
-    assert {"t2": 1} == env.state.published["s"].targets == known(env).services["s"].targets
+    assert {"t2": 1} == env.state.published["s"].targets == ingress_state(env).services["s"].targets
 
 
-async def test_what_is_not_in_the_whole_is_gone(env: OverlayEnv) -> None:
-    whole = NetworkUpdate(network_id="mesh", network=told(), members=WHOLE.members[:1])
+async def test_complete_update_removes_omitted_members_and_services(env: OverlayEnv) -> None:
+    update = NetworkUpdate(
+        network_id="mesh", network=ingress_network(), members=COMPLETE_UPDATE.members[:1]
+    )
 
-    await apply_update(env, whole, "n1")
+    await apply_update(env, update, "n1")
 
-    assert {"n1"} == known(env).members.keys()
-    assert not known(env).services
+    assert {"n1"} == ingress_state(env).members.keys()
+    assert not ingress_state(env).services
     assert not env.state.published
 
 
 async def test_removed_members_and_services_are_forgotten(env: OverlayEnv) -> None:
-    gone = NetworkUpdate(network_id="mesh", removed_members=("t1",), removed_services=("s",))
+    removal = NetworkUpdate(network_id="mesh", removed_members=("t1",), removed_services=("s",))
 
-    await apply_update(env, gone, "n1")
+    await apply_update(env, removal, "n1")
 
-    assert {"n1", "t2"} == known(env).members.keys()
+    assert {"n1", "t2"} == ingress_state(env).members.keys()
     assert not env.state.published
 
 
-def test_a_record_has_what_the_managers_chose() -> None:
-    """Packets of an encrypted network have less room."""
+def test_record_has_vni_port_and_mtu_from_the_managers() -> None:
+    """An encrypted network has a smaller MTU."""
     options = {VNIS: "4097", "skep.overlay.port": "7789"}
-    plain = overlay_record(told(**options), "192.0.2.1")
-    encrypted = overlay_record(told(**options, encrypted=""), "192.0.2.1")
+    plain = overlay_record(ingress_network(**options), "192.0.2.1")
+    encrypted = overlay_record(ingress_network(**options, encrypted=""), "192.0.2.1")
 
     assert plain.overlay is not None
     assert (7789, 4097) == (plain.overlay.port, plain.overlay.tunnels[0].vni)
@@ -121,6 +125,6 @@ def test_a_record_has_what_the_managers_chose() -> None:
     assert 1450 == plain.mtu > encrypted.mtu
 
 
-def test_a_network_without_a_tunnel_for_each_subnet_is_refused() -> None:
+def test_network_without_a_vni_for_each_subnet_is_rejected() -> None:
     with pytest.raises(BadNetwork, match="ingress has no subnets"):
-        overlay_record(told(), "192.0.2.1")
+        overlay_record(ingress_network(), "192.0.2.1")

@@ -1,12 +1,11 @@
-"""Descriptors of the forwarding process."""
+"""The file descriptor budget of the userland proxy."""
 
 from __future__ import annotations
 
 from engine.adapters.forwarding.fd_budget import FdBudget
 
 
-def test_a_crowd_leaves_descriptors_for_ports() -> None:
-    """Connections are refused while the daemon can still hand over a port."""
+def test_connections_cannot_use_descriptors_reserved_for_listeners() -> None:
     budget = FdBudget(1064)
 
     assert budget.acquire(750)

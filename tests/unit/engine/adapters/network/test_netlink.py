@@ -1,4 +1,4 @@
-"""Our netlink messages, read by an independent implementation (pyroute2)."""
+"""Our netlink messages, decoded by an independent implementation (pyroute2)."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ def decoded(kind: Any, message: netlink_socket.NetlinkMessage) -> Any:
     return packet
 
 
-def test_a_veth_pair_is_created_with_its_peer_in_the_namespace() -> None:
-    """One message makes both ends and plugs ours in."""
+def test_veth_pair_is_created_with_its_peer_in_the_namespace() -> None:
+    """One message creates both ends and attaches the host's end to the bridge."""
     packet = decoded(ifinfmsg, netlink.add_veth("veth1", 7, "eth0", "02:42:ac:11:00:02", 1400, 9))
     peer = packet.get_nested("IFLA_LINKINFO", "IFLA_INFO_DATA", "VETH_INFO_PEER")
 
@@ -32,8 +32,7 @@ def test_a_veth_pair_is_created_with_its_peer_in_the_namespace() -> None:
     assert peer.get_attr("IFLA_NET_NS_FD") == 9
 
 
-def test_an_address_is_added_with_its_prefix() -> None:
-    """Both as local and as peer address."""
+def test_address_is_added_as_local_and_peer_with_its_prefix() -> None:
     packet = decoded(ifaddrmsg, netlink.add_address(3, "172.17.0.2/16"))
 
     assert (packet["index"], packet["prefixlen"]) == (3, 16)
@@ -41,8 +40,7 @@ def test_an_address_is_added_with_its_prefix() -> None:
     assert packet.get_attr("IFA_ADDRESS") == "172.17.0.2"
 
 
-def test_a_default_route_names_gateway_and_interface() -> None:
-    """In the main table."""
+def test_default_route_has_gateway_interface_and_main_table() -> None:
     packet = decoded(rtmsg, netlink.add_default_route(3, "172.17.0.1"))
 
     assert (packet["dst_len"], packet["table"]) == (0, 254)

@@ -1,4 +1,4 @@
-"""XFRM messages: as long as the kernel's structures, and read back as they were meant."""
+"""XFRM messages match the kernel's structures, and survive a round trip."""
 
 from __future__ import annotations
 
@@ -14,31 +14,30 @@ IPV4: StateKey = ("198.51.100.1", "198.51.100.2", 0x01020304)
 IPV6: StateKey = ("2001:db8::1", "2001:db8::2", 0xFFFFFFFF)
 
 
-class Kernel:
-    """Dumps what it was given: the kernel shows objects in the form in which they are made."""
+class FakeXfrmSocket:
+    """Dumps the given message bodies: the kernel dumps objects in the format that creates them."""
 
     def __init__(self, *bodies: bytes) -> None:
         self._bodies = [*bodies]
 
     def dump(self, kind: int, body: bytes) -> list[bytes]:
-        """Return all."""
+        """Return all bodies."""
         del kind, body
         return self._bodies
 
 
 def kernel(*bodies: bytes) -> NetlinkSocket:
-    """Return a connection to such a kernel."""
-    return cast("NetlinkSocket", Kernel(*bodies))
+    """Return a fake netlink socket that dumps these bodies."""
+    return cast("NetlinkSocket", FakeXfrmSocket(*bodies))
 
 
-def test_a_state_is_read_as_it_was_made() -> None:
-    """With its key, over both families."""
+def test_state_round_trips_in_both_families() -> None:
     bodies = [netlink_xfrm.add_state(key, SECRET).body for key in (IPV4, IPV6)]
 
     assert dict(netlink_xfrm.states(kernel(*bodies))) == {IPV4: SECRET, IPV6: SECRET}
 
 
-def test_a_state_has_the_layout_of_the_kernel() -> None:
+def test_state_has_the_kernel_layout() -> None:
     """linux/xfrm.h: xfrm_usersa_info of 224 bytes, then xfrm_algo_aead."""
     body = netlink_xfrm.add_state(IPV4, SECRET).body
 
@@ -51,8 +50,7 @@ def test_a_state_has_the_layout_of_the_kernel() -> None:
     assert body[292:300] == (36 * 8).to_bytes(4, "little") + (128).to_bytes(4, "little")
 
 
-def test_what_was_sent_is_the_most_of_our_states() -> None:
-    """By the kernel's counter of each."""
+def test_max_packets_sent_is_the_highest_counter_of_our_states() -> None:
     bodies = [
         netlink_xfrm.add_state(key, SECRET).body
         + attribute(10, sent.to_bytes(4, "little") + bytes(8))
@@ -63,8 +61,7 @@ def test_what_was_sent_is_the_most_of_our_states() -> None:
     assert netlink_xfrm.max_packets_sent(kernel()) == 0
 
 
-def test_a_policy_is_read_as_it_was_made() -> None:
-    """With its path, and the state that it asks for."""
+def test_policy_round_trips_with_path_and_spi() -> None:
     path: Path = ("198.51.100.1", "198.51.100.2", 4789)
     body = netlink_xfrm.set_policy(path, 0x01020304).body
 
@@ -74,8 +71,8 @@ def test_a_policy_is_read_as_it_was_made() -> None:
     assert netlink_xfrm.delete_policy(path).body[:56] == body[:56]
 
 
-def test_states_and_policies_of_others_are_not_ours() -> None:
-    """A VPN on the host keeps its own."""
+def test_foreign_states_and_policies_are_ignored() -> None:
+    """A VPN on the host has its own."""
     state = bytearray(netlink_xfrm.add_state(IPV4, SECRET).body)
     policy = bytearray(netlink_xfrm.set_policy(("198.51.100.1", "198.51.100.2", 4789), 300).body)
     state[208] ^= 1

@@ -1,4 +1,4 @@
-"""Endpoints are chosen by the settings, by addresses, and by what answered lately."""
+"""Endpoints are chosen by the settings, by resolved addresses, and by recent responses."""
 
 from __future__ import annotations
 
@@ -14,41 +14,41 @@ async def lookup(host: str) -> list[str]:
 
 
 def hosts(**settings: tuple[str, ...]) -> RegistryHosts:
-    """Return the choice that these settings make."""
+    """Return a `RegistryHosts` with these settings."""
     return RegistryHosts(LiveSettings(Settings(**settings)), lookup)  # type: ignore[arg-type]
 
 
-async def test_a_range_holds_for_names_in_it() -> None:
-    """As Docker does: the loopback's always, others where they are listed."""
-    found = hosts(insecure_registries=("10.0.0.0/8",))
+async def test_insecure_range_applies_to_names_that_resolve_into_it() -> None:
+    """As in Docker, the loopback range is always insecure."""
+    registry_hosts = hosts(insecure_registries=("10.0.0.0/8",))
 
     assert ["https://r.lan:5000", "http://r.lan:5000"] == [
-        endpoint.url for endpoint in await found.of("r.lan:5000")
+        endpoint.url for endpoint in await registry_hosts.of("r.lan:5000")
     ]
     assert 1 == len(await hosts().of("r.lan:5000"))
     assert 2 == len(await hosts().of("k3d.localhost:5000"))
 
 
-async def test_a_mirror_that_failed_is_left_out_for_a_while() -> None:
-    """Or each layer would wait for it."""
-    found = hosts(registry_mirrors=("https://a.lan/", "https://b.lan"))
-    first, *_ = await found.of("docker.io")
+async def test_failed_mirror_is_skipped_for_a_while() -> None:
+    """Otherwise each layer would wait for it."""
+    registry_hosts = hosts(registry_mirrors=("https://a.lan/", "https://b.lan"))
+    first, *_ = await registry_hosts.of("docker.io")
 
-    found.record_failure("docker.io", first, "no answer")
+    registry_hosts.record_failure("docker.io", first, "no answer")
 
     assert "https://a.lan" == first.url
     assert ["https://b.lan", "https://registry-1.docker.io"] == [
-        endpoint.url for endpoint in await found.of("docker.io")
+        endpoint.url for endpoint in await registry_hosts.of("docker.io")
     ]
 
 
-async def test_an_endpoint_that_answered_is_asked_first_until_it_fails() -> None:
-    """A registry without TLS costs one failed try, not one for each layer."""
-    found = hosts()
-    _, plain = await found.of("localhost:5000")
+async def test_last_working_endpoint_is_used_until_it_fails() -> None:
+    """A registry without TLS then costs one failed attempt, not one per layer."""
+    registry_hosts = hosts()
+    _, plain = await registry_hosts.of("localhost:5000")
 
-    found.record_success("localhost:5000", plain)
+    registry_hosts.record_success("localhost:5000", plain)
 
-    assert [plain] == await found.of("localhost:5000")
-    found.record_failure("localhost:5000", plain, "no answer")
-    assert 2 == len(await found.of("localhost:5000"))
+    assert [plain] == await registry_hosts.of("localhost:5000")
+    registry_hosts.record_failure("localhost:5000", plain, "no answer")
+    assert 2 == len(await registry_hosts.of("localhost:5000"))

@@ -1,4 +1,4 @@
-"""Paths of entries."""
+"""Normalization of the paths of tar entries."""
 
 from __future__ import annotations
 
@@ -10,11 +10,10 @@ from engine.adapters.unpacking.applier import clean_path
 
 
 @given(path=st.lists(st.sampled_from(["..", ".", "", "a", "b"])).map("/".join))
-def test_a_clean_path_stays_inside(path: str) -> None:
-    """Relative, without `..`, or refused."""
+def test_clean_path_stays_inside_the_root(path: str) -> None:
     try:
-        found = clean_path(path.encode())
+        cleaned = clean_path(path.encode())
     except tar.TarError:
         return
-    assert not found.startswith(b"/")
-    assert b".." not in found.split(b"/")
+    assert not cleaned.startswith(b"/")
+    assert b".." not in cleaned.split(b"/")

@@ -12,8 +12,8 @@ from engine.adapters.unpacking.source import decompressed
 
 
 @given(noise=st.binary(max_size=300))
-def test_damaged_compression_is_refused(noise: bytes) -> None:
-    """Each magic number with noise behind it."""
+def test_damaged_compression_is_rejected(noise: bytes) -> None:
+    """Each magic number is followed by random bytes."""
     for magic in (b"\x1f\x8b\x08\x00", b"\x28\xb5\x2f\xfd", b"BZh9", b"\xfd7zXZ\0"):
         reader = io.BytesIO(magic + noise)
         try:

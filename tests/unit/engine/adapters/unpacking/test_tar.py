@@ -1,4 +1,4 @@
-"""The tar parser against Python's own writer, and against noise."""
+"""The tar parser, tested against Python's tarfile and against random bytes."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ def parsed(content: bytes) -> list[tuple[bytes, int, int, bytes]]:
     ),
     form=FORMS,
 )
-def test_what_tarfile_writes_is_read(files: list[tuple[str, int, int, bytes]], form: int) -> None:
-    """Long names, large numbers and any content, in both extended forms."""
+def test_tarfile_output_is_parsed(files: list[tuple[str, int, int, bytes]], form: int) -> None:
+    """Long names, large numbers and any content work in PAX and GNU format."""
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", format=form) as archive:
         for name, uid, mtime, content in files:
@@ -42,13 +42,13 @@ def test_what_tarfile_writes_is_read(files: list[tuple[str, int, int, bytes]], f
             entry.uid, entry.mtime, entry.size = uid, mtime, len(content)
             archive.addfile(entry, io.BytesIO(content))
 
-    found = parsed(out.getvalue())
+    entries = parsed(out.getvalue())
 
-    assert [(name.encode(), *rest) for name, *rest in files] == found
+    assert [(name.encode(), *rest) for name, *rest in files] == entries
 
 
 def test_last_file_may_lack_its_padding() -> None:
-    """As in the context that the docker command sends with `build -f` and a file from elsewhere."""
+    """The Docker CLI sends such a context for `build -f` with a Dockerfile outside of it."""
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w") as archive:
         entry = tarfile.TarInfo("a")
@@ -61,8 +61,7 @@ def test_last_file_may_lack_its_padding() -> None:
 
 
 @given(noise=st.binary(max_size=3000), prefix=st.booleans())
-def test_noise_is_refused_or_empty(noise: bytes, prefix: bool) -> None:
-    """Any bytes end in entries or a TarError, never in another exception."""
+def test_random_bytes_raise_only_tar_error(noise: bytes, prefix: bool) -> None:
     out = io.BytesIO()
     if prefix:
         with tarfile.open(fileobj=out, mode="w", format=tarfile.PAX_FORMAT) as archive:

@@ -1,4 +1,4 @@
-"""Challenges are read as RFC 9110 writes them, and credentials go where they belong."""
+"""Registry credentials, challenges (RFC 9110), realms and tokens."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ from engine.core.images.auth import (
 
 
 def encoded(document: object) -> str:
-    """Return a header's value as the docker command makes it."""
+    """Return a header's value as the Docker CLI encodes it."""
     return base64.urlsafe_b64encode(json.dumps(document).encode()).decode()
 
 
-def test_header_of_a_build_gives_credentials_by_domain() -> None:
-    """Keys are addresses as `docker login` keeps them."""
+def test_registry_config_header_gives_credentials_by_domain() -> None:
+    """Its keys are addresses as `docker login` stores them."""
     header = encoded(
         {
             "https://index.docker.io/v1/": {"username": "ann", "password": "a"},
@@ -42,16 +42,15 @@ def test_header_of_a_build_gives_credentials_by_domain() -> None:
         }
     )
 
-    found = auths_from_header(header)
+    auths = auths_from_header(header)
 
     assert {"docker.io": "ann", "r.io:5000": "bob", "s.io": ""} == {
-        domain: auth.username for domain, auth in found.items()
+        domain: auth.username for domain, auth in auths.items()
     }
     assert {} == auths_from_header("")
 
 
-def test_the_header_gives_the_credentials() -> None:
-    """Padded or not, of either alphabet, with any keys, as clients write it."""
+def test_registry_auth_header_accepts_any_base64_and_key_case() -> None:
     header = encoded(
         {"Username": "ann", "password": "p??>>w", "serveraddress": "r.io", "email": None}
     )
@@ -66,8 +65,8 @@ def test_the_header_gives_the_credentials() -> None:
 @pytest.mark.parametrize(
     "header", ["", "  ", encoded({}), encoded(None), encoded({"username": None})]
 )
-def test_a_header_that_says_nothing_is_none(header: str) -> None:
-    """The docker command always sends one."""
+def test_empty_header_gives_no_credentials(header: str) -> None:
+    """The Docker CLI always sends the header."""
     assert auth_from_header(header) is None
 
 
@@ -75,31 +74,30 @@ def test_a_header_that_says_nothing_is_none(header: str) -> None:
     "header",
     ["%%%", "abc", encoded([]), encoded({"username": 1}), encoded({"auth": "?"}), "A" * 100_000],
 )
-def test_a_malformed_header_is_refused(header: str) -> None:
-    """Its reason is for the log."""
+def test_malformed_header_is_rejected(header: str) -> None:
     with pytest.raises(MalformedAuth, match="invalid X-Registry-Auth header"):
         auth_from_header(header)
 
 
-def test_the_auth_field_is_user_and_password() -> None:
-    """As config.json keeps them."""
+def test_auth_field_is_split_into_username_and_password() -> None:
+    """config.json stores credentials in this form."""
     pair = base64.b64encode(b"ann:a:b??>").decode()
 
-    for spelled in (pair, pair.rstrip("="), pair.replace("/", "_").replace("+", "-")):
-        auth = auth_from_header(encoded({"auth": spelled}))
+    for variant in (pair, pair.rstrip("="), pair.replace("/", "_").replace("+", "-")):
+        auth = auth_from_header(encoded({"auth": variant}))
 
         assert auth is not None
         assert ("ann", "a:b??>") == (auth.username, auth.password)
         assert basic_auth_header(auth) == f"Basic {pair}"
 
 
-def test_credentials_do_not_show() -> None:
-    """In tracebacks and logs (docs/security.md)."""
+def test_password_does_not_appear_in_repr() -> None:
+    """It could reach tracebacks and logs (docs/security.md)."""
     assert "secret" not in repr(AuthConfig(username="a", password="secret"))
 
 
-def test_challenges_are_read_with_their_quoting() -> None:
-    """Two in one header, commas and escapes inside the quotes."""
+def test_challenges_are_parsed_with_quoting() -> None:
+    """One header has two challenges, with commas and escapes inside quotes."""
     header = 'Bearer realm="https://a/t?x=1,2",service="a \\"b\\"", scope=pull, Basic realm="z"'
 
     assert [
@@ -112,8 +110,7 @@ def test_challenges_are_read_with_their_quoting() -> None:
 
 
 @given(st.text())
-def test_no_challenge_breaks_the_parser(text: str) -> None:
-    """Registries send what they like."""
+def test_challenge_parser_accepts_any_text(text: str) -> None:
     for challenge in parse_challenges([text]):
         assert challenge.scheme
 
@@ -138,21 +135,20 @@ def test_no_challenge_breaks_the_parser(text: str) -> None:
         "",
     ],
 )
-def test_a_registry_cannot_send_us_where_it_likes(realm: str) -> None:
-    """A realm at an internal address, without TLS, or no address at all."""
+def test_unsafe_realm_is_rejected(realm: str) -> None:
+    """Cases: internal addresses, no TLS, malformed URLs."""
     with pytest.raises(Forbidden):
         check_realm(realm, "https://r.io", may_be_plain=False)
 
 
-def test_a_realm_beside_its_registry_is_fine() -> None:
-    """The usual ones, and a test registry on the loopback."""
+def test_public_realm_and_loopback_realm_of_loopback_registry_are_accepted() -> None:
     check_realm("https://auth.docker.io/token", "https://registry-1.docker.io", may_be_plain=False)
     check_realm("http://127.0.0.1:5001/t", "http://127.0.0.1:5000", may_be_plain=True)
     assert not is_local_host("r.io")
 
 
-def test_a_token_is_asked_for_by_scope_and_service() -> None:
-    """The query of the token specification, and the form of OAuth2."""
+def test_token_request_has_scope_and_service() -> None:
+    """It is a query in the token specification, and a form in OAuth2."""
     challenge = Challenge("bearer", {"realm": "x", "service": "r.io", "scope": "repository:a:pull"})
 
     assert "account=ann&scope=repository%3Ab%3Apull&service=r.io" == token_query(
@@ -162,8 +158,8 @@ def test_a_token_is_asked_for_by_scope_and_service() -> None:
     assert "refresh_token" == refresh_form(challenge, "", "t")["grant_type"]
 
 
-def test_each_scope_is_a_parameter_of_its_own() -> None:
-    """Token specification: "specified multiple times"; OAuth2 wants them in one."""
+def test_each_scope_is_a_separate_query_parameter() -> None:
+    """The token specification says "specified multiple times"; OAuth2 has a single field."""
     scope = "repository:a:pull,push repository:b:pull"
     challenge = Challenge("bearer", {"realm": "x"})
 
@@ -173,8 +169,7 @@ def test_each_scope_is_a_parameter_of_its_own() -> None:
     assert scope == refresh_form(challenge, scope, "t")["scope"]
 
 
-def test_a_token_lives_a_minute_unless_it_says_otherwise() -> None:
-    """And never longer than a day, whatever it says."""
+def test_token_lifetime_defaults_to_a_minute_and_is_capped_at_a_day() -> None:
     assert 60 == read_token(b'{"token":"a"}').life_s
     assert 300 == read_token(b'{"access_token":"a","expires_in":300}').life_s
     assert 86_400 == read_token(b'{"token":"a","expires_in":1e300}').life_s
@@ -183,7 +178,7 @@ def test_a_token_lives_a_minute_unless_it_says_otherwise() -> None:
 @pytest.mark.parametrize(
     "body", [b"", b"{}", b"[", b'{"token":"a\\r\\nX: y"}', b'{"token":1}', b"[" * 100_000]
 )
-def test_a_token_that_is_none_is_refused(body: bytes) -> None:
-    """It becomes a header."""
+def test_unusable_token_is_rejected(body: bytes) -> None:
+    """The token becomes part of a header."""
     with pytest.raises(InvalidArgument):
         read_token(body)

@@ -1,4 +1,4 @@
-"""Programs of other architectures, and the handlers of binfmt_misc that run them."""
+"""Binaries of other architectures, and the binfmt_misc handlers that run them."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ mask ffffffffffffff00fffffffffffffffffeffffff
 JAVA = "enabled\ninterpreter /usr/bin/jexec\nflags: \nextension .jar\n"
 
 
-def test_handlers_give_platforms() -> None:
-    """Disabled ones do not, nor those whose interpreter a container would not find."""
+def test_emulated_platforms_need_enabled_fixed_handlers() -> None:
+    """Without the flag F, a container would not find the interpreter."""
     arm64 = Platform(os="linux", architecture="arm64")
     arm = [Platform(os="linux", architecture="arm", variant=variant) for variant in ("v7", "v6")]
 
@@ -33,8 +33,8 @@ def test_handlers_give_platforms() -> None:
     assert [] == emulated_platforms(read_handlers([ARM64.replace("enabled", "disabled")]))
 
 
-def test_program_tells_its_platform() -> None:
-    """Scripts and what is cut off tell none."""
+def test_platform_is_read_from_the_elf_header() -> None:
+    """Scripts and truncated headers have no platform."""
     own = bytes.fromhex("7f454c46020101000000000000000000 03003e0001000000")
 
     assert platform_of(own) == Platform(os="linux", architecture="amd64")

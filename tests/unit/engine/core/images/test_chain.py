@@ -7,8 +7,8 @@ from engine.core.images.chain import chain_id, chain_ids
 DIGEST = f"sha256:{'a' * 64}"
 
 
-def test_chain_ids_name_the_stack() -> None:
-    """The base is its diff id; above it each names all below (OCI image spec)."""
+def test_chain_id_covers_all_lower_layers() -> None:
+    """The base layer's chain id is its diff id (OCI image spec)."""
     base, top = DIGEST, f"sha256:{'b' * 64}"
 
     assert chain_ids([base, top]) == [base, chain_id(base, top)]

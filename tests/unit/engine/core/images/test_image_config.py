@@ -1,4 +1,4 @@
-"""Configurations of images."""
+"""Parsing of image configurations."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ from engine.core.images.image_config import encode_config, read_config
 DIGEST = f"sha256:{'a' * 64}"
 
 
-def test_configurations_are_read_in_any_spelling() -> None:
-    """Go's decoder, which images were tried with, does not look at the case of names."""
+def test_config_keys_are_case_insensitive() -> None:
+    """Images are tested against Go's decoder, which ignores case."""
     document = {
         "rootfS": {"diff_ids": [DIGEST]},
         "Config": {"cmd": ["hi"], "env": ["A=b", None], "Labels": {"a": None}},
     }
 
-    found = read_config(json.dumps(document).encode())
+    config = read_config(json.dumps(document).encode())
 
-    assert found.rootfs.diff_ids == [DIGEST]
-    assert found.config == ContainerConfig(Cmd=["hi"], Env=["A=b", ""], Labels={"a": ""})
+    assert config.rootfs.diff_ids == [DIGEST]
+    assert config.config == ContainerConfig(Cmd=["hi"], Env=["A=b", ""], Labels={"a": ""})
 
 
-def test_nulls_of_a_configuration_are_absent() -> None:
+def test_null_in_config_counts_as_absent() -> None:
     """Docker writes null for empty lists and maps."""
     document: dict[str, Any] = {
         "os": "linux", "config": {"Cmd": None, "User": None, "Labels": {"a": "b"},
@@ -35,11 +35,11 @@ def test_nulls_of_a_configuration_are_absent() -> None:
         "history": [{"created_by": "x", "comment": None}], "rootfs": {"diff_ids": None},
     }  # fmt: skip
 
-    found = read_config(json.dumps(document).encode())
+    config = read_config(json.dumps(document).encode())
 
-    assert found.config.Labels == {"a": "b"}
-    assert found.config.User == ""
-    assert read_config(encode_config(found)) == found
+    assert config.config.Labels == {"a": "b"}
+    assert config.config.User == ""
+    assert read_config(encode_config(config)) == config
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ def test_nulls_of_a_configuration_are_absent() -> None:
     [b"[]", b"{", b'{"os":"windows"}', b'{"rootfs":{"diff_ids":["x"]}}', b'{"config":{"Env":1}}',
      b'{"config":' * 100_000],
 )  # fmt: skip
-def test_false_configurations_are_refused(document: bytes) -> None:
-    """Wrong types, another system, digests that are none."""
+def test_invalid_config_is_rejected(document: bytes) -> None:
+    """Cases: wrong types, another OS, invalid digests."""
     with pytest.raises(InvalidArgument):
         read_config(document)

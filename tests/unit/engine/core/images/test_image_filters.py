@@ -18,7 +18,7 @@ from engine.core.images.image_filters import (
 from engine.core.timestamps import parse_until
 
 
-def test_references_match_as_in_a_shell() -> None:
+def test_reference_filter_matches_shell_globs() -> None:
     """A star stops at a slash."""
     name = parse_normalized("registry.io:5000/team/app:1")
 
@@ -29,14 +29,12 @@ def test_references_match_as_in_a_shell() -> None:
 
 
 @given(pattern=st.text("ab*?[]\\-/!^", max_size=12))
-def test_any_pattern_matches_or_is_refused(pattern: str) -> None:
-    """No pattern breaks the listing."""
+def test_any_pattern_matches_or_is_rejected(pattern: str) -> None:
     with contextlib.suppress(InvalidArgument):
         matches_reference(parse_normalized("a/b:1"), [pattern])
 
 
-def test_labels_and_ages_select() -> None:
-    """label=, label!=, until as a time or an age."""
+def test_label_and_until_filters_select_images() -> None:
     facts = ImageFacts("2026-01-01T00:00:00Z", {"k": "v"})
     created = facts.created_ns
 

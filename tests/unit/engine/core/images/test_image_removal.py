@@ -1,4 +1,4 @@
-"""Which names and layers a removal takes."""
+"""Which references a removal untags, and when it deletes the image."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ def _removal(
     return [name.familiar for name in plan.untag], plan.delete
 
 
-def test_the_last_name_takes_the_image_with_it() -> None:
-    """One of two names only goes itself; digests of its repository go with the last tag."""
+def test_removing_the_last_tag_deletes_the_image() -> None:
+    """The repository's digest references are removed with its last tag."""
     pulled = f"a@{DIGEST}"
 
     assert _removal("a:1", ["a:1", "b:1"]) == (["a:1"], False)
@@ -32,8 +32,7 @@ def test_the_last_name_takes_the_image_with_it() -> None:
     assert _removal(DIGEST, ["a:1", "a:2"], force=True) == (["a:1", "a:2"], True)
 
 
-def test_a_used_image_keeps_its_layers_when_only_a_name_goes() -> None:
-    """A forced untag under a running container leaves the image."""
+def test_forced_untag_keeps_the_image_of_a_running_container() -> None:
     running = ContainerUse("c" * 64, running=True)
 
     assert _removal("a:1", ["a:1", "b:1"], running) == (["a:1"], False)
@@ -42,8 +41,7 @@ def test_a_used_image_keeps_its_layers_when_only_a_name_goes() -> None:
         _removal(DIGEST, ["a:1"], running, force=True)
 
 
-def test_one_repository_is_one_name() -> None:
-    """A tag and digests of the same repository count as one."""
+def test_tag_and_digest_of_one_repository_are_a_single_reference() -> None:
     assert is_single_reference([parse_normalized(f"a@{DIGEST}"), parse_normalized("a:1")])
     assert not is_single_reference([parse_normalized(f"b@{DIGEST}"), parse_normalized("a:1")])
     assert not is_single_reference([])

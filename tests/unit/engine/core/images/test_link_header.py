@@ -1,4 +1,4 @@
-"""The next page of a list is found in what registries write."""
+"""Pagination by the Link header."""
 
 from __future__ import annotations
 
@@ -22,11 +22,10 @@ from engine.core.images.link_header import next_query
         ([], ""),
     ],
 )
-def test_the_next_page_is_found(headers: list[str], query: str) -> None:
+def test_next_page_query_is_extracted(headers: list[str], query: str) -> None:
     assert query == next_query(headers)
 
 
 @given(st.text())
-def test_no_header_breaks_the_parser(text: str) -> None:
-    """Registries send what they like."""
+def test_link_parser_accepts_any_text(text: str) -> None:
     next_query([text, f"<{text}>; rel=next"])

@@ -1,4 +1,4 @@
-"""Manifests and indexes of images."""
+"""Parsing of image manifests and indexes."""
 
 from __future__ import annotations
 
@@ -14,8 +14,7 @@ BLOB = {"digest": DIGEST, "size": 1, "mediaType": "x"}
 IMAGE = {"schemaVersion": 2, "config": BLOB, "layers": [BLOB]}
 
 
-def test_manifest_and_index_are_told_apart() -> None:
-    """By what they hold, not by what the server said."""
+def test_manifest_and_index_are_distinguished_by_content() -> None:
     index = {"schemaVersion": 2, "manifests": [BLOB]}
 
     unnumbered = {**IMAGE, "schemaVersion": 0}
@@ -42,21 +41,20 @@ def test_manifest_and_index_are_told_apart() -> None:
         "x",
     ],
 )
-def test_ambiguous_and_false_manifests_are_refused(document: object) -> None:
-    """CVE-2021-41190 and its kin."""
+def test_ambiguous_and_invalid_manifests_are_rejected(document: object) -> None:
+    """See CVE-2021-41190."""
     with pytest.raises(InvalidArgument):
         read_manifest(json.dumps(document).encode())
 
 
 @pytest.mark.parametrize("text", [b"", b"[" * 100_000, b" " * (5 << 20), b'{"a":' * 100_000])
-def test_manifest_bombs_are_refused(text: bytes) -> None:
-    """Depth and size are bounded."""
+def test_oversized_or_deeply_nested_manifest_is_rejected(text: bytes) -> None:
     with pytest.raises(InvalidArgument):
         read_manifest(text)
 
 
-def test_nulls_of_a_manifest_are_absent() -> None:
-    """Go writes them for empty lists and maps."""
+def test_null_in_manifest_counts_as_absent() -> None:
+    """Go writes null for empty lists and maps."""
     bare = {**IMAGE, "layers": None, "manifests": None, "annotations": None}
     index = {"schemaVersion": 2, "layers": None, "manifests": [{**BLOB, "urls": None}]}
 

@@ -1,4 +1,4 @@
-"""The image that is chosen from an index runs on the machine."""
+"""Parsing and matching of platforms."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ AMD64 = Platform(os="linux", architecture="amd64")
 
 
 def entry(text: str) -> Descriptor:
-    """Return an index's entry for a platform, named by it."""
+    """Return an index entry for a platform, with the platform's text as its media type."""
     parts = [*text.split("/"), ""]
     platform = Platform(os=parts[0], architecture=parts[1], variant=parts[2])
     return Descriptor(mediaType=text, digest="", size=0, platform=platform)
@@ -38,26 +38,23 @@ def entry(text: str) -> Descriptor:
         ("LINUX/AMD64", "linux/amd64"),
     ],
 )
-def test_platforms_have_one_spelling(text: str, expected: str) -> None:
-    """Whatever the user or the index writes."""
+def test_platform_is_normalized(text: str, expected: str) -> None:
     assert expected == format_platform(parse_platform(text, AMD64))
 
 
 @pytest.mark.parametrize("text", ["a/b/c/d", "linux/", "/", "linux/../x", "linux amd64", "a" * 99])
-def test_what_is_no_platform_is_refused(text: str) -> None:
-    """400 that names it."""
+def test_invalid_platform_is_rejected(text: str) -> None:
     with pytest.raises(InvalidArgument, match="is an invalid platform"):
         parse_platform(text, AMD64)
 
 
-def test_a_single_word_is_a_system_or_an_architecture() -> None:
-    """Else it would be asked for, and nothing found."""
+def test_single_word_must_be_a_known_os_or_architecture() -> None:
     with pytest.raises(InvalidArgument, match="unknown operating system or architecture"):
         parse_platform("foobar", AMD64)
 
 
 @pytest.mark.parametrize(
-    ("wanted", "offered", "chosen"),
+    ("requested", "offered", "expected"),
     [
         ("linux/amd64", ["linux/arm64", "linux/amd64"], "linux/amd64"),
         ("linux/arm/v7", ["linux/arm/v5", "linux/arm/v6"], "linux/arm/v6"),
@@ -68,26 +65,31 @@ def test_a_single_word_is_a_system_or_an_architecture() -> None:
         ("linux/amd64", [], None),
     ],
 )
-def test_the_best_entry_is_chosen(wanted: str, offered: list[str], chosen: str | None) -> None:
-    """The same, else what the machine can run too."""
-    found = best_match([entry(text) for text in offered], parse_platform(wanted, AMD64))
+def test_best_matching_entry_is_chosen(
+    requested: str, offered: list[str], expected: str | None
+) -> None:
+    """An exact match wins over a compatible platform."""
+    match = best_match([entry(text) for text in offered], parse_platform(requested, AMD64))
 
-    assert chosen == (found.mediaType if found else None)
+    assert expected == (match.mediaType if match else None)
 
 
-def test_an_entry_without_platform_is_the_last_choice() -> None:
-    """The specification leaves the field out where it likes; attestations have none either."""
-    proof, bare = (
-        Descriptor(digest="x", size=1, mediaType=kind, annotations=notes)
-        for kind, notes in (("proof", {"vnd.docker.reference.type": "attestation"}), ("bare", {}))
+def test_entry_without_platform_is_the_last_choice() -> None:
+    """The field is optional in the specification, and attestations may lack it too."""
+    attestation, bare = (
+        Descriptor(digest="x", size=1, mediaType=kind, annotations=annotations)
+        for kind, annotations in (
+            ("proof", {"vnd.docker.reference.type": "attestation"}),
+            ("bare", {}),
+        )
     )
 
-    assert bare is best_match([proof, bare, entry("linux/arm64")], AMD64)
+    assert bare is best_match([attestation, bare, entry("linux/arm64")], AMD64)
     assert "linux/amd64" == best_match([bare, entry("linux/amd64")], AMD64).mediaType
-    assert best_match([proof], AMD64) is None
+    assert best_match([attestation], AMD64) is None
 
 
-def test_an_image_without_platform_fits() -> None:
-    """Old ones say nothing."""
+def test_image_without_platform_matches_any() -> None:
+    """Old images have none."""
     assert matches_platform(Platform(), AMD64)
     assert not matches_platform(Platform(os="linux", architecture="arm64"), AMD64)

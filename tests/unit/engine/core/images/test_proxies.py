@@ -1,4 +1,4 @@
-"""Requests go through the proxy that a program written in Go would take."""
+"""Proxy selection follows the rules of Go's httpproxy."""
 
 from __future__ import annotations
 
@@ -19,13 +19,12 @@ PROXY = "http://proxy.lan:3128"
         "https://[::1]:5000/",
     ],
 )
-def test_the_loopback_needs_no_proxy(url: str) -> None:
-    """Though NO_PROXY does not name it."""
+def test_loopback_is_never_proxied(url: str) -> None:
     assert not proxy_for(read_proxies({"HTTP_PROXY": PROXY, "HTTPS_PROXY": PROXY}), url)
 
 
 @pytest.mark.parametrize(
-    ("exceptions", "direct", "asked"),
+    ("exceptions", "direct", "proxied"),
     [
         ("10.0.0.0/8", "https://10.1.2.3:5000", "https://11.1.2.3:5000"),
         ("fd00::/8", "https://[fd00::1]", "https://[fe00::1]"),
@@ -42,18 +41,20 @@ def test_the_loopback_needs_no_proxy(url: str) -> None:
         (":80, /8, x/y, r.io", "https://r.io", "https://hub.io"),
     ],
 )
-def test_no_proxy_names_hosts_domains_and_ranges(exceptions: str, direct: str, asked: str) -> None:
+def test_no_proxy_matches_hosts_domains_and_ranges(
+    exceptions: str, direct: str, proxied: str
+) -> None:
     proxies = read_proxies({"HTTP_PROXY": PROXY, "HTTPS_PROXY": PROXY, "NO_PROXY": exceptions})
 
-    assert ("", PROXY) == (proxy_for(proxies, direct), proxy_for(proxies, asked))
+    assert ("", PROXY) == (proxy_for(proxies, direct), proxy_for(proxies, proxied))
 
 
-def test_a_star_ends_all_proxies() -> None:
+def test_no_proxy_wildcard_disables_all_proxies() -> None:
     assert not proxy_for(read_proxies({"http_proxy": PROXY, "no_proxy": "a,*"}), "http://r.io")
 
 
 def test_each_scheme_has_its_own_proxy() -> None:
-    """Lower case counts where upper case says nothing; a scheme may be left out."""
+    """Upper-case variables win over lower-case ones. The proxy's scheme is optional."""
     proxies = read_proxies({"HTTP_PROXY": "a:1", "http_proxy": "b:2", "https_proxy": "c:3"})
 
     assert "http://a:1" == proxy_for(proxies, "http://r.io")
@@ -61,7 +62,7 @@ def test_each_scheme_has_its_own_proxy() -> None:
     assert not proxy_for(read_proxies({"HTTP_PROXY": PROXY}), "https://r.io")
 
 
-def test_a_proxy_of_another_kind_is_refused_without_its_password() -> None:
+def test_socks_proxy_is_rejected_without_leaking_its_password() -> None:
     proxies = read_proxies({"HTTPS_PROXY": "socks5://ann:secret@proxy.lan"})
 
     with pytest.raises(InvalidArgument, match=r"^socks5 proxies are not supported") as caught:

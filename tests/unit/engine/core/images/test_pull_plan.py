@@ -1,4 +1,4 @@
-"""A pull fetches what is missing and refuses what could be read in two ways."""
+"""A pull fetches the missing layers, and rejects ambiguous manifests."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ DIFFS = [f"sha256:{digit * 64}" for digit in "123"]
 
 
 def manifest(layers: int = 3, config: str = CONFIG, layer: str = LAYER) -> Manifest:
-    """Return a manifest with so many layers."""
+    """Return a manifest with this number of layers."""
     return Manifest(
         schemaVersion=2,
         config=Descriptor(mediaType=config, digest=f"sha256:{'c' * 64}", size=1),
@@ -43,8 +43,8 @@ def manifest(layers: int = 3, config: str = CONFIG, layer: str = LAYER) -> Manif
     )
 
 
-def test_each_layer_knows_what_is_here() -> None:
-    """By chain for what is unpacked, by digest for what is fetched."""
+def test_plan_marks_unpacked_and_fetched_layers() -> None:
+    """Unpacked layers are found by chain id, blobs by digest."""
     image = manifest()
     chains = chain_ids(DIFFS)
 
@@ -59,7 +59,7 @@ def test_each_layer_knows_what_is_here() -> None:
     assert chains == [plan.chain_id for plan in plans]
 
 
-def test_a_configuration_of_other_layers_is_refused() -> None:
+def test_config_with_other_layer_count_is_rejected() -> None:
     """Manifest and configuration must describe the same image (docs/security.md)."""
     with pytest.raises(InvalidArgument, match="lists 2 layers, its manifest 3"):
         plan_layers(manifest(), DIFFS[:2], lambda _: True, lambda _: True)
@@ -74,7 +74,7 @@ def test_a_configuration_of_other_layers_is_refused() -> None:
         ("application/vnd.cncf.x", True),
     ],
 )
-def test_what_was_announced_must_come(announced: str, is_index: bool) -> None:
+def test_manifest_must_match_the_announced_content_type(announced: str, is_index: bool) -> None:
     """CVE-2021-41190: header and body must agree on the kind."""
     body = (
         ImageIndex(schemaVersion=2, mediaType=OCI_INDEX, manifests=[]) if is_index else manifest()
@@ -84,22 +84,21 @@ def test_what_was_announced_must_come(announced: str, is_index: bool) -> None:
         check_type("x", announced, body)
 
 
-def test_an_announcement_that_agrees_is_fine() -> None:
-    """Or that says nothing."""
+def test_matching_generic_or_missing_content_type_is_accepted() -> None:
     check_type("x", OCI_MANIFEST, manifest())
     check_type("x", "application/json", manifest())
     check_type("x", "", ImageIndex(schemaVersion=2, manifests=[]))
 
 
-def test_schema_1_is_refused_in_clear_words() -> None:
-    """Nobody can verify it."""
+def test_schema_1_is_rejected_with_advice() -> None:
+    """It cannot be verified."""
     for media_type in SCHEMA_1:
         with pytest.raises(SchemaOneRefused, match="push the image anew"):
             check_type("x", media_type, manifest())
 
 
-def test_what_is_no_image_is_refused() -> None:
-    """Charts, too many layers, layers that are no tar; foreign layers are fetched as others."""
+def test_non_image_artifacts_are_rejected() -> None:
+    """Cases: Helm charts, too many layers, non-tar layers. Foreign layers are accepted."""
     with pytest.raises(InvalidArgument, match="not a container image"):
         check_image(manifest(config="application/vnd.cncf.helm.config.v1+json"))
     with pytest.raises(InvalidArgument, match="max depth exceeded"):
@@ -111,13 +110,12 @@ def test_what_is_no_image_is_refused() -> None:
 
 
 @pytest.mark.parametrize("kind", ["", "application/octet-stream", "application/json", "text/html"])
-def test_configurations_of_old_registries_are_taken(kind: str) -> None:
-    """Registries and tools of the first years said what they liked."""
+def test_legacy_config_media_types_are_accepted(kind: str) -> None:
+    """Early registries and tools wrote arbitrary types."""
     check_image(manifest(config=kind))
 
 
-def test_an_index_without_our_platform_says_so() -> None:
-    """In Docker's words."""
+def test_index_without_the_platform_raises_dockers_error() -> None:
     with pytest.raises(NoMatchingManifest, match="no matching manifest for linux/amd64 in the man"):
         choose_manifest(
             ImageIndex(schemaVersion=2, manifests=[]), Platform(os="linux", architecture="amd64")

@@ -1,4 +1,4 @@
-"""Registries are asked at the right place, with TLS unless told otherwise."""
+"""The endpoints of a registry, which use TLS unless it is configured as insecure."""
 
 from __future__ import annotations
 
@@ -12,30 +12,28 @@ def urls(domain: str, insecure: tuple[str, ...] = (), mirrors: tuple[str, ...] =
     return [endpoint.url for endpoint in endpoints(domain, insecure, mirrors)]
 
 
-def test_a_registry_is_asked_with_tls() -> None:
-    """And nothing else."""
+def test_registry_uses_only_https_by_default() -> None:
     assert ["https://quay.io"] == urls("quay.io", mirrors=("https://m.io",))
 
 
 def test_mirrors_come_before_docker_hub() -> None:
-    """For docker.io alone."""
     assert ["https://m.io", "https://registry-1.docker.io"] == urls(
         "docker.io", mirrors=("https://m.io/",)
     )
 
 
-def test_an_insecure_registry_is_asked_with_tls_first() -> None:
-    """As Docker does."""
+def test_insecure_registry_tries_https_before_http() -> None:
+    """Docker does the same."""
     assert ["https://r.lan:5000", "http://r.lan:5000"] == urls("r.lan:5000", ("r.lan:5000",))
 
 
-def test_only_an_insecure_mirror_is_spared_a_certificate() -> None:
+def test_only_insecure_mirror_skips_certificate_verification() -> None:
     mirrors = ("https://a.lan/", "https://b.lan:5000")
 
-    found = endpoints("docker.io", ["b.lan:5000"], mirrors)
+    candidates = endpoints("docker.io", ["b.lan:5000"], mirrors)
 
     assert ["a.lan", "b.lan:5000"] == hosts("docker.io", mirrors)
-    assert [True, False, True] == [endpoint.verify for endpoint in found]
+    assert [True, False, True] == [endpoint.verify for endpoint in candidates]
 
 
 @pytest.mark.parametrize(
@@ -57,10 +55,10 @@ def test_only_an_insecure_mirror_is_spared_a_certificate() -> None:
         ("localhost.evil.io", "", False),
     ],
 )
-def test_insecure_are_the_loopback_and_what_is_listed(
+def test_loopback_and_listed_registries_are_insecure(
     host: str, address: str, expected: bool
 ) -> None:
-    """By name with its port, or by the range that an address of it is in."""
+    """An entry matches by name and port, or by a range that contains one of the addresses."""
     listed = ["10.0.0.0/8", "r.lan", "s.lan:5000", "non/sense"]
 
     assert expected is is_insecure(host, listed, [address] if address else [])
@@ -76,8 +74,8 @@ def test_insecure_are_the_loopback_and_what_is_listed(
         ("https://storage.lan/", False),
     ],
 )
-def test_a_home_is_known_however_it_is_spelled(url: str, expected: bool) -> None:
-    """There the credentials go."""
+def test_same_origin_ignores_case_and_default_port(url: str, expected: bool) -> None:
+    """Credentials are sent only to the same origin."""
     assert expected is RegistryEndpoint("https://r.lan").is_same_origin(url)
 
 

@@ -1,4 +1,4 @@
-"""A registry's refusals become Docker's words and statuses."""
+"""Registry errors are translated into Docker's messages and statuses."""
 
 from __future__ import annotations
 
@@ -26,7 +26,9 @@ REFERENCE = parse_normalized("busybox:1")
         ("TOOMANYREQUESTS", None, 429, "toomanyrequests: toomanyrequests"),
     ],
 )  # fmt: skip
-def test_codes_are_translated(code: str, message: str | None, status: int, expected: str) -> None:
+def test_error_codes_are_translated(
+    code: str, message: str | None, status: int, expected: str
+) -> None:
     """Clients match on these texts."""
     body = json.dumps({"errors": [{"code": code, "message": message}]}).encode()
 
@@ -36,7 +38,7 @@ def test_codes_are_translated(code: str, message: str | None, status: int, expec
 
 
 @pytest.mark.parametrize("body", [b"", b"<html>", b"[]", b'{"errors":[]}', b'{"errors":[1]}'])
-def test_a_body_without_codes_is_read_by_status(body: bytes) -> None:
+def test_body_without_codes_is_translated_by_status(body: bytes) -> None:
     """Proxies answer in HTML."""
     assert 404 == registry_error(REFERENCE, 404, "u", body).http
     assert 401 == registry_error(REFERENCE, 401, "u", body).http
@@ -44,6 +46,5 @@ def test_a_body_without_codes_is_read_by_status(body: bytes) -> None:
 
 
 @pytest.mark.parametrize("body", [b"[" * 200_000, b'{"errors":' + b"[" * 200_000])
-def test_a_deep_body_is_harmless(body: bytes) -> None:
-    """A registry may answer with anything, of any depth."""
+def test_deeply_nested_body_is_harmless(body: bytes) -> None:
     assert registry_error(REFERENCE, 500, "u", body).http == 500

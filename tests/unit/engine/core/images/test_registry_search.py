@@ -1,4 +1,4 @@
-"""What is searched where, and what of it is wanted."""
+"""Search terms, limits, filters and responses."""
 
 from __future__ import annotations
 
@@ -25,45 +25,46 @@ from engine.core.images.registry_search import (
         ("registry.test/ann/app", ("registry.test", "ann/app")),
     ],
 )
-def test_a_registry_may_stand_before_the_words(term: str, expected: tuple[str, str]) -> None:
+def test_term_may_start_with_a_registry(term: str, expected: tuple[str, str]) -> None:
     assert expected == split_term(term)
 
 
 @pytest.mark.parametrize("term", ["", "https://registry.test/app"])
-def test_what_names_nothing_is_refused(term: str) -> None:
+def test_empty_term_or_url_is_rejected(term: str) -> None:
     with pytest.raises(InvalidArgument):
         split_term(term)
 
 
-def test_a_limit_is_a_hundred_at_most() -> None:
+def test_limit_is_at_most_100() -> None:
     assert "q=a+b&n=25" == search_query("a b", 0)
     with pytest.raises(InvalidArgument, match=r"limit 101 is outside the range of \[1, 100\]"):
         search_query("a", 101)
 
 
-def test_filters_choose() -> None:
-    """By stars and by who made it."""
-    found = read_results(
+def test_filters_select_by_stars_and_official_flag() -> None:
+    results = read_results(
         b'{"results":[{"name":"a","star_count":9,"is_official":true},{"name":"b","star_count":1}]}'
     )
 
-    def names(**wanted: list[str]) -> list[str]:
-        chosen = {key.replace("_", "-"): values for key, values in wanted.items()}
-        check_filters(chosen)
-        return [result.name for result in found if matches_filters(result, chosen)]
+    def names(**filters: list[str]) -> list[str]:
+        api_filters = {key.replace("_", "-"): values for key, values in filters.items()}
+        check_filters(api_filters)
+        return [result.name for result in results if matches_filters(result, api_filters)]
 
     assert ["a", "b"] == names()
     assert ["a"] == names(stars=["3"]) == names(is_official=["true"])
     assert ["b"] == names(is_official=["false"])
 
 
-@pytest.mark.parametrize("wanted", [{"colour": ["red"]}, {"stars": ["-1"]}, {"is-official": ["x"]}])
-def test_filters_that_there_are_not_are_refused(wanted: dict[str, list[str]]) -> None:
+@pytest.mark.parametrize(
+    "filters", [{"colour": ["red"]}, {"stars": ["-1"]}, {"is-official": ["x"]}]
+)
+def test_unknown_filters_and_invalid_values_are_rejected(filters: dict[str, list[str]]) -> None:
     with pytest.raises(InvalidArgument, match="invalid filter"):
-        check_filters(wanted)
+        check_filters(filters)
 
 
-def test_a_malformed_answer_is_said_to_be() -> None:
+def test_response_parser_tolerates_null_and_rejects_malformed_json() -> None:
     assert [] == read_results(b'{"results":null}')
     with pytest.raises(InvalidArgument, match="malformed"):
         read_results(b"<html>")

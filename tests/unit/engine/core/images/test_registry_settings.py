@@ -1,4 +1,4 @@
-"""Registries in daemon.json: what cannot work is refused when the daemon starts."""
+"""Validation of mirrors and insecure registries in daemon.json."""
 
 from __future__ import annotations
 
@@ -7,15 +7,14 @@ import pytest
 from engine.core.images.registry_settings import read_insecure, read_mirrors, registry_warnings
 
 
-def test_mirrors_are_taken_as_they_are() -> None:
-    """Each once."""
+def test_valid_mirrors_are_kept_and_deduplicated() -> None:
     urls = ["https://a.lan", "http://b.lan:5000/", "https://c.lan/hub", "http://[::1]:5000"]
 
     assert tuple(urls) == read_mirrors([*urls, "https://a.lan"])
 
 
 @pytest.mark.parametrize(
-    ("url", "words"),
+    ("url", "message"),
     [
         ("mirror.lan", "'mirror.lan': it must begin with https:// or http://"),
         ("mirror.lan:5000", "'mirror.lan:5000': it must begin with"),
@@ -33,19 +32,18 @@ def test_mirrors_are_taken_as_they_are() -> None:
         ("gopher://ann:secret@a.lan", "'gopher://a.lan': it must begin with"),
     ],
 )
-def test_mirror_that_cannot_work_is_ignored_with_a_warning(url: str, words: str) -> None:
-    """The warning does not have its password."""
+def test_invalid_mirror_is_ignored_with_a_warning(url: str, message: str) -> None:
+    """The warning omits the password."""
     urls = ["https://good.lan", url]
 
     (warning,) = registry_warnings([], urls)
 
     assert read_mirrors(urls) == ("https://good.lan",)
-    assert words in warning
+    assert message in warning
     assert "secret" not in warning
 
 
-def test_insecure_registries_lose_their_scheme() -> None:
-    """With a warning, as in Docker."""
+def test_scheme_of_insecure_registry_is_stripped_with_a_warning() -> None:
     entries = ["http://r.lan:5000", "HTTPS://s.lan/", "r.lan:5000", "10.0.0.0/8", "10.1.2.3/8",
                "fd00::/8", "10.0.0.1", "::1", "[::1]:5000"]  # fmt: skip
 
@@ -61,7 +59,7 @@ def test_insecure_registries_lose_their_scheme() -> None:
     "entry",
     ["", "ftp://r.lan", "r.lan/path", "-r.lan", "r lan", "r.lan:99999", "r.lan:x", "10.0.0.0/99"],
 )
-def test_entry_that_is_no_registry_is_ignored_with_a_warning(entry: str) -> None:
+def test_invalid_insecure_registry_is_ignored_with_a_warning(entry: str) -> None:
     (warning,) = registry_warnings([entry], [])
 
     assert read_insecure([entry]) == ()

@@ -1,4 +1,4 @@
-"""Ports to publish, in the words of the API."""
+"""Parsing of port bindings, and the choice of host ports and addresses."""
 
 from __future__ import annotations
 
@@ -28,23 +28,20 @@ from engine.core.networks.bindings import (
         ("9/SCTP", (9, "sctp")),
     ],
 )
-def test_a_port_is_read(text: str, expected: tuple[int, str]) -> None:
-    """Without a protocol it is tcp."""
+def test_parse_port_defaults_to_tcp(text: str, expected: tuple[int, str]) -> None:
     assert expected == parse_port(text)
 
 
 @pytest.mark.parametrize(
     "text", ["", "/tcp", "0/tcp", "65536/tcp", "80/icmp", "x", "-1", "\uff18\uff10", "8e1"]
 )
-def test_what_is_no_port_is_refused(text: str) -> None:
-    """With the user's text."""
+def test_invalid_port_is_rejected(text: str) -> None:
     with pytest.raises(InvalidArgument, match="invalid port specification"):
         parse_port(text)
 
 
 @given(st.text(max_size=12))
-def test_any_text_is_read_or_refused(text: str) -> None:
-    """Nothing else can happen."""
+def test_parse_host_port_returns_a_range_or_rejects_any_text(text: str) -> None:
     try:
         first, last = parse_host_port(text)
     except InvalidArgument:
@@ -52,45 +49,45 @@ def test_any_text_is_read_or_refused(text: str) -> None:
     assert 0 <= first <= last <= 65535
 
 
-def test_a_range_of_host_ports_is_tried_in_order() -> None:
-    """The first free one is taken."""
-    (wish,) = parse_port_requests({"80/tcp": [PortBinding("", "8000-8002")]}, [], publish_all=False)
+def test_host_port_range_is_tried_in_order() -> None:
+    (request,) = parse_port_requests(
+        {"80/tcp": [PortBinding("", "8000-8002")]}, [], publish_all=False
+    )
 
-    assert [8000, 8001, 8002] == list(candidate_ports(wish, (1, 2), 1))
+    assert [8000, 8001, 8002] == list(candidate_ports(request, (1, 2), 1))
 
 
-def test_ephemeral_ports_go_round_once() -> None:
-    """From where the last search ended."""
+def test_ephemeral_ports_wrap_around_once() -> None:
+    """The search starts where the previous one ended."""
     assert [12, 13, 10, 11] == list(candidate_ports(PortRequest(80, "tcp"), (10, 13), 12))
 
 
-def test_publish_all_gives_the_exposed_ports_a_port_each() -> None:
-    """Those with bindings of their own keep them."""
-    wanted = parse_port_requests(
+def test_publish_all_adds_ephemeral_ports_for_unbound_exposed_ports() -> None:
+    requests = parse_port_requests(
         {"80/tcp": [PortBinding("", "8080")], "81/tcp": None},
         ["80/tcp", "53/udp"],
         publish_all=True,
     )
 
-    assert wanted == [
+    assert requests == [
         PortRequest(80, "tcp", "", 8080, 8080),
         PortRequest(53, "udp"),
         PortRequest(81, "tcp"),
     ]
 
 
-def test_fixed_ports_come_before_chosen_ones() -> None:
-    """So that a choice never takes what another wish names."""
-    wanted = parse_port_requests(
+def test_fixed_host_ports_are_reserved_first() -> None:
+    """Otherwise an automatic choice could take a port that another binding names."""
+    requests = parse_port_requests(
         {"1/tcp": [PortBinding()], "2/tcp": [PortBinding("", "9000-9001")],
          "3/tcp": [PortBinding("", "9000")]}, [], publish_all=False,
     )  # fmt: skip
 
-    assert [3, 2, 1] == [request.port for request in wanted]
+    assert [3, 2, 1] == [request.port for request in requests]
 
 
 @pytest.mark.parametrize(
-    ("asked", "protocol", "families", "routed", "expected"),
+    ("host_ip", "protocol", "families", "routed", "expected"),
     [
         ("", "tcp", [4], [], ["0.0.0.0", "::"]),
         ("", "udp", [6], [], ["0.0.0.0", "::"]),
@@ -102,28 +99,26 @@ def test_fixed_ports_come_before_chosen_ones() -> None:
         ("::1", "sctp", [4, 6], [], ["::1"]),
     ],
 )
-def test_a_port_is_published_on_both_families_of_the_host(
-    asked: str, protocol: str, families: list[int], routed: list[int], expected: list[str]
+def test_port_is_published_on_both_host_families(
+    host_ip: str, protocol: str, families: list[int], routed: list[int], expected: list[str]
 ) -> None:
-    """Whatever the container has, unless its own port is open or the protocol is not forwarded."""
-    wanted = PortRequest(80, protocol, asked)
+    """Exceptions are routed families, and protocols without a userland proxy."""
+    request = PortRequest(80, protocol, host_ip)
 
-    assert expected == host_addresses(wanted, "", families, routed)
+    assert expected == host_addresses(request, "", families, routed)
 
 
-def test_the_daemons_address_is_used_where_none_is_asked_for() -> None:
-    """The setting `ip`, or the network's own."""
+def test_default_host_ip_applies_without_an_explicit_one() -> None:
+    """The default is the daemon's `ip` setting, or the network's option."""
     assert ["10.0.0.1"] == host_addresses(PortRequest(80, "tcp"), "10.0.0.1", [4])
     assert ["::1"] == host_addresses(PortRequest(80, "tcp", "::1"), "10.0.0.1", [4])
 
 
-def test_what_cannot_be_published_is_refused() -> None:
-    """Never a silent success."""
+def test_sctp_across_ip_families_is_rejected() -> None:
     with pytest.raises(FamilyMissing):
         host_addresses(PortRequest(80, "sctp", "::1"), "", [4])
 
 
-def test_a_bad_host_address_is_refused() -> None:
-    """Host names are none."""
+def test_hostname_as_host_ip_is_rejected() -> None:
     with pytest.raises(InvalidArgument, match="invalid IP address: localhost"):
         parse_port_requests({"80/tcp": [PortBinding("localhost", "1")]}, [], publish_all=False)

@@ -1,4 +1,4 @@
-"""Whom names mean, and what goes outside."""
+"""Resolution of container names, and forwarding to upstream servers."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 from engine.core.networks.dns import FORWARD, DnsDirectory, DnsEntry, DnsView, Forward, answer_query
 from engine.core.networks.dns_message import AAAA, PTR, A
-from tests.unit.engine.core.networks.test_dns_message import ask
+from tests.unit.engine.core.networks.test_dns_message import pack_query
 
 VIEW = DnsView(networks=(("n1", "front_net"), ("n2", "back.net")), subnets=("10.1.0.0/24",))
 MX, HTTPS = 15, 65
@@ -18,18 +18,20 @@ MX, HTTPS = 15, 65
 @pytest.fixture
 def directory() -> DnsDirectory:
     """Return web and db on the first network, db on the second, alone on a third."""
-    made = DnsDirectory()
-    made.put("c1", {"n1": DnsEntry(("Web", "www", "c1c1"), "10.1.0.2", "fd00::2")})
-    made.put("c2", {"n1": DnsEntry(("db", "www"), "10.1.0.3"), "n2": DnsEntry(("db",), "10.2.0.3")})
-    made.put("c3", {"n3": DnsEntry(("alone",), "10.3.0.2")})
-    return made
+    names = DnsDirectory()
+    names.put("c1", {"n1": DnsEntry(("Web", "www", "c1c1"), "10.1.0.2", "fd00::2")})
+    names.put(
+        "c2", {"n1": DnsEntry(("db", "www"), "10.1.0.3"), "n2": DnsEntry(("db",), "10.2.0.3")}
+    )
+    names.put("c3", {"n3": DnsEntry(("alone",), "10.3.0.2")})
+    return names
 
 
 def resolve(
-    directory: DnsDirectory, name: str, kind: int = A, *, view: DnsView = VIEW, turn: int = 0
+    directory: DnsDirectory, name: str, kind: int = A, *, view: DnsView = VIEW, rotation: int = 0
 ) -> list[str] | int | Forward | None:
     """Return the addresses answered, or the result code, or FORWARD."""
-    packet = answer_query(ask(name, kind), directory, view, turn)
+    packet = answer_query(pack_query(name, kind), directory, view, rotation)
     if not isinstance(packet, bytes):
         return packet
     if packet[3] & 15:
@@ -42,38 +44,36 @@ def resolve(
 
 
 @pytest.mark.parametrize("name", ["web", "WEB", "c1c1", "web.front_net", "Web.Front_Net"])
-def test_names_aliases_short_ids_with_and_without_the_network(
+def test_name_alias_and_short_id_resolve_with_or_without_network_suffix(
     directory: DnsDirectory, name: str
 ) -> None:
-    """As in the reference."""
     assert resolve(directory, name) == ["10.1.0.2"]
     assert resolve(directory, name, AAAA) == ["fd00::2"]
 
 
-def test_the_first_network_that_knows_a_name_answers(directory: DnsDirectory) -> None:
-    """And the network's name chooses another, dots in it included."""
+def test_first_network_with_the_name_answers(directory: DnsDirectory) -> None:
+    """A suffix selects another network, even if its name has dots."""
     assert resolve(directory, "db") == ["10.1.0.3"]
     assert resolve(directory, "db.back.net") == ["10.2.0.3"]
 
 
-def test_owners_of_a_name_take_turns(directory: DnsDirectory) -> None:
-    """Clients take the first."""
-    assert resolve(directory, "www", turn=0) == ["10.1.0.2", "10.1.0.3"]
-    assert resolve(directory, "www", turn=1) == ["10.1.0.3", "10.1.0.2"]
+def test_shared_name_rotates_round_robin(directory: DnsDirectory) -> None:
+    """Clients use the first address."""
+    assert resolve(directory, "www", rotation=0) == ["10.1.0.2", "10.1.0.3"]
+    assert resolve(directory, "www", rotation=1) == ["10.1.0.3", "10.1.0.2"]
 
 
-def test_networks_that_are_not_shared_are_unknown(directory: DnsDirectory) -> None:
-    """A name there is like any other of the outside."""
+def test_name_on_unshared_network_is_forwarded(directory: DnsDirectory) -> None:
     assert resolve(directory, "alone") is FORWARD
 
 
 @pytest.mark.parametrize("kind", [AAAA, MX, HTTPS])
-def test_a_name_of_ours_is_never_asked_outside(directory: DnsDirectory, kind: int) -> None:
-    """Neither for a family that it lacks nor for other types: the answer is empty."""
+def test_container_name_is_never_forwarded(directory: DnsDirectory, kind: int) -> None:
+    """A missing family or another record type gets an empty answer."""
     assert resolve(directory, "db", kind) == []
 
 
-def test_links_are_names_of_one_container_alone(directory: DnsDirectory) -> None:
+def test_link_alias_resolves_only_for_the_linking_container(directory: DnsDirectory) -> None:
     """`--link db:sql` on a user-defined network."""
     view = DnsView(networks=VIEW.networks, links={"sql": "db"})
 
@@ -81,43 +81,38 @@ def test_links_are_names_of_one_container_alone(directory: DnsDirectory) -> None
     assert resolve(directory, "sql") is FORWARD
 
 
-def test_pointers_name_container_and_network(directory: DnsDirectory) -> None:
-    """For both families."""
+def test_ptr_query_returns_container_and_network_name(directory: DnsDirectory) -> None:
     for name in ("2.0.1.10.in-addr.arpa", "2." + "0." * 28 + "0.d.f.ip6.arpa"):
-        packet = answer_query(ask(name, PTR), directory, VIEW, 0)
+        packet = answer_query(pack_query(name, PTR), directory, VIEW, 0)
         assert isinstance(packet, bytes)
         assert packet.endswith(b"\x03Web\x09front_net\0")
 
 
 @pytest.mark.parametrize("name", ["99.0.1.10.in-addr.arpa"])
-def test_pointers_of_our_subnets_are_never_asked_outside(
-    directory: DnsDirectory, name: str
-) -> None:
-    """The outside knows nothing of them."""
+def test_ptr_query_for_own_subnet_is_never_forwarded(directory: DnsDirectory, name: str) -> None:
     assert resolve(directory, name, PTR) == 3
     assert resolve(directory, "1.1.1.1.in-addr.arpa", PTR) is FORWARD
 
 
-def test_a_name_under_our_network_is_never_asked_outside(directory: DnsDirectory) -> None:
-    """Unless the network's name may be a top-level domain, such as dev."""
+def test_name_under_own_network_is_never_forwarded(directory: DnsDirectory) -> None:
+    """The exception is a network name that may be a top-level domain, such as dev."""
     view = DnsView(networks=(("n1", "front_net"), ("n2", "dev")))
 
     assert resolve(directory, "gone.front_net", view=view) == 3
     assert resolve(directory, "example.dev", view=view) is FORWARD
 
 
-def test_internal_networks_ask_nobody(directory: DnsDirectory) -> None:
-    """Names carry data out of them otherwise (CVE-2024-29018)."""
+def test_internal_network_forwards_no_queries(directory: DnsDirectory) -> None:
+    """Queries could exfiltrate data (CVE-2024-29018)."""
     view = DnsView(networks=VIEW.networks, may_forward=False)
 
     assert resolve(directory, "secret.example.org", view=view) == 2
     assert resolve(directory, "web", view=view) == ["10.1.0.2"]
 
 
-def test_other_operations_and_classes_are_refused(directory: DnsDirectory) -> None:
-    """Updates, notifications, CHAOS: nothing that a container may do."""
-    update = ask("web", flags=0x2800)
-    chaos = ask("version.bind")[:-2] + b"\0\3"
+def test_other_opcodes_and_classes_are_refused(directory: DnsDirectory) -> None:
+    update = pack_query("web", flags=0x2800)
+    chaos = pack_query("version.bind")[:-2] + b"\0\3"
 
     for packet, rcode in ((update, 4), (chaos, 5)):
         reply = answer_query(packet, directory, VIEW, 0)
@@ -125,8 +120,7 @@ def test_other_operations_and_classes_are_refused(directory: DnsDirectory) -> No
         assert reply[3] & 15 == rcode
 
 
-def test_who_left_is_forgotten_whole(directory: DnsDirectory) -> None:
-    """Names, aliases shared with others, and addresses."""
+def test_drop_removes_names_aliases_and_addresses(directory: DnsDirectory) -> None:
     directory.drop("c1")
 
     assert resolve(directory, "web") is FORWARD
@@ -134,8 +128,7 @@ def test_who_left_is_forgotten_whole(directory: DnsDirectory) -> None:
     assert resolve(directory, "2.0.1.10.in-addr.arpa", PTR) == 3
 
 
-def test_new_entries_replace_the_old(directory: DnsDirectory) -> None:
-    """A rename, or another network."""
+def test_put_replaces_previous_entries(directory: DnsDirectory) -> None:
     directory.put("c1", {"n1": DnsEntry(("shop",), "10.1.0.2")})
 
     assert resolve(directory, "web") is FORWARD
@@ -145,9 +138,9 @@ def test_new_entries_replace_the_old(directory: DnsDirectory) -> None:
 @pytest.mark.parametrize(
     ("network", "expected"), [("front_net", "web.front_net"), ("a b", "web"), ("a..b", "web")]
 )
-def test_a_network_that_is_no_domain_is_left_out_of_names(network: str, expected: str) -> None:
-    """Networks may be called anything, and the answer must stay one."""
-    made = DnsDirectory()
-    made.put("c1", {"n1": DnsEntry(("web",), "10.1.0.2")})
+def test_invalid_domain_is_omitted_from_ptr_answer(network: str, expected: str) -> None:
+    """A network may have any name, but the answer must stay well-formed."""
+    names = DnsDirectory()
+    names.put("c1", {"n1": DnsEntry(("web",), "10.1.0.2")})
 
-    assert expected == made.reverse_lookup(DnsView(networks=(("n1", network),)), "10.1.0.2")
+    assert expected == names.reverse_lookup(DnsView(networks=(("n1", network),)), "10.1.0.2")

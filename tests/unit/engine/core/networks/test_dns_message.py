@@ -1,4 +1,4 @@
-"""DNS messages."""
+"""Parsing and packing of DNS messages."""
 
 from __future__ import annotations
 
@@ -22,56 +22,56 @@ from engine.core.networks.dns_message import (
 EDNS_4096 = b"\0" + struct.pack("!HHIH", 41, 4096, 0, 0)
 
 
-def ask(name: str, kind: int = A, *, more: bytes = b"", flags: int = 0x0100) -> bytes:
-    """Return a question as a client sends it."""
+def pack_query(name: str, kind: int = A, *, more: bytes = b"", flags: int = 0x0100) -> bytes:
+    """Return a query as a client sends it."""
     labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split(".") if label)
     head = struct.pack("!6H", 7, flags, 1, 0, 0, 1 if more else 0)
     return head + labels + b"\0" + struct.pack("!HH", kind, 1) + more
 
 
 def counts(packet: bytes) -> tuple[int, int]:
-    """Return (number of answers, whether they were cut)."""
+    """Return (number of answers, the truncation flag)."""
     return struct.unpack_from("!H", packet, 6)[0], packet[2] >> 1 & 1
 
 
-def test_a_question_is_read_in_lower_case() -> None:
-    """Names have no case (RFC 1035 2.3.3)."""
-    query = parse_query(ask("Web.MyNet"))
+def test_query_name_is_parsed_in_lower_case() -> None:
+    """Names are case-insensitive (RFC 1035 2.3.3)."""
+    query = parse_query(pack_query("Web.MyNet"))
 
     assert query is not None
     assert (query.name, query.qtype, query.is_standard) == ("web.mynet", A, True)
 
 
-def test_the_answer_keeps_number_question_and_wish_for_recursion() -> None:
-    """A client throws away what does not fit its question."""
-    asked = ask("web", flags=0x0100)
-    query = parse_query(asked)
+def test_answer_keeps_id_question_and_recursion_desired() -> None:
+    """A client discards answers that do not match its query."""
+    query_packet = pack_query("web", flags=0x0100)
+    query = parse_query(query_packet)
     assert query is not None
 
     packet = pack_answer(query, ["10.0.0.2"], limit=512)
 
-    assert is_answer_to(packet, asked)
+    assert is_answer_to(packet, query_packet)
     assert packet[2] & 1 == 1
     assert packet.endswith(struct.pack("!HHIH", A, 1, 600, 4) + bytes([10, 0, 0, 2]))
 
 
-def test_an_answer_to_another_number_or_question_is_none() -> None:
-    """Or a stranger could put words into a server's mouth."""
-    asked = ask("web")
-    query = parse_query(asked)
+def test_answer_with_another_id_or_question_does_not_match() -> None:
+    """Otherwise answers could be spoofed."""
+    query_packet = pack_query("web")
+    query = parse_query(query_packet)
     assert query is not None
     packet = pack_answer(query, [], limit=512)
 
-    assert not is_answer_to(with_id(packet, 8), asked)
-    assert not is_answer_to(packet, ask("other"))
-    assert not is_answer_to(asked, asked)
-    assert not is_answer_to(b"\0\7", asked)
+    assert not is_answer_to(with_id(packet, 8), query_packet)
+    assert not is_answer_to(packet, pack_query("other"))
+    assert not is_answer_to(query_packet, query_packet)
+    assert not is_answer_to(b"\0\7", query_packet)
 
 
-def test_answers_are_cut_to_what_the_asker_takes() -> None:
-    """512 bytes by RFC 1035, more by EDNS0, all over TCP."""
+def test_answer_is_truncated_to_the_client_limit() -> None:
+    """The limit is 512 bytes by RFC 1035, more with EDNS0, and 64 KiB over TCP."""
     addresses = [f"10.0.0.{number}" for number in range(100)]
-    plain, edns = parse_query(ask("web")), parse_query(ask("web", more=EDNS_4096))
+    plain, edns = parse_query(pack_query("web")), parse_query(pack_query("web", more=EDNS_4096))
     assert plain is not None
     assert edns is not None
 
@@ -96,8 +96,8 @@ def test_answers_are_cut_to_what_the_asker_takes() -> None:
         ("example.org", ""),
     ],
 )
-def test_the_address_of_a_pointer(name: str, address: str) -> None:
-    """RFC 1035 3.5 and RFC 3596 2.5; what is none is "" and no error."""
+def test_parse_ptr_name(name: str, address: str) -> None:
+    """See RFC 1035 3.5 and RFC 3596 2.5. Other names give "", not an error."""
     assert parse_ptr_name(name) == address
 
 
@@ -106,23 +106,22 @@ def test_the_address_of_a_pointer(name: str, address: str) -> None:
     [
         b"",
         b"\0" * 11,
-        ask("web", flags=0x8100),
-        struct.pack("!6H", 7, 0, 2, 0, 0, 0) + ask("web")[12:],
+        pack_query("web", flags=0x8100),
+        struct.pack("!6H", 7, 0, 2, 0, 0, 0) + pack_query("web")[12:],
         struct.pack("!6H", 7, 0, 0, 0, 0, 0),
         struct.pack("!6H", 7, 0, 1, 0, 0, 0) + b"\xc0\x0c\0\1\0\1",
-        ask("web")[:-1],
+        pack_query("web")[:-1],
         struct.pack("!6H", 7, 0, 1, 0, 0, 0) + b"\x3fshort\0\0\1\0\1",
         struct.pack("!6H", 7, 0, 1, 0, 0, 0) + (b"\x01a" * 200) + b"\0\0\1\0\1",
     ],
 )
-def test_what_is_no_question_is_ignored(packet: bytes) -> None:
-    """Too short, an answer, several questions, pointers that would loop, names without an end."""
+def test_malformed_query_is_ignored(packet: bytes) -> None:
+    """Cases: too short, a response, several questions, looping pointers, unterminated names."""
     assert parse_query(packet) is None
 
 
 @given(st.binary(max_size=600))
-def test_garbage_never_raises(packet: bytes) -> None:
-    """A container sends what it likes."""
+def test_arbitrary_bytes_never_raise(packet: bytes) -> None:
     query = parse_query(packet)
 
     if query is not None:

@@ -1,4 +1,4 @@
-"""Rules in other programs' chains: where these refuse all, behind what people wrote, only once."""
+"""Accept rules in other programs' forward chains: placed before the final drop, and only once."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from engine.core.networks.foreign_firewall import (
     remove_accept_rules_text,
 )
 
-PLACE = {"family": "ip", "table": "filter"}
+TABLE = {"family": "ip", "table": "filter"}
 PORT = {
     "match": {
         "op": "==",
@@ -25,7 +25,7 @@ CLOSED_PORT = [PORT, COUNTER, {"drop": None}]
 USERS = [COUNTER, {"jump": {"target": "DOCKER-USER"}}]
 REJECT = [COUNTER, {"xt": {"type": "target", "name": "REJECT"}}]
 REJECT_OF_FIREWALLD = [{"reject": {"type": "icmpx", "expr": "admin-prohibited"}}]
-ENDS = {
+FINAL_REJECTS = {
     "iptables": REJECT,
     "firewalld": REJECT_OF_FIREWALLD,
     "ufw": [COUNTER, {"jump": {"target": "REFUSING"}}],
@@ -33,27 +33,27 @@ ENDS = {
 }
 
 
-def opens(direction: str, name: str) -> list[dict[str, Any]]:
+def accept_rule(direction: str, name: str) -> list[dict[str, Any]]:
     """Return the expressions of a rule that lets an interface through."""
     match = {"op": "==", "left": {"meta": {"key": direction}}, "right": name}
     return [{"match": match}, COUNTER, {"accept": None}]
 
 
-IN, OUT = opens("iifname", "skep0"), opens("oifname", "skep0")
+IN, OUT = accept_rule("iifname", "skep0"), accept_rule("oifname", "skep0")
 
 
 def ruleset(*rules: list[dict[str, Any]], policy: str = "drop") -> dict[str, Any]:
-    """Return what nft prints for a forward chain with these rules, handles from 7 on."""
-    chain = {**PLACE, "name": "FORWARD", "hook": "forward", "policy": policy}
+    """Return nft's JSON for a forward chain with these rules, handles from 7 on."""
+    chain = {**TABLE, "name": "FORWARD", "hook": "forward", "policy": policy}
     items: list[dict[str, Any]] = [{"chain": chain}]
     for handle, expressions in enumerate(rules, 7):
-        items.append({"rule": {**PLACE, "chain": "FORWARD", "handle": handle, "expr": expressions}})
-    items.append({"rule": {**PLACE, "chain": "REFUSING", "handle": 99, "expr": REJECT}})
+        items.append({"rule": {**TABLE, "chain": "FORWARD", "handle": handle, "expr": expressions}})
+    items.append({"rule": {**TABLE, "chain": "REFUSING", "handle": 99, "expr": REJECT}})
     return {"nftables": items}
 
 
-def test_a_dropping_chain_is_opened_both_ways_behind_its_rules() -> None:
-    """In the form that iptables shows as its own; what a person closed stays closed."""
+def test_chain_with_drop_policy_gets_accept_rules_at_its_end() -> None:
+    """The rules have a form that iptables can list, and the user's drop rules still apply."""
     assert add_accept_rules_text(ruleset(USERS, CLOSED_PORT), ["skep0"]).splitlines() == [
         'add rule ip filter FORWARD iifname "skep0" counter accept',
         'add rule ip filter FORWARD oifname "skep0" counter accept',
@@ -61,8 +61,10 @@ def test_a_dropping_chain_is_opened_both_ways_behind_its_rules() -> None:
 
 
 @pytest.mark.parametrize("policy", ["accept", "drop"])
-@pytest.mark.parametrize("end", ENDS.values(), ids=ENDS)
-def test_a_rule_that_refuses_all_gets_ours_in_front(end: list[dict[str, Any]], policy: str) -> None:
+@pytest.mark.parametrize("end", FINAL_REJECTS.values(), ids=FINAL_REJECTS)
+def test_accept_rules_are_inserted_before_a_final_reject(
+    end: list[dict[str, Any]], policy: str
+) -> None:
     assert add_accept_rules_text(
         ruleset(CLOSED_PORT, end, policy=policy), ["skep0"]
     ).splitlines() == [
@@ -71,21 +73,21 @@ def test_a_rule_that_refuses_all_gets_ours_in_front(end: list[dict[str, Any]], p
     ]
 
 
-def test_an_accepting_chain_is_left_alone() -> None:
-    """Nothing is in the way but what a person chose."""
+def test_chain_with_accept_policy_is_unchanged() -> None:
     assert add_accept_rules_text(ruleset(USERS, CLOSED_PORT, policy="accept"), ["skep0"]) == ""
 
 
 @pytest.mark.parametrize(
-    "rules", [(IN, OUT), (CLOSED_PORT, IN, opens("iifname", "br1"), OUT), (USERS, IN, OUT, REJECT)]
+    "rules",
+    [(IN, OUT), (CLOSED_PORT, IN, accept_rule("iifname", "br1"), OUT), (USERS, IN, OUT, REJECT)],
 )
-def test_what_is_open_is_not_opened_again(rules: tuple[list[dict[str, Any]], ...]) -> None:
-    """Every change of the ruleset asks, ours too."""
+def test_existing_accept_rules_are_not_duplicated(rules: tuple[list[dict[str, Any]], ...]) -> None:
+    """Every change of the ruleset triggers the check, including our own."""
     assert add_accept_rules_text(ruleset(*rules), ["skep0"]) == ""
 
 
-def test_rules_that_came_later_get_in_front_of_ours() -> None:
-    """The first release put ours before all others; ufw adds its own when it is switched on."""
+def test_accept_rules_move_behind_rules_added_later() -> None:
+    """The first release put our rules first; ufw appends its rules when it is enabled."""
     assert add_accept_rules_text(ruleset(OUT, IN, USERS), ["skep0"]).splitlines() == [
         "delete rule ip filter FORWARD handle 7",
         "delete rule ip filter FORWARD handle 8",
@@ -95,18 +97,17 @@ def test_rules_that_came_later_get_in_front_of_ours() -> None:
 
 
 @pytest.mark.parametrize("name", ["tunnel_ports", "closed_interfaces"])
-def test_tables_of_skep_are_not_foreign(name: str) -> None:
-    """They end in a refusal too, which is meant for our bridges; another daemon's as well."""
+def test_skep_tables_get_no_accept_rules(name: str) -> None:
+    """Their final drop is meant for our bridges, also in another daemon's table."""
     present = ruleset(IN, REJECT)
-    present["nftables"].append({"set": {**PLACE, "name": name}})
+    present["nftables"].append({"set": {**TABLE, "name": name}})
 
     assert add_accept_rules_text(present, ["skep0"]) == ""
     assert remove_accept_rules_text(present, "skep0") == ""
 
 
-def test_only_our_bridges_rules_are_removed() -> None:
-    """Another bridge's and other programs' stay."""
-    present = ruleset(opens("iifname", "docker0"), OUT, CLOSED_PORT, policy="accept")
+def test_only_rules_of_the_removed_bridge_are_deleted() -> None:
+    present = ruleset(accept_rule("iifname", "docker0"), OUT, CLOSED_PORT, policy="accept")
 
     assert remove_accept_rules_text(present, "skep0") == "delete rule ip filter FORWARD handle 8"
 
@@ -127,8 +128,6 @@ def test_only_our_bridges_rules_are_removed() -> None:
         ),
     ],
 )
-def test_a_table_with_content_but_ours_is_foreign(
-    items: list[dict[str, Any]], expected: bool
-) -> None:
+def test_table_with_other_content_is_foreign(items: list[dict[str, Any]], expected: bool) -> None:
     """Debian's own configuration calls its table `inet filter`."""
     assert expected == is_foreign_table({"nftables": items}, "filter")

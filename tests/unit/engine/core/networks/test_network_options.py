@@ -1,4 +1,4 @@
-"""Options of networks."""
+"""Parsing of network driver options."""
 
 from __future__ import annotations
 
@@ -12,15 +12,14 @@ BRIDGE = "com.docker.network.bridge."
 IFNAME = "com.docker.network.endpoint.ifname"
 
 
-def test_a_bridge_is_named_by_its_network_and_has_the_daemons_mtu() -> None:
-    """Fifteen letters, as the kernel allows."""
-    found = parse_options("bridge", {}, ID, 1400)
+def test_bridge_defaults_to_name_from_id_and_daemon_mtu() -> None:
+    """The name has 15 characters, the kernel's limit."""
+    parsed = parse_options("bridge", {}, ID, 1400)
 
-    assert (found.bridge, found.mtu, found.routed) == ("br-a1b2c3d4e5f6", 1400, ())
+    assert (parsed.bridge, parsed.mtu, parsed.routed) == ("br-a1b2c3d4e5f6", 1400, ())
 
 
-def test_bridge_options_are_read() -> None:
-    """All that the engine knows."""
+def test_bridge_options_are_parsed() -> None:
     options = {
         BRIDGE + "name": "mine",
         BRIDGE + "enable_icc": "false",
@@ -31,36 +30,41 @@ def test_bridge_options_are_read() -> None:
         "com.docker.network.container_iface_prefix": "net",
     }
 
-    found = parse_options("bridge", options, ID, 1500)
+    parsed = parse_options("bridge", options, ID, 1500)
 
-    assert (found.bridge, found.icc, found.masquerade) == ("mine", False, False)
-    assert (found.host_ip, found.mtu, found.prefix) == ("127.0.0.1", 1300, "net")
-    assert found.routed == (6,)
+    assert (parsed.bridge, parsed.icc, parsed.masquerade) == ("mine", False, False)
+    assert (parsed.host_ip, parsed.mtu, parsed.prefix) == ("127.0.0.1", 1300, "net")
+    assert parsed.routed == (6,)
 
 
-def test_gateway_modes_are_told_apart_by_family() -> None:
-    """Docker's four; an isolated network is an internal one."""
+def test_gateway_modes_are_set_per_ip_family() -> None:
+    """The mode `isolated` requires an internal network."""
     options = {
         BRIDGE + "gateway_mode_ipv4": "nat-unprotected",
         BRIDGE + "gateway_mode_ipv6": "isolated",
     }
 
-    found = parse_options("bridge", options, ID, 1500, internal=True)
+    parsed = parse_options("bridge", options, ID, 1500, internal=True)
 
-    assert ((4,), (6,), ()) == (found.unprotected, found.isolated, found.routed)
+    assert ((4,), (6,), ()) == (parsed.unprotected, parsed.isolated, parsed.routed)
 
 
-def test_children_have_a_mode_and_a_parent() -> None:
-    """Without one they get an interface that leads nowhere; the mtu is the parent's."""
-    given = parse_options("macvlan", {"parent": "eth0.7", "macvlan_mode": "vepa"}, ID, 1500)
+def test_macvlan_and_ipvlan_have_mode_and_parent() -> None:
+    """Without a parent they get a dummy interface. The MTU is the parent's."""
+    explicit = parse_options("macvlan", {"parent": "eth0.7", "macvlan_mode": "vepa"}, ID, 1500)
     default = parse_options("ipvlan", {}, ID, 1500)
 
-    assert (given.parent, given.mode, given.mtu, given.bridge) == ("eth0.7", "vepa", 0, "")
+    assert (explicit.parent, explicit.mode, explicit.mtu, explicit.bridge) == (
+        "eth0.7",
+        "vepa",
+        0,
+        "",
+    )
     assert (default.parent, default.mode) == ("dm-a1b2c3d4e5f6", "l2")
 
 
 @pytest.mark.parametrize(
-    ("driver", "options", "words"),
+    ("driver", "options", "message"),
     [
         ("nope", {}, 'could not find network driver "nope"'),
         ("host", {}, 'could not find network driver "host"'),
@@ -80,30 +84,28 @@ def test_children_have_a_mode_and_a_parent() -> None:
         ("bridge", {"com.docker.network.host_ipv4": "10.0.0.1"}, "host_ipv4 is not supported"),
     ],
 )
-def test_bad_options_are_refused(driver: str, options: dict[str, str], words: str) -> None:
-    """With a word on which."""
-    with pytest.raises(SkepError, match=words):
+def test_invalid_options_are_rejected(driver: str, options: dict[str, str], message: str) -> None:
+    with pytest.raises(SkepError, match=message):
         parse_options(driver, options, ID, 1500)
 
 
-def test_options_that_change_nothing_are_named() -> None:
-    """Of those under Docker's prefix; others are labels to whoever set them."""
+def test_unknown_options_with_docker_prefix_are_reported() -> None:
+    """Options with other prefixes belong to the user."""
     options = {BRIDGE + "nmae": "x", "com.docker.network.driver.mtu": "1400", "mine": "1"}
 
     assert [BRIDGE + "nmae"] == unknown_options("bridge", options)
     assert [BRIDGE + "name"] == unknown_options("macvlan", {BRIDGE + "name": "x"})
 
 
-def test_interfaces_get_the_names_that_are_asked_for() -> None:
-    """The others are counted by prefix, past the names that are taken."""
-    wishes = [("eth", {}), ("eth", {IFNAME: "eth0"}), ("lan", {}), ("eth", {IFNAME: "wan"})]
+def test_interfaces_get_requested_names_first() -> None:
+    """The others are numbered by prefix, skipping used names."""
+    endpoints = [("eth", {}), ("eth", {IFNAME: "eth0"}), ("lan", {}), ("eth", {IFNAME: "wan"})]
 
-    assert ["eth1", "eth0", "lan0", "wan"] == interface_names(wishes)
+    assert ["eth1", "eth0", "lan0", "wan"] == interface_names(endpoints)
     assert ["eth2"] == interface_names([("eth", {})], ["eth0", "eth1"])
 
 
 @pytest.mark.parametrize("name", ["lo", "all", "a/b", "..", "x" * 16, "eth0"])
-def test_bad_names_of_interfaces_are_refused(name: str) -> None:
-    """Also those that would mean every interface, and those of others."""
+def test_invalid_reserved_or_used_interface_name_is_rejected(name: str) -> None:
     with pytest.raises(InvalidArgument, match=r"interface|ifname"):
         interface_names([("eth", {IFNAME: name})], ["eth0"])

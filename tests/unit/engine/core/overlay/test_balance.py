@@ -1,4 +1,4 @@
-"""The table of balanced addresses as text: small transactions for small changes."""
+"""The virtual IP table: small changes give small nftables transactions."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from engine.core.overlay.balance import BalancerTable
 VIP = "10.0.7.100"
 
 
-def test_a_task_more_changes_one_slot_and_the_size() -> None:
-    """Elements alone: no rule is written once a size was used before."""
+def test_new_target_adds_one_slot_and_updates_the_size() -> None:
+    """No rule is written if a chain for that size exists."""
     balance = BalancerTable()
     balance.rebuild({VIP: {"10.0.7.2": 1}, "10.0.7.101": {"10.0.7.8": 1, "10.0.7.9": 1}})
 
@@ -21,16 +21,14 @@ def test_a_task_more_changes_one_slot_and_the_size() -> None:
     ]
 
 
-def test_what_stays_the_same_costs_nothing() -> None:
-    """Most of what managers tell concerns others."""
+def test_unchanged_service_gives_an_empty_transaction() -> None:
     balance = BalancerTable()
     balance.rebuild({VIP: {"10.0.7.2": 1}})
 
     assert balance.change({VIP: {"10.0.7.2": 1}}, gone=["10.0.7.200"]) == ""
 
 
-def test_a_service_that_goes_takes_all_its_elements_along() -> None:
-    """Tables never keep an entry for what is gone."""
+def test_removed_service_deletes_all_its_elements() -> None:
     balance = BalancerTable()
     balance.rebuild({VIP: {"10.0.7.2": 1}})
 
@@ -44,8 +42,7 @@ def test_a_service_that_goes_takes_all_its_elements_along() -> None:
     assert balance.addresses == set()
 
 
-def test_families_have_maps_of_their_own() -> None:
-    """A virtual address of IPv6 leads to addresses of IPv6."""
+def test_ipv6_virtual_address_uses_the_ipv6_maps() -> None:
     balance = BalancerTable()
     balance.rebuild({})
 

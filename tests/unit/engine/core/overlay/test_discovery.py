@@ -1,4 +1,4 @@
-"""Names of services and of their tasks, and who is behind a virtual address."""
+"""Service discovery: DNS entries of services and tasks, and the targets of virtual IPs."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ MEMBERS = {
 }
 
 
-def test_a_virtual_address_is_balanced_over_addresses_of_its_family() -> None:
-    """A task without an address of the family is none of its targets; nor is an unknown one."""
+def test_virtual_ip_is_balanced_over_tasks_of_its_family() -> None:
+    """Unknown tasks, and tasks without an address of that family, are skipped."""
     service = OverlayService(
         id="web",
         names=("web",),
@@ -27,17 +27,17 @@ def test_a_virtual_address_is_balanced_over_addresses_of_its_family() -> None:
     }
 
 
-def test_names_of_a_service_with_and_without_a_virtual_address() -> None:
-    """`tasks.<service>` is there in both; the name itself is the address, or the tasks."""
+def test_dns_entries_in_vip_and_dnsrr_mode() -> None:
+    """`tasks.<service>` exists in both. The name itself gives the virtual IP, or the tasks."""
     virtual = OverlayService(
         id="web", names=("web", "w"), addresses=("10.0.7.9",), targets={"t2": 1}
     )
-    in_turn = OverlayService(id="web", names=("web",), targets={"t2": 1})
+    dnsrr = OverlayService(id="web", names=("web",), targets={"t2": 1})
 
     assert service_entries("s", virtual, MEMBERS) == {
         "service/s": DnsEntry(("web", "w"), "10.0.7.9"),
         "service/s/t2": DnsEntry(("tasks.web", "tasks.w"), "10.0.7.3", is_main=False),
     }
-    assert service_entries("s", in_turn, MEMBERS) == {
+    assert service_entries("s", dnsrr, MEMBERS) == {
         "service/s/t2": DnsEntry(("tasks.web", "web"), "10.0.7.3", is_main=False)
     }

@@ -1,4 +1,4 @@
-"""Associations between nodes: what one sends by, the other receives by, and nobody else."""
+"""IPsec associations: each node derives the keys that its peer uses."""
 
 from __future__ import annotations
 
@@ -20,21 +20,21 @@ KEYS = [OverlayKey(clock, bytes([clock]) * 32) for clock in range(1, 9)]
 
 
 def node(own: str, *peers: str, keys: list[OverlayKey] | None = None) -> Associations:
-    """Return what a node has with its peers."""
+    """Return a node's associations with its peers."""
     return derive_associations(
         [(own, peer, 4789) for peer in peers], KEYS[:3] if keys is None else keys
     )
 
 
-def hears(listener: Associations, sender: Associations, source: str, target: str) -> bool:
-    """Tell whether what is sent from one to the other is understood."""
+def can_decrypt(receiver: Associations, sender: Associations, source: str, target: str) -> bool:
+    """Return whether the receiver has the state that the sender uses."""
     spi = sender.policies[source, target, 4789]
     key = source, target, spi
-    return listener.states.get(key) == sender.states[key]
+    return receiver.states.get(key) == sender.states[key]
 
 
-def applied(present: Associations, change: AssociationsChange) -> Associations:
-    """Return what a kernel has after a change."""
+def apply_change(present: Associations, change: AssociationsChange) -> Associations:
+    """Return the associations after a change."""
     states, policies = dict(present.states), dict(present.policies)
     states.update(change.states)
     policies.update(change.policies)
@@ -45,24 +45,24 @@ def applied(present: Associations, change: AssociationsChange) -> Associations:
     return Associations(states, policies)
 
 
-def test_two_nodes_understand_one_another() -> None:
-    """Without a word between them."""
-    one, other = node(A, B, C), node(B, A)
+def test_two_nodes_derive_matching_associations() -> None:
+    """They need no key exchange."""
+    first, other = node(A, B, C), node(B, A)
 
-    assert hears(other, one, A, B)
-    assert hears(one, other, B, A)
+    assert can_decrypt(other, first, A, B)
+    assert can_decrypt(first, other, B, A)
 
 
-def test_a_node_that_is_one_rotation_ahead_or_behind_is_understood() -> None:
-    """So a rotation loses nothing, whoever hears of it first."""
+def test_nodes_one_key_rotation_apart_can_communicate() -> None:
+    """A rotation loses no packets, whichever node gets it first."""
     before, after = KEYS[0:3], KEYS[1:4]
 
     for mine, theirs in ((before, after), (after, before)):
-        assert hears(node(B, A, keys=theirs), node(A, B, keys=mine), A, B)
+        assert can_decrypt(node(B, A, keys=theirs), node(A, B, keys=mine), A, B)
 
 
-def test_each_direction_of_each_pair_has_a_key_of_its_own() -> None:
-    """Under one key two counters would meet in the same nonce, and give both texts away."""
+def test_each_direction_of_each_pair_has_its_own_key() -> None:
+    """With a shared key, two counters would repeat a GCM nonce."""
     sent = [node(A, B, C), node(B, A, C), node(C, A, B)]
 
     keys = [
@@ -73,8 +73,7 @@ def test_each_direction_of_each_pair_has_a_key_of_its_own() -> None:
     assert all(len(key) == 36 for key in keys)
 
 
-def test_nothing_is_sent_by_a_key_that_is_not_sent_by_yet() -> None:
-    """A node has one state to send by for each peer, and three to receive by."""
+def test_node_sends_with_second_newest_key_and_receives_with_all() -> None:
     states = node(A, B).states
 
     assert len([key for key in states if key[0] == A]) == 1
@@ -82,8 +81,7 @@ def test_nothing_is_sent_by_a_key_that_is_not_sent_by_yet() -> None:
     assert sending_key(KEYS[2::-1]).clock == 2
 
 
-def test_without_keys_and_to_itself_there_is_nothing() -> None:
-    """And nothing between addresses of two families."""
+def test_no_associations_without_keys_to_self_or_across_families() -> None:
     assert node(A, B, keys=[]) == Associations()
     assert node(A, A, "2001:db8::2") == Associations()
 
@@ -93,20 +91,19 @@ def test_without_keys_and_to_itself_there_is_nothing() -> None:
         st.tuples(st.sets(st.sampled_from([B, C, "198.51.100.4"])), st.integers(0, 5)), max_size=6
     )
 )
-def test_changes_lead_from_any_state_to_any_other(steps: list[tuple[set[str], int]]) -> None:
-    """What a kernel had before does not matter."""
+def test_difference_converges_from_any_state(steps: list[tuple[set[str], int]]) -> None:
     kernel = Associations()
 
     for peers, first in steps:
         desired = node(A, *peers, keys=KEYS[first : first + 3])
-        kernel = applied(kernel, difference(kernel, desired))
+        kernel = apply_change(kernel, difference(kernel, desired))
         assert kernel == desired
 
     assert not difference(kernel, kernel)
 
 
-def test_a_rotation_touches_no_state_that_is_still_heard() -> None:
-    """Packets under way arrive."""
+def test_rotation_keeps_states_that_are_still_in_use() -> None:
+    """Packets in transit can still be decrypted."""
     before, after = node(A, B, keys=KEYS[0:3]), node(A, B, keys=KEYS[1:4])
 
     change = difference(before, after)
@@ -117,19 +114,18 @@ def test_a_rotation_touches_no_state_that_is_still_heard() -> None:
     assert change.removed_policies == ()
 
 
-def test_the_guard_replaces_itself_in_one_transaction() -> None:
-    """There is no moment without it."""
+def test_guard_table_is_replaced_in_one_transaction() -> None:
     text = guard_text("t", [4098, 4097], [4789])
 
     assert text.startswith("add table inet t\ndelete table inet t\ntable inet t {")
     assert "elements = { 4097, 4098 }" in text
 
 
-def test_keys_are_not_shown() -> None:
-    """A structure may get into a log line."""
+def test_keys_do_not_appear_in_repr() -> None:
+    """The objects may end up in a log line."""
     secret = OverlayKey(1, b"s3cret" * 6)
-    made = node(A, B, keys=[secret])
+    associations = node(A, B, keys=[secret])
 
-    for shown in (repr(secret), repr(made), repr(difference(Associations(), made))):
-        assert "s3cret" not in shown
-        assert repr(next(iter(made.states.values())))[2:-1] not in shown
+    for text in (repr(secret), repr(associations), repr(difference(Associations(), associations))):
+        assert "s3cret" not in text
+        assert repr(next(iter(associations.states.values())))[2:-1] not in text

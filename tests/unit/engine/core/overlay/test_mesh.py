@@ -1,4 +1,4 @@
-"""The tables of published ports as text."""
+"""The routing mesh's nftables transactions for published ports."""
 
 from __future__ import annotations
 
@@ -7,8 +7,7 @@ from engine.core.overlay.mesh import MeshTable
 WEB = ("tcp", 8080)
 
 
-def test_a_target_more_is_two_elements() -> None:
-    """Whatever the number of ports and targets."""
+def test_new_target_adds_one_slot_and_updates_the_size() -> None:
     mesh = MeshTable("t", is_host=True)
     mesh.rebuild({WEB: {"172.18.0.3 . 80": 1}, ("udp", 53): {"172.18.0.2 . 53": 2}})
 
@@ -21,8 +20,7 @@ def test_a_target_more_is_two_elements() -> None:
     ]
 
 
-def test_a_port_that_is_published_no_more_leaves_nothing() -> None:
-    """Nor does one without a target answer."""
+def test_port_without_targets_or_unpublished_is_removed() -> None:
     mesh = MeshTable("t", is_host=False)
     mesh.rebuild({WEB: {"10.0.0.3 . 80": 1}})
 
@@ -31,8 +29,8 @@ def test_a_port_that_is_published_no_more_leaves_nothing() -> None:
     assert mesh.ports == set()
 
 
-def test_a_table_with_too_few_chains_is_made_anew_with_more() -> None:
-    """They cannot be added later, so there are twice as many each time, and slots stay."""
+def test_table_is_rebuilt_with_twice_the_chains_when_it_needs_more() -> None:
+    """Chains cannot be added later. The slots stay the same."""
     mesh = MeshTable("t", is_host=True)
     mesh.rebuild({WEB: {f"172.18.0.{number} . 80": 1 for number in range(3, 11)}})
 
@@ -46,8 +44,7 @@ def test_a_table_with_too_few_chains_is_made_anew_with_more() -> None:
     assert "delete" not in mesh.change({WEB: {"172.18.0.3 . 80": 17}}).split("\n", 2)[2]
 
 
-def test_each_family_has_the_targets_of_its_own() -> None:
-    """Nothing translates from one to the other."""
+def test_each_ip_family_has_its_own_targets() -> None:
     mesh = MeshTable("t", is_host=True)
     mesh.rebuild({WEB: {"172.18.0.3 . 80": 1}})
 
@@ -59,7 +56,7 @@ def test_each_family_has_the_targets_of_its_own() -> None:
     ]
 
 
-def test_clients_addresses_are_hidden_in_the_sandbox_alone() -> None:
-    """A task of the node itself sees who asks."""
+def test_only_the_ingress_sandbox_masquerades_clients() -> None:
+    """A local task sees the client's address."""
     assert "masquerade" in MeshTable("t", is_host=False).rebuild({})
     assert "masquerade" not in MeshTable("t", is_host=True).rebuild({})

@@ -1,4 +1,4 @@
-"""Tables of peers: what is told becomes entries, and no entry outlives what it was made of."""
+"""The neighbour and forwarding entries of peers."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ PEERS = st.builds(
 )
 
 
-def applied(tables: KernelTables, change: TablesChange) -> KernelTables:
+def apply_change(tables: KernelTables, change: TablesChange) -> KernelTables:
     """Return tables after a change, as a kernel would do it."""
     neighbours, forwarding = dict(tables.neighbours), dict(tables.forwarding)
     for key in change.removed_neighbours:
@@ -35,21 +35,22 @@ def applied(tables: KernelTables, change: TablesChange) -> KernelTables:
 
 
 @given(st.lists(st.dictionaries(st.sampled_from("abc"), st.none() | PEERS, max_size=3), max_size=8))
-def test_changes_add_up_to_the_tables(steps: list[dict[str, OverlayPeer | None]]) -> None:
-    """Whoever applies each change has what a whole comparison would give."""
+def test_incremental_changes_add_up_to_the_full_tables(
+    steps: list[dict[str, OverlayPeer | None]],
+) -> None:
     table = PeerTable(TUNNELS)
     kernel = KernelTables()
 
     for step in steps:
-        kernel = applied(kernel, table.change(step))
+        kernel = apply_change(kernel, table.change(step))
         assert kernel == table.tables()
 
-    kernel = applied(kernel, table.change(dict.fromkeys("abc")))
+    kernel = apply_change(kernel, table.change(dict.fromkeys("abc")))
     assert kernel == KernelTables()
 
 
-def test_a_peer_is_reached_through_the_tunnel_of_its_first_address() -> None:
-    """Its other addresses are answered for there too."""
+def test_peer_uses_the_tunnel_of_its_first_address() -> None:
+    """That tunnel answers for its other addresses too."""
     table = PeerTable(TUNNELS)
 
     table.change({"a": OverlayPeer(("10.0.7.3", "fd07::3"), "02:42:00:00:00:01", "198.51.100.1")})
@@ -61,8 +62,8 @@ def test_a_peer_is_reached_through_the_tunnel_of_its_first_address() -> None:
     )
 
 
-def test_an_address_that_changed_hands_stays_when_the_first_owner_goes() -> None:
-    """The new task may be told of before the end of the old one is."""
+def test_reused_address_stays_when_its_old_owner_is_removed() -> None:
+    """The new task may be announced before the old one is removed."""
     table = PeerTable(TUNNELS)
     mac = "02:42:0a:00:07:02"
     table.change({"old": OverlayPeer(("10.0.7.2",), mac, "198.51.100.1")})
@@ -74,8 +75,7 @@ def test_an_address_that_changed_hands_stays_when_the_first_owner_goes() -> None
     assert table.tables().forwarding == {(4097, mac): "198.51.100.2"}
 
 
-def test_difference_writes_what_is_other_and_deletes_what_is_too_much() -> None:
-    """As after a restart, when the kernel's tables are of before."""
+def test_difference_updates_changed_and_deletes_extra_entries() -> None:
     present = KernelTables(
         {(1, "10.0.7.2"): "a"}, {(1, "a"): "198.51.100.1", (1, "b"): "198.51.100.1"}
     )
@@ -86,8 +86,8 @@ def test_difference_writes_what_is_other_and_deletes_what_is_too_much() -> None:
     )
 
 
-def test_packets_of_containers_leave_room_for_every_header() -> None:
-    """So that none has to be cut; encrypted ones have multiples of four bytes, and no padding."""
+def test_default_mtu_leaves_room_for_all_headers() -> None:
+    """No packet is fragmented. Encrypted payloads are multiples of four bytes, without padding."""
     assert default_mtu("198.51.100.1", is_encrypted=False) == 1450
     assert default_mtu("2001:db8::1", is_encrypted=False) == 1430
     assert default_mtu("198.51.100.1", is_encrypted=True) == 1416

@@ -1,4 +1,4 @@
-"""Slots of an address: never a gap, weights obeyed, and no more moved than has to."""
+"""Load balancer slots: no gaps, counts equal to the weights, and minimal changes."""
 
 from __future__ import annotations
 
@@ -9,46 +9,43 @@ from hypothesis import strategies as st
 
 from engine.core.overlay.slots import Slots
 
-WANTED = st.dictionaries(st.sampled_from("abcdef"), st.integers(0, 4))
+WEIGHTS = st.dictionaries(st.sampled_from("abcdef"), st.integers(0, 4))
 
 
-@given(st.lists(WANTED, max_size=8))
-def test_slots_hold_what_is_wanted_and_a_change_tells_all_that_moved(
+@given(st.lists(WEIGHTS, max_size=8))
+def test_slots_match_weights_and_changes_report_every_move(
     steps: list[dict[str, int]],
 ) -> None:
-    """What a reader makes of the changes is what is in the slots."""
     slots = Slots()
-    seen: dict[int, str] = {}
+    mirror: dict[int, str] = {}
 
     for desired in steps:
         change = slots.change(desired)
-        assert change.size_before == len(seen)
+        assert change.size_before == len(mirror)
         for number in change.cleared:
-            del seen[number]
-        seen.update(change.written)
-        assert tuple(seen[number] for number in range(len(seen))) == slots.targets
+            del mirror[number]
+        mirror.update(change.written)
+        assert tuple(mirror[number] for number in range(len(mirror))) == slots.targets
         assert Counter(slots.targets) == Counter({k: v for k, v in desired.items() if v})
 
 
-@given(st.lists(WANTED, max_size=8))
-def test_weights_of_some_leave_the_others_alone(steps: list[dict[str, int]]) -> None:
-    """A reader of the changes sees what all the steps together say."""
+@given(st.lists(WEIGHTS, max_size=8))
+def test_partial_update_keeps_other_targets(steps: list[dict[str, int]]) -> None:
     slots = Slots()
-    seen: dict[int, str] = {}
+    mirror: dict[int, str] = {}
     weights: dict[str, int] = {}
 
     for step in steps:
         change = slots.update(step)
         weights.update(step)
         for number in change.cleared:
-            del seen[number]
-        seen.update(change.written)
-        assert tuple(seen[number] for number in range(len(seen))) == slots.targets
+            del mirror[number]
+        mirror.update(change.written)
+        assert tuple(mirror[number] for number in range(len(mirror))) == slots.targets
         assert Counter(slots.targets) == Counter({k: v for k, v in weights.items() if v})
 
 
-def test_a_target_more_costs_one_slot_however_many_there_are() -> None:
-    """The cost of a change is that of the change, not of the service's size."""
+def test_new_target_writes_one_slot_regardless_of_service_size() -> None:
     slots = Slots()
     many = {f"10.0.0.{number}": 1 for number in range(1, 201)}
     slots.change(many)
@@ -58,7 +55,7 @@ def test_a_target_more_costs_one_slot_however_many_there_are() -> None:
     assert (dict(change.written), change.cleared) == ({200: "10.0.1.1"}, ())
 
 
-def test_a_target_that_goes_is_replaced_by_the_last() -> None:
+def test_removed_target_is_replaced_by_the_last_slot() -> None:
     """One slot is written and one cleared."""
     slots = Slots()
     slots.change({"a": 1, "b": 1, "c": 1, "d": 1})
@@ -68,8 +65,8 @@ def test_a_target_that_goes_is_replaced_by_the_last() -> None:
     assert (dict(change.written), change.cleared) == ({1: "d"}, (3,))
 
 
-def test_a_target_in_place_of_another_takes_its_slot() -> None:
-    """As every step of a rolling update does."""
+def test_replacement_target_takes_the_freed_slot() -> None:
+    """Every step of a rolling update does this."""
     slots = Slots()
     slots.change({"a": 1, "b": 1})
 

@@ -1,4 +1,4 @@
-"""Who may send as whom, as a table that changes by what comes and goes."""
+"""The anti-spoofing table of an overlay network."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ MAC = "02:42:0a:00:07:02"
 A = PermittedSource(MAC, ("10.0.7.2", "fd07::2"))
 
 
-def test_a_change_costs_what_changed() -> None:
+def test_change_touches_only_changed_links() -> None:
     guard = SourceGuard(["10.0.7.0/24", "fd07::/64"])
     guard.rebuild({"veth1": A})
 
@@ -16,13 +16,13 @@ def test_a_change_costs_what_changed() -> None:
     assert guard.change(
         {"veth1": A, "veth2": PermittedSource("02:42:0a:00:07:03", ("10.0.7.3",))}
     ) == ('add element bridge skep-sources own4 { "veth2" . 02:42:0a:00:07:03 . 10.0.7.3 }')
-    gone = guard.change({})
-    assert gone.count("delete element") == 3
-    assert gone.count(MAC) == 3
-    assert "add" not in gone
+    removal = guard.change({})
+    assert removal.count("delete element") == 3
+    assert removal.count(MAC) == 3
+    assert "add" not in removal
 
 
-def test_a_link_that_comes_back_with_another_address_has_the_old_one_no_more() -> None:
+def test_link_with_new_address_loses_the_old_one() -> None:
     guard = SourceGuard(["10.0.7.0/24"])
     guard.rebuild({"veth1": PermittedSource(MAC, ("10.0.7.2",))})
 
@@ -34,26 +34,28 @@ def test_a_link_that_comes_back_with_another_address_has_the_old_one_no_more() -
     ]
 
 
-def test_what_is_of_no_subnet_passes() -> None:
-    """A container may be a router; a family without a subnet has nothing to steal."""
+def test_sources_outside_the_subnets_are_accepted() -> None:
+    """A container may be a router, and a family without a subnet has no address to spoof."""
     both = SourceGuard(["10.0.7.0/24", "10.0.9.0/24", "fd07::/64"]).rebuild({})
-    six = SourceGuard(["fd07::/64"]).rebuild({})
+    ipv6_only = SourceGuard(["fd07::/64"]).rebuild({})
 
     assert "ip saddr != { 10.0.7.0/24, 10.0.9.0/24 } accept" in both
     assert "arp saddr ip != { 10.0.7.0/24, 10.0.9.0/24 } accept" in both
     assert "ip6 saddr != { fd07::/64, fe80::/10 } accept" in both
-    assert "meta protocol ip accept" in six
+    assert "meta protocol ip accept" in ipv6_only
 
 
-def test_differences_are_told_as_a_person_reads_them() -> None:
-    """However nft spells numbers: it writes small ones in decimals."""
+def test_differences_show_readable_addresses() -> None:
+    """The output of nft has small numbers in decimal."""
     guard = SourceGuard(["10.0.7.0/24", "fd07::/64"])
     guard.rebuild({"veth1": PermittedSource(MAC, ("fd07::2",))})
-    near = link_local_of(MAC)
+    link_local = link_local_of(MAC)
 
-    assert near == "fe80::42:aff:fe00:702"
-    assert guard.differences([f"own6 veth1 . {MAC} . fd07::2", f"own6 veth1 . {MAC} . {near}"]) == [
+    assert link_local == "fe80::42:aff:fe00:702"
+    assert guard.differences(
+        [f"own6 veth1 . {MAC} . fd07::2", f"own6 veth1 . {MAC} . {link_local}"]
+    ) == [
         "claims6 veth1 . fd07::2 is missing",
-        f"claims6 veth1 . {near} is missing",
+        f"claims6 veth1 . {link_local} is missing",
     ]
     assert "claims6 veth9 . ::1 is unexpected" in guard.differences(["claims6 veth9 . 1"])

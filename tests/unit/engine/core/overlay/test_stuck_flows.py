@@ -1,21 +1,22 @@
-"""Which streams are taken for stuck: a drained task's connection must never be."""
+"""Detection of stuck flows: a working connection to a draining task never counts."""
 
 from __future__ import annotations
 
 from engine.core.overlay.stuck_flows import Suspects
 
 
-def test_a_beginning_without_an_answer_is_stuck_at_the_second_look() -> None:
+def test_unanswered_syn_is_stuck_at_the_second_check() -> None:
     suspects = Suspects()
 
-    looks = [
-        suspects.is_stuck(b"a", is_answered=False, unacked_s=None, now_s=at) for at in (5.0, 6.0)
+    results = [
+        suspects.is_stuck(b"a", is_answered=False, unacked_s=None, now_s=now_s)
+        for now_s in (5.0, 6.0)
     ]
 
-    assert [False, True] == looks
+    assert [False, True] == results
 
 
-def test_a_beginning_that_is_answered_meanwhile_is_not_suspected_any_more() -> None:
+def test_answered_syn_is_no_longer_suspected() -> None:
     suspects = Suspects()
 
     suspects.is_stuck(b"a", is_answered=False, unacked_s=None, now_s=5.0)
@@ -25,19 +26,19 @@ def test_a_beginning_that_is_answered_meanwhile_is_not_suspected_any_more() -> N
     assert not suspects
 
 
-def test_data_is_under_way_until_there_was_silence_after_it() -> None:
-    """However long it goes on: what is sent again after less than that may be heard."""
+def test_unacknowledged_data_is_stuck_only_after_silence() -> None:
+    """A recent retransmit may still get a reply, however old the flow is."""
     suspects = Suspects()
 
-    looks = [
-        suspects.is_stuck(b"a", is_answered=True, unacked_s=unheard, now_s=at)
-        for at, unheard in ((1.0, 0), (2.0, 2), (9.0, 1), (12.0, 3))
+    results = [
+        suspects.is_stuck(b"a", is_answered=True, unacked_s=unacked_s, now_s=now_s)
+        for now_s, unacked_s in ((1.0, 0), (2.0, 2), (9.0, 1), (12.0, 3))
     ]
 
-    assert [False, False, False, True] == looks
+    assert [False, False, False, True] == results
 
 
-def test_what_ended_unseen_is_suspected_for_a_minute() -> None:
+def test_suspect_expires_after_a_minute() -> None:
     suspects = Suspects()
     suspects.is_stuck(b"a", is_answered=True, unacked_s=1, now_s=5.0)
 

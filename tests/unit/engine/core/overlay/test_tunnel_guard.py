@@ -1,12 +1,11 @@
-"""Who may send into tunnels, as text."""
+"""The table of nodes that may send into VXLAN tunnels."""
 
 from __future__ import annotations
 
 from engine.core.overlay.tunnel_guard import TunnelGuard
 
 
-def test_a_node_that_comes_is_an_element_for_each_tunnel() -> None:
-    """Whatever the number of nodes that are there already."""
+def test_new_peer_adds_one_set_element_per_vni() -> None:
     guard = TunnelGuard("t")
     guard.change("n1", 4789, [4097, 4098], ["10.1.0.1"])
 
@@ -17,15 +16,14 @@ def test_a_node_that_comes_is_an_element_for_each_tunnel() -> None:
     ]
 
 
-def test_a_network_without_peers_takes_from_nobody() -> None:
-    """Its tunnels are guarded all the same."""
+def test_network_without_peers_is_guarded_and_accepts_no_sender() -> None:
     text = TunnelGuard("t").change("n1", 4789, [4097], [])
 
     assert text == "add element inet t tunnels { 4789 . 4097 }"
 
 
-def test_an_id_that_two_networks_have_for_a_moment_stays_with_the_second() -> None:
-    """Managers give the id of a removed network out again, maybe before a node has let go."""
+def test_vni_shared_by_two_networks_stays_with_the_second() -> None:
+    """Managers may reuse a VNI before a node has removed the old network."""
     guard = TunnelGuard("t")
     guard.change("old", 4789, [4097], ["10.1.0.1", "10.1.0.2"])
     guard.change("new", 4789, [4097], ["10.1.0.1"])

@@ -41,7 +41,7 @@ def test_only_a_split_uses_backends_that_read_trailers() -> None:
     assert list(filter(reads_trailers, protocols(divided))) == ["7.stable.grpc", "7.canary.grpc"]
 
 
-def test_new_task_is_taken_to_speak_like_its_predecessor_until_its_probe() -> None:
+def test_new_task_inherits_its_predecessors_protocol_until_probed() -> None:
     probed = slot_with(Slot(number=7), "a").with_probes({"a": False})
     replaced = slot_with(slot_with(probed), "b")
 

@@ -12,7 +12,7 @@ def block(kind: str, body: str = "AAAA") -> str:
     return f"-----BEGIN {kind}-----\n{body}\n-----END {kind}-----\n"
 
 
-def given(text: str, name: str = "shop.test") -> HostCertificate:
+def host_certificate(text: str, name: str = "shop.test") -> HostCertificate:
     return HostCertificate(names=(name,), pem=text.encode())
 
 
@@ -24,7 +24,7 @@ def test_text_around_the_blocks_and_empty_lines_are_left_out() -> None:
         + block("PRIVATE KEY")
     )
 
-    certificate = normalize(given(text))
+    certificate = normalize(host_certificate(text))
 
     assert certificate.pem == block("CERTIFICATE") + block("PRIVATE KEY")
     assert "AAAA" not in repr(certificate)
@@ -33,10 +33,13 @@ def test_text_around_the_blocks_and_empty_lines_are_left_out() -> None:
 @pytest.mark.parametrize(
     ("certificate", "reason"),
     [
-        (given(block("CERTIFICATE")), "private key"),
-        (given(block("CERTIFICATE") + block("ENCRYPTED PRIVATE KEY")), "unencrypted"),
-        (given(block("CERTIFICATE", "A" * 50_000) + block("PRIVATE KEY")), "more than"),
-        (given(block("CERTIFICATE") + block("PRIVATE KEY"), "a [verify none]"), "host names"),
+        (host_certificate(block("CERTIFICATE")), "private key"),
+        (host_certificate(block("CERTIFICATE") + block("ENCRYPTED PRIVATE KEY")), "unencrypted"),
+        (host_certificate(block("CERTIFICATE", "A" * 50_000) + block("PRIVATE KEY")), "more than"),
+        (
+            host_certificate(block("CERTIFICATE") + block("PRIVATE KEY"), "a [verify none]"),
+            "host names",
+        ),
     ],
 )
 def test_unusable_certificate_is_refused(certificate: HostCertificate, reason: str) -> None:

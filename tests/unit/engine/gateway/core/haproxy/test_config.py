@@ -1,4 +1,4 @@
-"""The files of slots: whatever a route's texts are, they are refused or stay data."""
+"""Slot files: a route's text is either rejected or cannot inject configuration."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def slot_of(texts: dict[str, str]) -> Slot:
 
 
 @given(st.text("\n\r\t\0 ;#'\"\\$%|~<,/aé", min_size=1, max_size=3))
-def test_text_of_a_route_is_refused_or_stays_data(suffix: str) -> None:
+def test_route_text_is_rejected_or_cannot_inject_configuration(suffix: str) -> None:
     check_route(slot_of(GOOD).route)
     for name, text in GOOD.items():
         slot = slot_of(GOOD | {name: text + suffix})

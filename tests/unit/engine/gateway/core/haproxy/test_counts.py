@@ -16,7 +16,7 @@ ANSWERS = """# table: answers, type: string, size:1048576, used:2
 """
 
 
-def test_errors_are_failed_answers_own_answers_and_requests_that_ended_unlogged() -> None:
+def test_errors_include_5xx_from_tasks_and_haproxy_and_dropped_requests() -> None:
     count = RequestCount(requests=13 + 1 + 4, errors=2 + 1 + 4, latencies=(10, 0, 3), abandoned=3)
 
     assert parse_counts(REQUESTS, ANSWERS, {"web"}) == (

@@ -40,5 +40,5 @@ def test_full_pool_doubles_up_to_its_limit() -> None:
     assert pool[MAX_POOL_SIZE - 1].port < 32768
 
 
-def test_pool_whose_growth_was_written_in_part_has_its_whole_size() -> None:
+def test_partly_written_pool_is_restored_to_its_full_size() -> None:
     assert len(SlotPool([Slot(number=FIRST_POOL_SIZE)])) == 2 * FIRST_POOL_SIZE

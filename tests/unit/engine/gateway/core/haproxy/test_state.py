@@ -9,8 +9,8 @@ from engine.gateway.core.haproxy.state import ChangeScope, DesiredState, LoadedS
 from engine.gateway.core.route import ProxyRoute
 
 
-class Bench:
-    """Slots, and a worker that takes every command."""
+class StateHarness:
+    """Slots, and a worker that accepts every command."""
 
     def __init__(self) -> None:
         self.desired, self.loaded = DesiredState(), LoadedState()
@@ -37,20 +37,23 @@ def canary(share: int) -> Split:
 
 
 def test_change_of_share_is_one_command_among_a_thousand_routes() -> None:
-    bench = Bench()
+    harness = StateHarness()
     for number in range(1000):
-        bench.put(number, "old", "new", split=canary(5))
+        harness.put(number, "old", "new", split=canary(5))
 
-    assert verbs(bench.put(7, "old", "new", split=canary(50))) == ["set map"]
-    assert bench.put(7, "old", "new", split=canary(50)) == []
-    assert bench.loaded.advance(bench.desired, bench.desired.whole_scope(bench.loaded), 0) == []
+    assert verbs(harness.put(7, "old", "new", split=canary(50))) == ["set map"]
+    assert harness.put(7, "old", "new", split=canary(50)) == []
+    assert (
+        harness.loaded.advance(harness.desired, harness.desired.whole_scope(harness.loaded), 0)
+        == []
+    )
 
 
 def test_promotion_leaves_no_backend_empty_while_a_plan_leads_to_it() -> None:
-    bench = Bench()
-    bench.put(0, "old", "new", split=canary(100))
+    harness = StateHarness()
+    harness.put(0, "old", "new", split=canary(100))
 
-    commands = [line.split(":")[0] for line in bench.put(0, "new") if "health" not in line]
+    commands = [line.split(":")[0] for line in harness.put(0, "new") if "health" not in line]
 
     assert commands == [
         "add server 0.stable/new",
@@ -63,27 +66,27 @@ def test_promotion_leaves_no_backend_empty_while_a_plan_leads_to_it() -> None:
 
 
 def test_task_that_returns_is_enabled_but_not_added_again() -> None:
-    bench = Bench()
-    bench.put(0, "a")
-    bench.put(0, "b")
+    harness = StateHarness()
+    harness.put(0, "a")
+    harness.put(0, "b")
 
-    assert "add server" not in verbs(bench.put(0, "a"))
+    assert "add server" not in verbs(harness.put(0, "a"))
 
 
 def test_shared_entry_stays_until_its_last_route_drops_it() -> None:
-    bench, key = Bench(), EntryKey(ROUTES, "acme/shop.test")
+    harness, key = StateHarness(), EntryKey(ROUTES, "acme/shop.test")
     for number in (0, 1):
-        bench.put(
+        harness.put(
             number, hosts=(HostRule(name="shop.test", path=f"/{number}"),), acme_thumbprint="x"
         )
 
-    bench.put(0)
-    assert bench.loaded.entries[key] == "x"
-    bench.put(1)
-    assert key not in bench.loaded.entries
+    harness.put(0)
+    assert harness.loaded.entries[key] == "x"
+    harness.put(1)
+    assert key not in harness.loaded.entries
 
 
-def test_state_is_read_from_a_workers_answers() -> None:
+def test_state_is_parsed_from_worker_responses() -> None:
     servers = (
         "1\n# be_id be_name srv_id srv_name srv_addr srv_op_state srv_admin_state\n"
         "3 successor 1 http1 - 2 0\n5 0.stable 1 a 10.0.0.1 0 0\n5 0.stable 2 b 10.0.0.2 0 1\n"
