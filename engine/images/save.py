@@ -87,7 +87,7 @@ def _select_images(
     def add(image: ImageRecord, name: Reference | None) -> None:
         if platforms:
             image = choose_image(env, name.familiar if name else image.id, *platforms)
-        index_record = env.store.indexes.image_id(str(name)) if name else None
+        index_record = env.store.indexes.of(str(name)) if name else None
         index = saved_index(env, index_record, platforms) if index_record else None
         if index and index_record:
             image = _with_index_blobs(image, index_record)

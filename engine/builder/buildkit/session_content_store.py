@@ -65,9 +65,9 @@ class SessionContentStore:
     ) -> None:
         """Implement `Registry.download`."""
         async with BlobFile.open(path, blob.size, progress) as file:
-            if not file.is_whole:
-                await file.take(self._read(blob.digest, file.size))
-            if not file.is_whole:
+            if not file.is_complete:
+                await file.append(self._read(blob.digest, file.size))
+            if not file.is_complete:
                 raise InvalidArgument(f"{blob.digest} has {file.size} bytes, not {blob.size}")
 
     async def tags(self, reference: Reference, auth: AuthConfig | None) -> list[str]:

@@ -154,7 +154,7 @@ class HttpDownloader:
             async with BlobFile.open(
                 path, self._max_bytes, lambda size: progress(size, expected or 0)
             ) as file:
-                await file.take(stream.chunks())
+                await file.append(stream.chunks())
             digest = f"sha256:{stream.digest.hexdigest()}"
             _verify_checksum(digest, source)
             modified = response.headers.get("Last-Modified", "")

@@ -42,10 +42,10 @@ def test_attestations_lie_beside_the_files(every_client: Project) -> None:
     )
 
     every_client.build(
-        "--sbom=sbom_generator=generator", "--provenance=mode=max,version=v1", "-o", "out"
+        "--sbom=generator=generator", "--provenance=mode=max,version=v1", "-o", "out"
     )
 
-    out = every_client.open_directory / "out"
+    out = every_client.folder / "out"
     names = ["provenance.json", "result", "sbom-tools.spdx.json", "sbom.spdx.json"]
     assert names == sorted(each.name for each in out.iterdir())
     listed = json.loads((out / "sbom.spdx.json").read_text())
@@ -73,7 +73,7 @@ def test_pushed_image_brings_its_attestations(
     every_client.build("-t", "generator")
     every_client.write("FROM busybox\nARG WORD\nRUN echo $WORD >/f\n")
     pushed, kept, plain = (f"{registry.host}/{name}:1" for name in ("pushed", "kept", "plain"))
-    wanted = ["--sbom=sbom_generator=generator", "--provenance=mode=max", "--build-arg=WORD=hello"]
+    wanted = ["--sbom=generator=generator", "--provenance=mode=max", "--build-arg=WORD=hello"]
 
     every_client.build("-t", pushed, *wanted, "--push", "--iidfile=pushed")
     every_client.build("-t", kept, *wanted, "--iidfile=kept")
@@ -87,7 +87,7 @@ def test_pushed_image_brings_its_attestations(
     small, _ = told(every_client, plain)
     assert "buildConfig" not in small
     assert small["materials"][0]["uri"].startswith("pkg:docker/busybox@latest")
-    ids = {(every_client.open_directory / name).read_text() for name in ("pushed", "kept", "plain")}
+    ids = {(every_client.folder / name).read_text() for name in ("pushed", "kept", "plain")}
     assert 1 == len(ids)
     every_client.docker("image", "rm", pushed, kept, plain)
     assert "hello\n" == every_client.run(pushed, "cat /f")

@@ -20,7 +20,7 @@ def test_unchanged_build_is_cached_whole(every_client: Project) -> None:
 
     assert again.steps()[COPY]
     assert again.steps()[RUN]
-    one, two = (every_client.open_directory / name for name in ("one", "two"))
+    one, two = (every_client.folder / name for name in ("one", "two"))
     assert one.read_text() == two.read_text()
 
 

@@ -62,7 +62,7 @@ def test_named_contexts_stand_for_images_and_stages(every_client: Project) -> No
 
 
 def test_image_layout_in_a_folder_is_a_base(every_client: Project) -> None:
-    layout = every_client.open_directory.parent / "layout"
+    layout = every_client.folder.parent / "layout"
     every_client.write("FROM busybox\nRUN echo below >/x\n")
     every_client.build("-o", f"type=oci,dest={layout},tar=false")
     every_client.write("FROM base\nRUN echo above >>/x\n")

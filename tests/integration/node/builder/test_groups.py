@@ -47,7 +47,7 @@ services:
 
 
 def test_bake_builds_a_target_on_another(every_client: Project) -> None:
-    (every_client.open_directory / "docker-bake.hcl").write_text(TARGETS)
+    (every_client.folder / "docker-bake.hcl").write_text(TARGETS)
 
     printed = every_client.docker("buildx", "bake", "--progress=plain", "lower", "upper")
 
@@ -57,7 +57,7 @@ def test_bake_builds_a_target_on_another(every_client: Project) -> None:
 
 def test_compose_builds_its_services(every_client: Project) -> None:
     every_client.write("FROM busybox AS second\nCOPY f /f\nFROM second\nRUN cat /f >/g\n", f="text")
-    (every_client.open_directory / "compose.yaml").write_text(SERVICES)
+    (every_client.folder / "compose.yaml").write_text(SERVICES)
 
     printed = every_client.docker("compose", "build")
 
@@ -67,7 +67,7 @@ def test_compose_builds_its_services(every_client: Project) -> None:
 
 
 def test_compose_up_builds_and_watch_syncs_and_rebuilds(every_client: Project) -> None:
-    project, log = every_client, every_client.open_directory.parent / "log"
+    project, log = every_client, every_client.folder.parent / "log"
     project.write("FROM busybox\nCOPY src /src\nCOPY version /\n", src__page="1", version="1")
     (project.folder / "compose.yaml").write_text(WATCHED)
     assert 0 == project.docker("compose", "up", "--build", "-d").code

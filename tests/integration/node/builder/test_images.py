@@ -42,8 +42,8 @@ def test_id_and_facts_are_written_to_files(every_client: Project) -> None:
     every_client.build("-t", "facts", "--iidfile", "id", "--metadata-file", "facts.json")
 
     found = every_client.docker("image", "inspect", "-f", "{{.Id}}", "facts").out.strip()
-    facts = json.loads((every_client.open_directory / "facts.json").read_text())
-    assert found == (every_client.open_directory / "id").read_text()
+    facts = json.loads((every_client.folder / "facts.json").read_text())
+    assert found == (every_client.folder / "id").read_text()
     assert "containerimage.digest" in facts
 
 
@@ -56,10 +56,10 @@ def test_files_go_to_a_folder_and_into_a_tar(every_client: Project) -> None:
     every_client.build("-o", "out")
     every_client.build("-o", "type=tar,dest=out.tar")
 
-    out = every_client.open_directory / "out"
+    out = every_client.folder / "out"
     assert "text\n" == (out / "d/f").read_text() == (out / "l").read_text()
     assert 0o4750 == (out / "d/f").stat().st_mode & 0o7777
-    with tarfile.open(every_client.open_directory / "out.tar") as archive:
+    with tarfile.open(every_client.folder / "out.tar") as archive:
         assert {"d", "d/f", "l"} == {name.strip("./") for name in archive.getnames()} - {""}
 
 
@@ -101,6 +101,6 @@ def test_one_build_has_several_results(every_client: Project) -> None:
         "-o", "type=tar,dest=all.tar", "-o", "type=local,dest=out", "-o", "type=image,name=several"
     )
 
-    assert (every_client.open_directory / "all.tar").exists()
-    assert "seen\n" == (every_client.open_directory / "out/f").read_text()
+    assert (every_client.folder / "all.tar").exists()
+    assert "seen\n" == (every_client.folder / "out/f").read_text()
     assert "seen\n" == every_client.run("several", "cat /f")

@@ -29,7 +29,7 @@ def test_secret_is_there_for_its_step_alone(every_client: Project) -> None:
 
 
 def test_ssh_agent_is_forwarded(every_client: Project, agent: dict[str, str]) -> None:
-    program = _copy_program("ssh-add", every_client.open_directory / "tools")
+    program = _copy_program("ssh-add", every_client.folder / "tools")
     every_client.write(f"FROM busybox\nCOPY tools /\nRUN --mount=type=ssh {program} -l\n")
     every_client.environment = agent
 

@@ -123,7 +123,7 @@ def test_named_context_has_its_own_ignore_file(every_client: Project) -> None:
 
     every_client.build("--build-context", "more=more", "-o", "out")
 
-    copied = sorted(path.name for path in (every_client.open_directory / "out").iterdir())
+    copied = sorted(path.name for path in (every_client.folder / "out").iterdir())
     assert copied == [".dockerignore", "f"]
 
 

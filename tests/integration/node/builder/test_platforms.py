@@ -55,7 +55,7 @@ def test_an_image_for_each_platform_is_built_and_pushed(
 
     every_client.build(*BOTH, "-t", name, "--push", "--metadata-file=m", "--iidfile=i")
 
-    told = json.loads((every_client.open_directory / "m").read_text())
+    told = json.loads((every_client.folder / "m").read_text())
     with urllib.request.urlopen(
         urllib.request.Request(
             f"http://{registry.host}/v2/both/manifests/{told['containerimage.digest']}",
@@ -66,7 +66,7 @@ def test_an_image_for_each_platform_is_built_and_pushed(
         index = json.load(answer)
     listed = [each["platform"]["architecture"] for each in index["manifests"]]
     assert ["amd64", "arm64", "unknown", "unknown"] == listed  # the last two are provenance
-    assert "amd64" == architecture(every_client, (every_client.open_directory / "i").read_text())
+    assert "amd64" == architecture(every_client, (every_client.folder / "i").read_text())
     every_client.docker("rmi", name)
     for platform in ("arm64", "amd64"):
         pulled = every_client.docker("pull", "--platform", f"linux/{platform}", name)
@@ -80,7 +80,7 @@ def test_a_name_has_all_platforms_here(every_client: Project) -> None:
 
     every_client.build(*BOTH, "-t", "local", "--metadata-file=m", "--load")
 
-    told = json.loads((every_client.open_directory / "m").read_text())
+    told = json.loads((every_client.folder / "m").read_text())
     listed = every_client.docker("images", "-q", "--no-trunc").out.splitlines()
     created = every_client.docker("create", "--platform=linux/arm64", "local")
     shown = every_client.docker("inspect", "--format={{.Image}}", created.out.strip()).out.strip()
@@ -95,7 +95,7 @@ def test_a_name_has_all_platforms_here(every_client: Project) -> None:
 
 def test_files_and_archives_have_all_platforms(every_client: Project) -> None:
     every_client.write(CROSS)
-    out = every_client.open_directory / "out"
+    out = every_client.folder / "out"
 
     every_client.build(*BOTH, "-o", "out")
     every_client.build(*BOTH, "-o", "type=tar,dest=files.tar")
@@ -107,10 +107,10 @@ def test_files_and_archives_have_all_platforms(every_client: Project) -> None:
     assert {"linux_amd64": "for amd64\n", "linux_arm64": "for arm64\n"} == {
         each.name: (each / "program").read_text() for each in out.iterdir()
     }
-    with tarfile.open(every_client.open_directory / "files.tar") as tar:
+    with tarfile.open(every_client.folder / "files.tar") as tar:
         names = {each.name for each in tar if each.isfile()}
     assert {"linux_amd64/program", "linux_arm64/program"} == names
-    with tarfile.open(every_client.open_directory / "image.tar") as tar:
+    with tarfile.open(every_client.folder / "image.tar") as tar:
         file = tar.extractfile("index.json")
         assert file is not None
         assert ["application/vnd.oci.image.index.v1+json"] == [
@@ -135,8 +135,8 @@ def test_bases_of_all_platforms_share_their_name(
     every_client.build("--platform", "linux/arm64", "-o", "arm64")
     every_client.build(*BOTH, "-o", "both")
 
-    assert (every_client.open_directory / "both/linux_arm64/arm64").exists()
-    assert (every_client.open_directory / "both/linux_amd64/amd64").exists()
+    assert (every_client.folder / "both/linux_arm64/arm64").exists()
+    assert (every_client.folder / "both/linux_amd64/amd64").exists()
     assert "amd64" == architecture(every_client, name)
     assert "arm64" == architecture(every_client, "--platform=linux/arm64", name)
     assert 2 == every_client.docker("rmi", name).out.count("Deleted: ")

@@ -35,7 +35,7 @@ def test_folder_of_the_client_has_the_steps_of_all_stages(every_client: Project)
     every_client.write(
         "FROM busybox AS made\nRUN date +%N >/t\nFROM busybox\nCOPY --from=made /t /\n"
     )
-    folder = str(every_client.open_directory.parent / "käse")
+    folder = str(every_client.folder.parent / "käse")
     every_client.build("--cache-to", f"type=local,dest={folder},mode=max", "-t", "first")
     every_client.docker("builder", "prune", "-af")
 

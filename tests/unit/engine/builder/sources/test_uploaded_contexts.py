@@ -88,7 +88,7 @@ def test_contexts_of_an_earlier_daemon_are_deleted(tmp_path: Path) -> None:
 
     contexts = UploadedContexts(tmp_path, FakeTrees())
 
-    contexts._trash._lane.submit(lambda: None).result(10)  # wait for the queued deletions
+    contexts._trash._executor.submit(lambda: None).result(10)  # wait for the queued deletions
 
     assert {".trash"} == names(tmp_path)
     contexts.close()
