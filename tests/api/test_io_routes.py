@@ -16,24 +16,24 @@ from engine.core.containers.container_state import Status
 from engine.routes.containers_io import router as io_router
 from engine.routes.exec import router as exec_router
 from tests.api.served import Client, serve, shut_write
-from tests.fakes.container_io import World
+from tests.fakes.container_io import ContainerHarness
 
 UPGRADE = b"Connection: Upgrade\r\nUpgrade: tcp\r\n"
 EXEC_BODY = b'{"Cmd": ["cat"], "AttachStdin": true, "AttachStdout": true}'
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[World]:
+async def world(tmp_path: Path) -> AsyncIterator[ContainerHarness]:
     """Give a world with a running container that has stdin."""
     files = DiskLogFiles()
-    world = World(tmp_path, logs=files)
+    world = ContainerHarness(tmp_path, logs=files)
     world.add(config=ContainerConfig(OpenStdin=True))
     yield world
     files.close()
 
 
 @pytest.fixture
-async def client(world: World, tmp_path: Path) -> AsyncIterator[Client]:
+async def client(world: ContainerHarness, tmp_path: Path) -> AsyncIterator[Client]:
     """Give a client of a server with these routes alone."""
     app = Api()
     app.include_router(io_router)
@@ -76,7 +76,9 @@ def line(text: str) -> bytes:
     return b"2024-01-01T00:00:00.000000000+00:00 stdout F " + text.encode() + b"\n"
 
 
-async def test_logs_are_framed_and_typed_for_newer_clients(world: World, client: Client) -> None:
+async def test_logs_are_framed_and_typed_for_newer_clients(
+    world: ContainerHarness, client: Client
+) -> None:
     """Api 1.42: the media type tells frames from raw bytes."""
     world.log_path.write_bytes(line("hello"))
 
@@ -87,7 +89,7 @@ async def test_logs_are_framed_and_typed_for_newer_clients(world: World, client:
 
 
 async def test_older_clients_are_told_raw_and_decode_frames_all_the_same(
-    world: World, client: Client
+    world: ContainerHarness, client: Client
 ) -> None:
     """They know by the container's Tty."""
     world.log_path.write_bytes(line("hello"))
@@ -106,7 +108,7 @@ async def test_older_clients_are_told_raw_and_decode_frames_all_the_same(
     ],
 )
 async def test_bad_log_requests(
-    world: World, client: Client, query: str, status: int, words: str
+    world: ContainerHarness, client: Client, query: str, status: int, words: str
 ) -> None:
     """Answered before the stream begins."""
     reply = await client.request("GET", f"/containers/web/logs{query}")
@@ -115,7 +117,9 @@ async def test_bad_log_requests(
     assert words in reply.json()["message"]
 
 
-async def test_slow_follower_does_not_fill_the_memory(world: World, client: Client) -> None:
+async def test_slow_follower_does_not_fill_the_memory(
+    world: ContainerHarness, client: Client
+) -> None:
     """Reading of the log stops with the client, and it gets every line later."""
     total = 20_000_000
     world.log_path.write_bytes(line("x" * 999) * (total // 1000))
@@ -134,7 +138,9 @@ async def test_slow_follower_does_not_fill_the_memory(world: World, client: Clie
     writer.close()
 
 
-async def test_attach_carries_both_directions_and_half_close(world: World, client: Client) -> None:
+async def test_attach_carries_both_directions_and_half_close(
+    world: ContainerHarness, client: Client
+) -> None:
     """101, frames, stdin to its end."""
     raw = await Raw.post(client, "/containers/web/attach?stream=1&stdin=1&stdout=1")
     stream = world.monitor.streams[world.bundle][0]
@@ -152,7 +158,9 @@ async def test_attach_carries_both_directions_and_half_close(world: World, clien
     assert list(FrameDecoder().feed(await raw.rest())) == [(Stream.STDOUT, b"answer")]
 
 
-async def test_attach_without_upgrade_is_200_and_raw(world: World, client: Client) -> None:
+async def test_attach_without_upgrade_is_200_and_raw(
+    world: ContainerHarness, client: Client
+) -> None:
     """Clients of old."""
     raw = await Raw.post(client, "/containers/web/attach?stream=1&stdout=1", headers=b"")
 
@@ -165,7 +173,7 @@ async def test_attach_without_upgrade_is_200_and_raw(world: World, client: Clien
 
 @pytest.mark.parametrize("half_closed", [False, True])
 async def test_client_that_vanishes_ends_its_attach(
-    world: World, client: Client, half_closed: bool
+    world: ContainerHarness, client: Client, half_closed: bool
 ) -> None:
     """Also one that had ended its input long ago."""
     raw = await Raw.post(client, "/containers/web/attach?stream=1&stdin=1&stdout=1")
@@ -180,9 +188,11 @@ async def test_client_that_vanishes_ends_its_attach(
         await stream.closing.wait()
 
 
-async def test_refused_attach_is_an_answer_and_no_upgrade(world: World, client: Client) -> None:
+async def test_refused_attach_is_an_answer_and_no_upgrade(
+    world: ContainerHarness, client: Client
+) -> None:
     """A failed hijack leaves HTTP as it was."""
-    world.become(Status.PAUSED)
+    world.set_status(Status.PAUSED)
 
     raw = await Raw.post(client, "/containers/web/attach?stream=1&stdout=1")
 
@@ -190,7 +200,7 @@ async def test_refused_attach_is_an_answer_and_no_upgrade(world: World, client: 
     raw.writer.close()
 
 
-async def test_exec_from_create_to_exit_code(world: World, client: Client) -> None:
+async def test_exec_from_create_to_exit_code(world: ContainerHarness, client: Client) -> None:
     """What the CLI does for `docker exec -i`."""
     created = await client.post_json("/containers/web/exec", EXEC_BODY)
     exec_id = created.json()["Id"]

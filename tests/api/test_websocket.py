@@ -14,7 +14,7 @@ from api.http.app import Api
 from api.types.containers import ContainerConfig
 from engine.routes.containers_io import router
 from tests.api.served import Client, serve
-from tests.fakes.container_io import World
+from tests.fakes.container_io import ContainerHarness
 
 HANDSHAKE = (
     "Connection: keep-alive, Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
@@ -23,15 +23,15 @@ HANDSHAKE = (
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> World:
+async def world(tmp_path: Path) -> ContainerHarness:
     """Give a world with a running container that has stdin."""
-    world = World(tmp_path)
+    world = ContainerHarness(tmp_path)
     world.add(config=ContainerConfig(OpenStdin=True))
     return world
 
 
 @pytest.fixture
-async def client(world: World, tmp_path: Path) -> AsyncIterator[Client]:
+async def client(world: ContainerHarness, tmp_path: Path) -> AsyncIterator[Client]:
     """Give a client of a server with these routes alone."""
     app = Api()
     app.include_router(router)
@@ -71,7 +71,9 @@ class Socket:
             return await self.reader.readexactly(count)
 
 
-async def test_output_comes_in_binary_frames_without_headers(world: World, client: Client) -> None:
+async def test_output_comes_in_binary_frames_without_headers(
+    world: ContainerHarness, client: Client
+) -> None:
     """As Docker's, which does not mark the streams here."""
     socket = await Socket.open(client)
     stream = world.monitor.streams[world.bundle][0]
@@ -88,7 +90,9 @@ async def test_output_comes_in_binary_frames_without_headers(world: World, clien
     assert last == bytes.fromhex("880203e8")
 
 
-async def test_frames_are_input_and_pings_are_answered(world: World, client: Client) -> None:
+async def test_frames_are_input_and_pings_are_answered(
+    world: ContainerHarness, client: Client
+) -> None:
     """Text and binary alike."""
     socket = await Socket.open(client)
     stream = world.monitor.streams[world.bundle][0]

@@ -1,4 +1,4 @@
-"""A small world for the verbs that carry a container's input and output."""
+"""A harness with one container, for the attach, exec, logs and health operations."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ FEATURES = KernelFeatures(
 CONTAINER_ID = "c" * 64
 
 
-class HeardEvents:
-    """Fulfils `EventBus`; `actions` are what was told, in order."""
+class FakeEventBus:
+    """Stands in for `EventBus`; `actions` are the published actions, in order."""
 
     def __init__(self) -> None:
         self.actions: list[str] = []
 
     def publish(self, kind: str, action: str, actor_id: str, attributes: Mapping[str, str]) -> None:
-        """Note the action."""
+        """Record the action."""
         self.actions.append(action)
 
 
@@ -50,7 +50,7 @@ class EmptyRootfs:
     """A container without /etc/passwd."""
 
     async def read(self, root: Path, path: str) -> bytes:
-        """Find nothing."""
+        """Return an empty file."""
         return b""
 
 
@@ -58,32 +58,32 @@ class ExecDirectories:
     """The part of `Bundles` that execs use, without a disk."""
 
     async def write_exec(self, container_id: str, exec_id: str, process: object) -> Path:
-        """Return where it would be."""
+        """Return the exec's directory without creating it."""
         return Path("/bundles") / container_id / "exec" / exec_id
 
     async def remove_exec(self, container_id: str, exec_id: str) -> None:
         """Do nothing."""
 
 
-class HeardSignals:
-    """The part of `Runtime` that ends probes; `killed` are pids, in order."""
+class FakeRuntime:
+    """The part of `OciRuntime` that kills execs; `killed` lists the pids, in order."""
 
     def __init__(self) -> None:
         self.killed: list[int] = []
 
     def kill_group(self, pid: int) -> None:
-        """Note the process."""
+        """Record the pid."""
         self.killed.append(pid)
 
 
-class World:
-    """One container in a store, its monitor, clock and event stream; the other ports are absent."""
+class ContainerHarness:
+    """One container with its store, monitor, clock and events; the other ports are absent."""
 
     def __init__(self, directory: Path, *, logs: LogFiles | None = None) -> None:
         self.clock = FakeClock()
         self.monitor = FakeMonitor()
-        self.events = HeardEvents()
-        self.runtime = HeardSignals()
+        self.events = FakeEventBus()
+        self.runtime = FakeRuntime()
         self.live = LiveContainers()
         self.records = FakeRecords()
         self.store = ContainerStore(self.records)
@@ -113,7 +113,7 @@ class World:
         config: ContainerConfig | None = None,
         host_config: HostConfig | None = None,
     ) -> ContainerRecord:
-        """Put the container there; a running one has a monitor."""
+        """Add the container to the store; a running container also gets a monitor."""
         record = ContainerRecord(
             id=CONTAINER_ID,
             name="web",
@@ -134,14 +134,14 @@ class World:
             self.live.of(record.id).monitored = MonitoredProcess(self.bundle, 6, 1, 7)
         return record
 
-    def become(self, status: Status) -> None:
+    def set_status(self, status: Status) -> None:
         """Change the container's status."""
         record = self.store.get(CONTAINER_ID)
         self.store.set(replace(record, state=replace(record.state, status=status)))
 
     def exit(self) -> None:
-        """End the container's process."""
-        self.become(Status.EXITED)
+        """Simulate the exit of the container's process."""
+        self.set_status(Status.EXITED)
         live = self.live.of(CONTAINER_ID)
         live.monitored = None
         live.exited.notify(0)

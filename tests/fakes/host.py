@@ -1,4 +1,4 @@
-"""A machine made up."""
+"""A fake host for GET /info and GET /version."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from engine.ports.host import HostInfo, SupportedLimits, ToolVersion
 
-MACHINE = HostInfo(
+HOST_INFO = HostInfo(
     engine_id="7d1f0d1e-6a5c-4c1a-9a53-000000000001",
     kernel="6.1.0-test",
     operating_system="Debian GNU/Linux 12 (bookworm)",
@@ -36,18 +36,18 @@ MACHINE = HostInfo(
 
 
 class FakeHost:
-    """Fulfils `Host`."""
+    """Implements `Host`."""
 
-    def __init__(self, machine: HostInfo = MACHINE, *, is_forwarding: bool = True) -> None:
-        self._machine = machine
+    def __init__(self, host_info: HostInfo = HOST_INFO, *, is_forwarding: bool = True) -> None:
+        self._host_info = host_info
         self._is_forwarding = is_forwarding
 
     async def info(self) -> HostInfo:
-        """Return the facts."""
-        return self._machine
+        """Return the configured properties."""
+        return self._host_info
 
     async def runtime_features(self, command: tuple[str, ...]) -> str:
-        """Return features for runc alone."""
+        """Return features for runc only."""
         return '{"mountOptions":["rro"]}' if command == ("runc",) else ""
 
     def hostname(self) -> str:
@@ -55,11 +55,11 @@ class FakeHost:
         return "node-1"
 
     def is_forwarding(self) -> bool:
-        """Return what the test wants."""
+        """Return the configured value."""
         return self._is_forwarding
 
     def has_binary(self, path: str) -> bool:
-        """Have runc alone."""
+        """Report only runc as installed."""
         return path == "runc"
 
     def count_open_files(self) -> int:
@@ -67,6 +67,6 @@ class FakeHost:
         return 42
 
 
-def machine_without(*limits: str) -> HostInfo:
-    """Return a machine whose kernel lacks these limits."""
-    return replace(MACHINE, limits=replace(MACHINE.limits, **dict.fromkeys(limits, False)))
+def host_info_without(*limits: str) -> HostInfo:
+    """Return the properties of a host whose kernel lacks these limits."""
+    return replace(HOST_INFO, limits=replace(HOST_INFO.limits, **dict.fromkeys(limits, False)))

@@ -11,7 +11,7 @@ from tests.fakes.monitor_stream import FakeMonitorStream
 
 
 class FakeMonitor:
-    """Fulfils `Monitor`; the test ends processes with `exit`, `failure` makes starts fail."""
+    """Implements `Monitor`; `exit` makes a process exit, and `failure` makes starts fail."""
 
     def __init__(self) -> None:
         self.failure: SkepError | None = None
@@ -20,10 +20,10 @@ class FakeMonitor:
         self.sizes: list[tuple[Path, int, int]] = []
         self.running: dict[Path, asyncio.Future[MonitorExit]] = {}
         self._pid = 1000
-        self._begun = asyncio.Event()
+        self._exec_started = asyncio.Event()
 
     def exit(self, directory: Path, exit_code: int | None = 0, finished_ns: int = 0) -> None:
-        """End a process: its streams end, then who waits is told."""
+        """Make a process exit: end its streams, then wake its waiters."""
         for stream in self.streams.get(directory, []):
             stream.end()
         self.running[directory].set_result(
@@ -32,22 +32,22 @@ class FakeMonitor:
 
     async def create(self, spec: MonitorSpec) -> MonitoredProcess:
         """Create a container's process."""
-        return self._begin(spec.bundle)
+        return self._start(spec.bundle)
 
     async def exec(self, spec: ExecSpec) -> tuple[MonitoredProcess, MonitorStream | None]:
         """Run a process in a container."""
         self.execs.append(spec)
         if self.failure is not None:
             raise self.failure
-        monitored = self._begin(spec.directory)
+        monitored = self._start(spec.directory)
         stream = await self.attach(spec.directory)
-        self._begun.set()
+        self._exec_started.set()
         return monitored, stream
 
     async def until_exec(self) -> Path:
         """Return the directory of the first exec, once it runs."""
         async with asyncio.timeout(5):
-            await self._begun.wait()
+            await self._exec_started.wait()
         return self.execs[0].directory
 
     async def attach(self, directory: Path) -> MonitorStream:
@@ -57,27 +57,27 @@ class FakeMonitor:
         return stream
 
     def resize(self, directory: Path, height: int, width: int) -> None:
-        """Note the size."""
+        """Record the size."""
         self.sizes.append((directory, height, width))
 
     def reopen_log(self, directory: Path) -> None:
         """Do nothing: there is no log."""
 
     def has_unread_commands(self, directory: Path) -> bool:
-        """Have read all."""
+        """Return False: commands are never queued."""
         return False
 
     def adopt(self, directory: Path) -> MonitoredProcess | None:
-        """Find nothing: there was no earlier daemon."""
+        """Return None: there was no earlier daemon."""
 
     async def wait(self, monitored: MonitoredProcess) -> MonitorExit:
-        """Wait until the test ends the process."""
+        """Wait until the test calls `exit`."""
         return await asyncio.shield(self.running[monitored.directory])
 
     def last_exit(self, directory: Path) -> MonitorExit | None:
-        """Know of no exit."""
+        """Return None: no exit is ever missed."""
 
-    def _begin(self, directory: Path) -> MonitoredProcess:
+    def _start(self, directory: Path) -> MonitoredProcess:
         if self.failure is not None:
             raise self.failure
         self._pid += 1

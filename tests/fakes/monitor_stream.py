@@ -6,22 +6,22 @@ import asyncio
 
 
 class FakeMonitorStream:
-    """Fulfils `MonitorStream`; `output` and `end` are the process, `typed` is its stdin."""
+    """Implements `MonitorStream`; `output` and `end` act as the process, `typed` is its stdin."""
 
     def __init__(self) -> None:
         self.typed = bytearray()
         self.stdin_closed = False
         self.closing = asyncio.Event()
-        self._pieces: asyncio.Queue[tuple[int, bytes] | None] = asyncio.Queue()
+        self._chunks: asyncio.Queue[tuple[int, bytes] | None] = asyncio.Queue()
         self._changed = asyncio.Event()
 
     def output(self, stream: int, data: bytes) -> None:
         """Write as the process."""
-        self._pieces.put_nowait((stream, data))
+        self._chunks.put_nowait((stream, data))
 
     def end(self) -> None:
-        """Exit."""
-        self._pieces.put_nowait(None)
+        """End the output, as when the process exits."""
+        self._chunks.put_nowait(None)
 
     async def until_typed(self, data: bytes) -> None:
         """Return once stdin holds `data`."""
@@ -38,24 +38,24 @@ class FakeMonitorStream:
                 await self._changed.wait()
 
     async def read(self) -> tuple[int, bytes] | None:
-        """Give the next piece of output."""
-        return await self._pieces.get()
+        """Return the next chunk of output."""
+        return await self._chunks.get()
 
     async def write(self, data: bytes) -> None:
-        """Take input."""
+        """Append to stdin."""
         self.typed += data
         self._changed.set()
 
     def write_eof(self) -> None:
-        """End stdin."""
+        """Close stdin."""
         self.stdin_closed = True
         self._changed.set()
 
     def close(self) -> None:
-        """Leave."""
+        """Disconnect."""
         self.closing.set()
 
     @property
     def is_closed(self) -> bool:
-        """Whether it was left."""
+        """Whether `close` was called."""
         return self.closing.is_set()

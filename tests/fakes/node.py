@@ -1,4 +1,4 @@
-"""A whole node in memory: every port of the container verbs, and what they hold on it."""
+"""An in-memory node: fakes of all ports that container operations use."""
 
 from __future__ import annotations
 
@@ -65,11 +65,11 @@ IMAGE = ImageRecord(
 
 
 class Machine:
-    """What exists outside of the process: it stays when a daemon is killed.
+    """The state outside the daemon's process, which survives when the daemon is killed.
 
-    `held` are (kind, key) of trees, mounts, bundles, namespaces, runtime states and files;
-    `failing` names the steps that fail with Internal. `effects_left` counts down to the moment
-    at which the daemon is killed: from then on nothing that it does has an effect.
+    `held` has a (kind, key) for each layer, mount, bundle, namespace, runtime state and directory.
+    `failing` names the steps that raise Internal. `effects_left` counts down to a simulated crash,
+    after which every step fails.
     """
 
     def __init__(self) -> None:
@@ -86,7 +86,7 @@ class Machine:
         self.clock = FakeClock()
 
     def step(self, name: str) -> None:
-        """Note a step. Errors: Internal when it is told to fail."""
+        """Record a step. Errors: Internal if it is in `failing`."""
         self._spend()
         self.steps.append(name)
         if name in self.failing:
@@ -98,19 +98,19 @@ class Machine:
                 raise Internal("the daemon is dead")
             self.effects_left -= 1
 
-    def take(self, kind: str, key: str) -> None:
-        """Begin to hold something."""
-        self.step(f"{kind}.take")
+    def acquire(self, kind: str, key: str) -> None:
+        """Record that a resource exists."""
+        self.step(f"{kind}.acquire")
         self.held.add((kind, key))
 
-    def give(self, kind: str, key: str) -> None:
-        """Hold it no more; fine if gone."""
-        self.step(f"{kind}.give")
+    def release(self, kind: str, key: str) -> None:
+        """Record that a resource no longer exists. Idempotent."""
+        self.step(f"{kind}.release")
         self.held.discard((kind, key))
 
     def keys(self, kind: str) -> set[str]:
-        """Return what is held of a kind."""
-        return {key for its, key in self.held if its == kind}
+        """Return the keys of the existing resources of a kind."""
+        return {key for held_kind, key in self.held if held_kind == kind}
 
 
 class _Snapshotter:
@@ -118,18 +118,18 @@ class _Snapshotter:
         self._machine = machine
 
     async def prepare(self, container_id: str, chain_ids: Sequence[str]) -> None:
-        self._machine.take("tree", container_id)
+        self._machine.acquire("tree", container_id)
 
     async def mount(self, container_id: str) -> Path:
-        self._machine.take("mount", container_id)
+        self._machine.acquire("mount", container_id)
         return self.root(container_id)
 
     async def unmount(self, container_id: str) -> None:
-        self._machine.give("mount", container_id)
+        self._machine.release("mount", container_id)
 
     async def remove(self, container_id: str) -> None:
-        self._machine.give("mount", container_id)
-        self._machine.give("tree", container_id)
+        self._machine.release("mount", container_id)
+        self._machine.release("tree", container_id)
 
     def root(self, container_id: str) -> Path:
         return Path("/roots") / container_id
@@ -156,7 +156,7 @@ class _Runtime:
         self._machine.step("runtime.start")
 
     async def delete(self, runtime: RuntimeBinary, container_id: str) -> None:
-        self._machine.give("state", container_id)
+        self._machine.release("state", container_id)
 
     async def pause(self, runtime: RuntimeBinary, container_id: str) -> None:
         self._machine.step("runtime.pause")
@@ -188,14 +188,14 @@ class _Monitor:
         self._waiting: dict[str, asyncio.Future[MonitorExit]] = {}
         self.refusal: RuntimeFailed | None = None
 
-    async def create(self, order: MonitorSpec) -> MonitoredProcess:
-        self._machine.take("state", order.container_id)
+    async def create(self, spec: MonitorSpec) -> MonitoredProcess:
+        self._machine.acquire("state", spec.container_id)
         if self.refusal is not None:
-            self._machine.give("state", order.container_id)
+            self._machine.release("state", spec.container_id)
             raise self.refusal
         pid = 100 + len(self._machine.steps)
-        monitored = MonitoredProcess(order.bundle, pid, 1, pid + 1)
-        self._machine.processes[order.container_id] = monitored
+        monitored = MonitoredProcess(spec.bundle, pid, 1, pid + 1)
+        self._machine.processes[spec.container_id] = monitored
         return monitored
 
     async def attach(self, directory: Path) -> MonitorStream:
@@ -217,12 +217,12 @@ class _Monitor:
     def end(self, container_id: str, code: int | None, *, oom: bool = False) -> None:
         if self._machine.processes.pop(container_id, None) is None:
             return
-        seen = MonitorExit(code, oom_killed=oom, finished_ns=self._machine.clock.now_ns())
+        exit_status = MonitorExit(code, oom_killed=oom, finished_ns=self._machine.clock.now_ns())
         future = self._waiting.pop(container_id, None)
         if future is None:
-            self._machine.exits[container_id] = seen
+            self._machine.exits[container_id] = exit_status
         else:
-            future.set_result(seen)
+            future.set_result(exit_status)
 
     def end_pid(self, pid: int, code: int) -> None:
         for container_id, monitored in list(self._machine.processes.items()):
@@ -239,12 +239,12 @@ class _Bundles:
         return Path("/run/containers") / container_id
 
     async def write(self, container_id: str, spec: Mapping[str, Any]) -> Path:
-        self._machine.take("bundle", container_id)
+        self._machine.acquire("bundle", container_id)
         self.specs[container_id] = spec
         return self.directory(container_id)
 
     async def remove(self, container_id: str) -> None:
-        self._machine.give("bundle", container_id)
+        self._machine.release("bundle", container_id)
 
     async def list_ids(self) -> set[str]:
         return self._machine.keys("bundle")
@@ -261,7 +261,7 @@ class _Files:
         return Path("/data/containers") / container_id
 
     async def write(self, container_id: str, files: Mapping[str, str]) -> None:
-        self._machine.take("files", container_id)
+        self._machine.acquire("files", container_id)
         self.written.update(files)
 
     async def edit(self, container_id: str, name: str, change: Callable[[str], str]) -> None:
@@ -269,13 +269,13 @@ class _Files:
         self.written[name] = change(self.written.get(name, ""))
 
     async def remove(self, container_id: str) -> None:
-        self._machine.give("files", container_id)
+        self._machine.release("files", container_id)
 
     async def list_ids(self) -> set[str]:
         return self._machine.keys("files")
 
     async def missing_paths(self, paths: Sequence[str]) -> list[str]:
-        return [each for each in paths if each not in self.present]
+        return [path for path in paths if path not in self.present]
 
     async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
         return {path: self.sockets[path] for path in paths if path in self.sockets}
@@ -347,18 +347,18 @@ class _Links:
         try:
             await asyncio.sleep(0)
         finally:
-            # As on a real machine a cancelled call comes to its end.
-            self._machine.take("netns", key)
+            # As in the real adapter, a cancelled call still completes.
+            self._machine.acquire("netns", key)
 
     async def close_namespace(self, key: str, host_names: Sequence[str]) -> None:
         await asyncio.sleep(0)
-        self._machine.give("netns", key)
+        self._machine.release("netns", key)
 
     async def attach(self, key: str, link: LinkSpec) -> None:
-        self._machine.take("link", f"{key}/{link.name}")
+        self._machine.acquire("link", f"{key}/{link.name}")
 
     async def unplug(self, key: str, link: LinkSpec) -> None:
-        self._machine.give("link", f"{key}/{link.name}")
+        self._machine.release("link", f"{key}/{link.name}")
 
     async def set_default_routes(self, key: str, routes: object) -> None:
         self._machine.step("routes")
@@ -366,13 +366,13 @@ class _Links:
     async def route_by_source(self, key: str, routes: object) -> None:
         return
 
-    async def ensure_bridge(self, order: BridgeSpec) -> None:
+    async def ensure_bridge(self, spec: BridgeSpec) -> None:
         return
 
-    async def remove_bridge(self, order: BridgeSpec) -> None:
+    async def remove_bridge(self, spec: BridgeSpec) -> None:
         return
 
-    async def narrow_routes(self, order: BridgeSpec, addresses: object) -> None:
+    async def narrow_routes(self, spec: BridgeSpec, addresses: object) -> None:
         return
 
     def has_ipv6(self) -> bool:
@@ -478,7 +478,7 @@ class _NameServers:
 
 
 class Daemon:
-    """One life of the daemon on a machine; make another one on the same machine to restart."""
+    """One run of the daemon; create another on the same machine to simulate a restart."""
 
     def __init__(self, machine: Machine, settings: Settings | None = None) -> None:
         live_settings = LiveSettings(settings or Settings())
@@ -557,8 +557,8 @@ class Daemon:
         )
 
     async def boot(self) -> None:
-        """Read what is on record and restore the containers, as the root does at start."""
-        from engine.containers.restore import restore  # noqa: PLC0415  (restore imports every verb)
+        """Load the records and restore the containers, as the wiring does at start."""
+        from engine.containers.restore import restore  # noqa: PLC0415  (restore imports every operation)
 
         if not self.machine.records.documents:
             await self.images.put(
@@ -569,12 +569,14 @@ class Daemon:
         await restore(self.env)
 
     async def kill(self) -> None:
-        """End this life without any clean-up."""
+        """Stop this daemon without any cleanup."""
         await self.env.live.cancel_all()
 
     def actions(self) -> list[str]:
         """Return the container events so far, without the names of signals."""
-        return [each.Action for each in self.events.history(None, None) if each.Type == "container"]
+        return [
+            event.Action for event in self.events.history(None, None) if event.Type == "container"
+        ]
 
 
 class _NoLogs:
@@ -588,6 +590,6 @@ class _Namespace:
 
 
 async def settled() -> None:
-    """Let all that is ready in the event loop happen."""
+    """Let all ready tasks on the event loop run."""
     for _ in range(50):
         await asyncio.sleep(0)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 
 class FakePinnedPaths:
-    """Fulfils `PinnedPaths`; what is held for whom."""
+    """Implements `PinnedPaths`; `held` has the pinned paths by container and number."""
 
     def __init__(self) -> None:
         self.held: dict[str, dict[int, str]] = {}
@@ -14,19 +14,19 @@ class FakePinnedPaths:
     async def pin(
         self, container_id: str, number: int, base: Path, subpath: str, *, is_root: bool = False
     ) -> Path:
-        """Return the path, taken at its word."""
+        """Record the path without checking it, and return its mount point."""
         self.held.setdefault(container_id, {})[number] = str(base / subpath)
         return Path("/exec/mounts") / container_id / str(number)
 
     async def create_mount_point(self, container_id: str, number: int) -> Path:
-        """Return a place."""
+        """Record and return an empty mount point."""
         self.held.setdefault(container_id, {})[number] = ""
         return Path("/exec/mounts") / container_id / str(number)
 
     async def release(self, container_id: str) -> None:
-        """Forget what was held."""
+        """Drop a container's pinned paths."""
         self.held.pop(container_id, None)
 
     async def list_ids(self) -> set[str]:
-        """Return the containers that hold something."""
+        """Return the containers that have pinned paths."""
         return set(self.held)

@@ -9,9 +9,9 @@ from engine.ports.records import RecordChange, RecordKind
 
 
 class FakeRecords:
-    """Fulfils `Records`; with `is_failing` set, writing fails as on a full disk.
+    """Implements `Records`; with `is_failing` set, writing fails as on a full disk.
 
-    `on_apply` is called before each writing, and may refuse it.
+    `on_apply` is called before each write, and may raise.
     """
 
     def __init__(self, on_apply: Callable[[], None] = lambda: None) -> None:
@@ -21,7 +21,11 @@ class FakeRecords:
 
     async def load(self, kind: RecordKind) -> dict[str, bytes]:
         """Return every document of a kind by key."""
-        return {key: each for (its, key), each in self.documents.items() if its == kind}
+        return {
+            key: document
+            for (stored_kind, key), document in self.documents.items()
+            if stored_kind == kind
+        }
 
     async def apply(self, changes: Sequence[RecordChange]) -> None:
         """Write all changes or none."""

@@ -9,7 +9,7 @@ from api.errors import Internal
 
 
 class FakeVolumeDisk:
-    """Fulfils `VolumeDisk`; what is there, what is mounted, and what was copied where."""
+    """Implements `VolumeDisk`, and records volumes, mounts and copies."""
 
     def __init__(self) -> None:
         self.present: set[str] = set()
@@ -24,11 +24,11 @@ class FakeVolumeDisk:
         return Path("/data/volumes") / name / "_data"
 
     async def has_files(self, name: str) -> bool:
-        """Tell whether somebody else's files are there."""
+        """Return whether the volume is listed in `foreign`."""
         return name in self.foreign
 
     async def create(self, name: str) -> None:
-        """Make a volume; fails when told to."""
+        """Create a volume; fails if `is_failing` is set."""
         if self.is_failing:
             raise Internal(f"create {name}: no space left on device")
         self.present.add(name)
@@ -38,7 +38,7 @@ class FakeVolumeDisk:
         self.present.discard(name)
 
     async def mount(self, name: str, options: Mapping[str, str]) -> None:
-        """Note a mount; fails when told to."""
+        """Record a mount; fails if `is_failing` is set."""
         if self.is_failing:
             raise Internal("failed to mount local volume: no such device")
         if options.get("device"):
@@ -51,13 +51,13 @@ class FakeVolumeDisk:
     async def copy_up(
         self, name: str, subpath: str, root: Path, destination: str, *, is_exclusive: bool
     ) -> None:
-        """Note what was asked for."""
+        """Record the request."""
         self.copies.append((name, subpath, str(root / destination.lstrip("/")), is_exclusive))
 
     async def usage(self, name: str) -> int:
-        """Every volume takes 4096 bytes here."""
+        """Return 4096 bytes for every existing volume."""
         return 4096 if name in self.present else 0
 
     async def sweep(self) -> None:
-        """Note that it was asked for."""
+        """Record the call."""
         self.was_swept = True

@@ -1,31 +1,29 @@
-"""What is true for a while is forgotten afterwards."""
+"""Expiry and eviction in the TTL cache."""
 
 from __future__ import annotations
 
 from engine.adapters.ttl_cache import TtlCache
 
 
-def test_a_value_lasts_for_its_time() -> None:
-    """The memory's, or one of its own."""
+def test_entries_expire_after_the_default_or_their_own_ttl() -> None:
     now = [100.0]
-    memory: TtlCache[str, int] = TtlCache(10, lambda: now[0])
-    memory.put("a", 1)
-    memory.put("b", 2, 5)
+    cache: TtlCache[str, int] = TtlCache(10, lambda: now[0])
+    cache.put("a", 1)
+    cache.put("b", 2, 5)
 
     now[0] = 106
 
-    assert (1, None, None) == (memory.get("a"), memory.get("b"), memory.get("c"))
+    assert (1, None, None) == (cache.get("a"), cache.get("b"), cache.get("c"))
     now[0] = 110
-    assert memory.get("a") is None
+    assert cache.get("a") is None
 
 
-def test_the_oldest_make_room() -> None:
-    """A client that asks for ever more costs no more memory."""
-    memory: TtlCache[int, int] = TtlCache(10, lambda: 0.0)
+def test_oldest_entries_are_evicted_when_full() -> None:
+    cache: TtlCache[int, int] = TtlCache(10, lambda: 0.0)
 
     for number in range(1000):
-        memory.put(number, number)
+        cache.put(number, number)
 
-    kept = [number for number in range(1000) if memory.get(number) is not None]
-    assert list(range(1000 - len(kept), 1000)) == kept
-    assert len(kept) < 1000
+    cached = [number for number in range(1000) if cache.get(number) is not None]
+    assert list(range(1000 - len(cached), 1000)) == cached
+    assert len(cached) < 1000

@@ -1,4 +1,4 @@
-"""A daemon on a machine in memory, and a smaller world for the streams of one container."""
+"""Fixtures: a daemon on an in-memory machine, and a harness with a single container."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.container_io import World
+from tests.fakes.container_io import ContainerHarness
 from tests.fakes.node import Daemon, Machine
 
 
 @pytest.fixture
 async def daemon() -> AsyncIterator[Daemon]:
-    """Lend a daemon that runs on a fresh machine."""
+    """Yield a running daemon on a fresh machine."""
     daemon = Daemon(Machine())
     await daemon.boot()
     yield daemon
@@ -21,8 +21,8 @@ async def daemon() -> AsyncIterator[Daemon]:
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> World:
-    """Give a world with a running container."""
-    world = World(tmp_path)
-    world.add()
-    return world
+def harness(tmp_path: Path) -> ContainerHarness:
+    """Return a harness with a running container."""
+    harness = ContainerHarness(tmp_path)
+    harness.add()
+    return harness

@@ -1,4 +1,4 @@
-"""Commands that tests here run in a container."""
+"""Exec requests and helpers for tests."""
 
 from __future__ import annotations
 
@@ -8,18 +8,18 @@ from api.types.exec import ExecCreateRequest, ExecInspectResponse, ExecStartRequ
 from engine.containers.exec_inspect import exec_inspect
 from engine.containers.exec_start import exec_start
 from tests.fakes.client import FakeClient
-from tests.fakes.container_io import World
+from tests.fakes.container_io import ContainerHarness
 
 LIST = ExecCreateRequest(Cmd=["ls", "-l"], AttachStdout=True, AttachStderr=True)
 SHELL = ExecCreateRequest(Cmd=["sh"], AttachStdin=True, AttachStdout=True, Tty=True)
 DETACHED = ExecStartRequest(Detach=True)
 
 
-async def attached(
-    world: World, exec_id: str, client: FakeClient, *, tty: bool = False
+async def start_attached(
+    harness: ContainerHarness, exec_id: str, client: FakeClient, *, tty: bool = False
 ) -> asyncio.Task[None]:
-    """Start a command with a client, up to where its process runs or was refused."""
-    session = await exec_start(world.env, exec_id, ExecStartRequest(Tty=tty))
+    """Start an exec with a client, and return once its process runs or has failed to start."""
+    session = await exec_start(harness.env, exec_id, ExecStartRequest(Tty=tty))
     assert session is not None
     serving = asyncio.ensure_future(session.serve(client))
     await settle()
@@ -27,11 +27,11 @@ async def attached(
 
 
 async def settle() -> None:
-    """Let what is due on the loop happen."""
+    """Let all ready tasks on the event loop run."""
     for _ in range(20):
         await asyncio.sleep(0)
 
 
-async def inspect(world: World, exec_id: str) -> ExecInspectResponse:
-    """Return what inspect says."""
-    return await exec_inspect(world.env, exec_id)
+async def inspect(harness: ContainerHarness, exec_id: str) -> ExecInspectResponse:
+    """Inspect an exec."""
+    return await exec_inspect(harness.env, exec_id)

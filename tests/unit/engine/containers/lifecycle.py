@@ -1,4 +1,4 @@
-"""Containers that tests here make, run and end."""
+"""Helpers that create, run and stop containers in tests."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from tests.fakes.node import Daemon, settled
 VOLUMES = HostConfig(Binds=["named:/n", "/anonymous"])
 
 
-async def make(daemon: Daemon, host: HostConfig | None = None, name: str = "c1") -> str:
+async def create_container(daemon: Daemon, host: HostConfig | None = None, name: str = "c1") -> str:
     """Create a container of the only image."""
     request = ContainerCreateRequest(Image="busybox", HostConfig=host)
     return (await create(daemon.env, request, name)).Id
 
 
-async def run(daemon: Daemon, host: HostConfig | None = None, name: str = "c1") -> str:
-    """Create and start a container, and let what follows the start happen."""
-    container_id = await make(daemon, host, name)
+async def run_container(daemon: Daemon, host: HostConfig | None = None, name: str = "c1") -> str:
+    """Create and start a container, and let its background tasks run."""
+    container_id = await create_container(daemon, host, name)
     await start(daemon.env, container_id)
     await settled()
     return container_id
 
 
-async def exits(daemon: Daemon, container_id: str, code: int = 0) -> None:
-    """Let the process end, and all that follows happen."""
+async def exit_container(daemon: Daemon, container_id: str, code: int = 0) -> None:
+    """Make the container's process exit, and let the daemon handle the exit."""
     daemon.monitor.end(container_id, code)
     await settled()

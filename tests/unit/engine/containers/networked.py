@@ -1,4 +1,4 @@
-"""Running containers on several networks, and what must agree about them."""
+"""Helpers for containers on several networks, with consistency checks."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ from engine.overlay.networks import put_overlay
 from tests.fakes.cluster import SHOP, Cluster
 from tests.fakes.node import Daemon, Machine, settled
 
-# More than either verb has: the last moments are after its end.
-MOMENTS = range(14)
+# Crash after this many effects. The highest values fall after connect and disconnect complete.
+CRASH_POINTS = range(14)
 
 
-async def booted(machine: Machine) -> Daemon:
-    """Return a daemon that has restored what is on the machine."""
+async def boot_daemon(machine: Machine) -> Daemon:
+    """Start a daemon, which restores the machine's containers."""
     daemon = Daemon(machine)
     await daemon.boot()
     return daemon
 
 
-async def running(machine: Machine, *networks: str) -> tuple[Daemon, str]:
-    """Return a daemon with two networks, and a container that runs on these and the default."""
-    daemon = await booted(machine)
+async def run_on_networks(machine: Machine, *networks: str) -> tuple[Daemon, str]:
+    """Return a daemon with two networks, and a container on `networks` and the default bridge."""
+    daemon = await boot_daemon(machine)
     for name in ("one", "two"):
         await create_network(daemon.env.networks, NetworkCreateRequest(Name=name))
     request = ContainerCreateRequest(Image="busybox")
@@ -38,23 +38,23 @@ async def running(machine: Machine, *networks: str) -> tuple[Daemon, str]:
 
 
 def networks_of(daemon: Daemon, container_id: str) -> set[str]:
-    """Return the networks of a container, on which record, sandbox, links and files agree."""
+    """Return a container's networks; assert that record, sandbox, links and files agree."""
     record = daemon.store.get(container_id)
     sandbox = daemon.env.networks.store.sandbox(container_id)
     assert sandbox is not None
-    names = {each.network_name for each in sandbox.endpoints}
+    names = {endpoint.network_name for endpoint in sandbox.endpoints}
     assert names == set(record.endpoints) == set(record.requested_endpoints)
     assert sandbox.ports == record.ports
-    extra = {f"{container_id}/{each.name}" for each in sandbox.endpoints[1:]}
+    extra = {f"{container_id}/{endpoint.name}" for endpoint in sandbox.endpoints[1:]}
     assert extra == daemon.machine.keys("link")
-    listed = daemon.machine.texts["hosts"]
-    for each in sandbox.endpoints:
-        assert 1 == listed.count(f"{each.settings.IPAddress}\t")
-    assert len(sandbox.endpoints) == listed.count("172.") + listed.count("10.0.7.")
+    hosts = daemon.machine.texts["hosts"]
+    for endpoint in sandbox.endpoints:
+        assert 1 == hosts.count(f"{endpoint.settings.IPAddress}\t")
+    assert len(sandbox.endpoints) == hosts.count("172.") + hosts.count("10.0.7.")
     return names
 
 
-async def in_the_cluster(daemon: Daemon) -> None:
-    """Have a daemon know an overlay network, and managers that give places on it."""
+async def join_cluster(daemon: Daemon) -> None:
+    """Give a daemon an overlay network, and managers that allocate addresses on it."""
     daemon.overlay.state.attachments = Cluster(daemon)
     await put_overlay(daemon.overlay, SHOP)

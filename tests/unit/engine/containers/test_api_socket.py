@@ -28,9 +28,9 @@ async def daemon() -> AsyncIterator[Daemon]:
 async def _create(daemon: Daemon, host: HostConfig, *, is_task: bool) -> tuple[str, list[str]]:
     """Return the source of the container's only mount, and the warnings."""
     request = ContainerCreateRequest(Image="busybox", Cmd=["true"], HostConfig=host)
-    made = await create(daemon.env, request, is_task=is_task)
-    [mount] = daemon.store.resolve(made.Id).mounts
-    return mount.source, made.Warnings
+    response = await create(daemon.env, request, is_task=is_task)
+    [mount] = daemon.store.resolve(response.Id).mounts
+    return mount.source, response.Warnings
 
 
 def _bind(source: str) -> HostConfig:

@@ -1,4 +1,4 @@
-"""Networks of running containers: record, files and sandbox agree, whatever happens."""
+"""Connect running containers: record, /etc files and sandbox stay consistent after failures."""
 
 from __future__ import annotations
 
@@ -16,24 +16,22 @@ from engine.containers.stop import stop
 from engine.networks.create import create as create_network
 from tests.fakes.node import Machine, settled
 from tests.unit.engine.containers.networked import (
-    MOMENTS,
-    booted,
-    in_the_cluster,
+    CRASH_POINTS,
+    boot_daemon,
+    join_cluster,
     networks_of,
-    running,
+    run_on_networks,
 )
 
 
-@pytest.mark.parametrize("moment", MOMENTS)
+@pytest.mark.parametrize("crash_point", CRASH_POINTS)
 @pytest.mark.parametrize("to", ["two", "shop_net"])
-async def test_a_kill_in_the_middle_of_a_connection_leaves_all_or_nothing(
-    moment: int, to: str
-) -> None:
-    """The next daemon takes a connection back that is not on the container's record."""
+async def test_connect_is_atomic_across_a_daemon_crash(crash_point: int, to: str) -> None:
+    """The next daemon rolls back a connect that the container's record lacks."""
     machine = Machine()
-    first, container_id = await running(machine, "one")
-    await in_the_cluster(first)
-    machine.effects_left = moment
+    first, container_id = await run_on_networks(machine, "one")
+    await join_cluster(first)
+    machine.effects_left = crash_point
     acknowledged = True
     try:
         await connect(first.env, to, NetworkConnectRequest(Container=container_id))
@@ -43,18 +41,17 @@ async def test_a_kill_in_the_middle_of_a_connection_leaves_all_or_nothing(
     await first.kill()
     machine.effects_left = None
 
-    second = await booted(machine)
+    second = await boot_daemon(machine)
     await settled()
 
-    found = networks_of(second, container_id)
-    assert found == {"bridge", "one", to} if acknowledged else {"bridge", "one"} <= found
+    networks = networks_of(second, container_id)
+    assert networks == {"bridge", "one", to} if acknowledged else {"bridge", "one"} <= networks
     await second.kill()
 
 
-async def test_a_connection_whose_record_cannot_be_written_is_taken_back() -> None:
-    """A full disk at the last moment."""
+async def test_connect_is_rolled_back_if_the_record_cannot_be_written() -> None:
     machine = Machine()
-    daemon, container_id = await running(machine)
+    daemon, container_id = await run_on_networks(machine)
     put = daemon.store.put
     daemon.store.put = _refuse_once(put)  # type: ignore[method-assign]  # a disk that is full, once
 
@@ -79,10 +76,10 @@ def _refuse_once(put: Callable[[ContainerRecord], Awaitable[None]]) -> Any:
     return refusing
 
 
-async def test_a_network_may_be_called_like_anothers_id() -> None:
-    """The id wins, and containers on either stay where they are over a restart."""
+async def test_network_may_be_named_like_another_networks_id() -> None:
+    """The id wins, and a container stays on both networks across a restart."""
     machine = Machine()
-    daemon, container_id = await running(machine)
+    daemon, container_id = await run_on_networks(machine)
     one = daemon.env.networks.store.get("one")
     other = await create_network(daemon.env.networks, NetworkCreateRequest(Name=one.id))
     assert daemon.env.networks.store.get(one.id) is one

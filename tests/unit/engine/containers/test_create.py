@@ -1,4 +1,4 @@
-"""Create containers, all or nothing."""
+"""Create containers atomically."""
 
 from __future__ import annotations
 
@@ -10,35 +10,34 @@ from api.types.networks import NetworkCreateRequest, PortBinding
 from engine.containers.create import create
 from engine.networks.create import create as create_network
 from tests.fakes.node import Daemon
-from tests.unit.engine.containers.lifecycle import VOLUMES, make
+from tests.unit.engine.containers.lifecycle import VOLUMES, create_container
 
 
-@pytest.mark.parametrize("step", ["tree.take"])
-async def test_a_failing_create_leaves_nothing(daemon: Daemon, step: str) -> None:
-    """Name, record and volumes are given back."""
+@pytest.mark.parametrize("step", ["tree.acquire"])
+async def test_failed_create_is_rolled_back(daemon: Daemon, step: str) -> None:
+    """The name, the record and the volumes are released."""
     before = set(daemon.machine.records.documents)
     daemon.machine.failing = {step}
 
     with pytest.raises(Internal):
-        await make(daemon, VOLUMES)
+        await create_container(daemon, VOLUMES)
 
     assert daemon.machine.held == set()
     assert daemon.machine.disk.present == set()
     assert before == set(daemon.machine.records.documents)
     daemon.machine.failing = set()
-    await make(daemon)
+    await create_container(daemon)
 
 
-async def test_a_create_without_room_for_its_record_leaves_nothing(daemon: Daemon) -> None:
-    """A full disk: the name is free afterwards."""
+async def test_create_on_a_full_disk_releases_the_name(daemon: Daemon) -> None:
     daemon.machine.records.is_failing = True
 
     with pytest.raises(Internal):
-        await make(daemon)
+        await create_container(daemon)
 
     daemon.machine.records.is_failing = False
     assert daemon.store.all() == []
-    await make(daemon)
+    await create_container(daemon)
 
 
 @pytest.mark.parametrize(
@@ -69,10 +68,10 @@ async def test_a_create_without_room_for_its_record_leaves_nothing(daemon: Daemo
         ),
     ],
 )
-async def test_a_refused_create_leaves_nothing(
+async def test_invalid_create_request_leaves_nothing(
     daemon: Daemon, request_: ContainerCreateRequest, error: type[SkepError]
 ) -> None:
-    """Not even the name."""
+    """The name is released too."""
     before = set(daemon.machine.records.documents)
 
     with pytest.raises(error):
@@ -80,19 +79,21 @@ async def test_a_refused_create_leaves_nothing(
 
     assert before == set(daemon.machine.records.documents)
     assert daemon.machine.held == set()
-    await make(daemon)
+    await create_container(daemon)
 
 
 @pytest.mark.parametrize(
     ("network", "is_warned"), [("none", True), ("inner", True), ("bridge", False), ("new", False)]
 )
-async def test_ports_that_no_network_can_publish_are_told_of(
+async def test_unpublishable_ports_cause_a_warning(
     daemon: Daemon, network: str, *, is_warned: bool
 ) -> None:
-    """A container may get such a network later, so it is made all the same."""
+    """The container may be connected to a suitable network later, so it is still created."""
     await create_network(daemon.env.networks, NetworkCreateRequest(Name="inner", Internal=True))
     host = HostConfig(NetworkMode=network, PortBindings={"80/tcp": [PortBinding("", "8080")]})
 
-    made = await create(daemon.env, ContainerCreateRequest(Image="busybox", HostConfig=host), "c1")
+    response = await create(
+        daemon.env, ContainerCreateRequest(Image="busybox", HostConfig=host), "c1"
+    )
 
-    assert is_warned == any("ports are discarded" in each for each in made.Warnings)
+    assert is_warned == any("ports are discarded" in warning for warning in response.Warnings)

@@ -1,4 +1,4 @@
-"""Disconnect running containers: record, files and sandbox agree, whatever happens."""
+"""Disconnect running containers: record, /etc files and sandbox stay consistent after failures."""
 
 from __future__ import annotations
 
@@ -10,25 +10,23 @@ from engine.containers.connect import connect
 from engine.containers.disconnect import disconnect
 from tests.fakes.node import Machine, settled
 from tests.unit.engine.containers.networked import (
-    MOMENTS,
-    booted,
-    in_the_cluster,
+    CRASH_POINTS,
+    boot_daemon,
+    join_cluster,
     networks_of,
-    running,
+    run_on_networks,
 )
 
 
-@pytest.mark.parametrize("moment", MOMENTS)
+@pytest.mark.parametrize("crash_point", CRASH_POINTS)
 @pytest.mark.parametrize("off", ["two", "shop_net"])
-async def test_a_kill_in_the_middle_of_a_disconnection_leaves_all_or_nothing(
-    moment: int, off: str
-) -> None:
-    """Once it is on the container's record, the next daemon goes on with it."""
+async def test_disconnect_is_atomic_across_a_daemon_crash(crash_point: int, off: str) -> None:
+    """Once the disconnect is recorded, the next daemon completes it."""
     machine = Machine()
-    first, container_id = await running(machine, "one")
-    await in_the_cluster(first)
+    first, container_id = await run_on_networks(machine, "one")
+    await join_cluster(first)
     await connect(first.env, off, NetworkConnectRequest(Container=container_id))
-    machine.effects_left = moment
+    machine.effects_left = crash_point
     acknowledged = True
     try:
         await disconnect(first.env, off, NetworkDisconnectRequest(Container=container_id))
@@ -38,19 +36,19 @@ async def test_a_kill_in_the_middle_of_a_disconnection_leaves_all_or_nothing(
     await first.kill()
     machine.effects_left = None
 
-    second = await booted(machine)
+    second = await boot_daemon(machine)
     await settled()
 
-    found = networks_of(second, container_id)
-    assert found == {"bridge", "one"} if acknowledged else {"bridge", "one"} <= found
+    networks = networks_of(second, container_id)
+    assert networks == {"bridge", "one"} if acknowledged else {"bridge", "one"} <= networks
     await second.kill()
 
 
-@pytest.mark.parametrize("step", ["link.give", "routes"])
-async def test_a_disconnection_that_fails_half_way_is_done_all_the_same(step: str) -> None:
-    """What stays in the kernel goes with the sandbox; nobody is told that it is connected."""
+@pytest.mark.parametrize("step", ["link.release", "routes"])
+async def test_partly_failed_disconnect_still_removes_the_endpoint(step: str) -> None:
+    """Kernel leftovers are removed with the sandbox; clients see the container as disconnected."""
     machine = Machine()
-    daemon, container_id = await running(machine, "one")
+    daemon, container_id = await run_on_networks(machine, "one")
     machine.failing = {step}
 
     with pytest.raises(SkepError):
@@ -59,6 +57,10 @@ async def test_a_disconnection_that_fails_half_way_is_done_all_the_same(step: st
     record = daemon.store.get(container_id)
     sandbox = daemon.env.networks.store.sandbox(container_id)
     assert sandbox is not None
-    assert ["one"] == [each.network_name for each in sandbox.endpoints] == list(record.endpoints)
+    assert (
+        ["one"]
+        == [endpoint.network_name for endpoint in sandbox.endpoints]
+        == list(record.endpoints)
+    )
     machine.failing = set()
     await daemon.kill()

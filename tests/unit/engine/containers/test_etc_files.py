@@ -1,4 +1,4 @@
-"""Resolvers of containers on hosts with systemd-resolved."""
+"""The resolv.conf and hosts files of started containers."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ async def _resolvers(machine: Machine, network: str) -> str:
     return machine.texts["resolv.conf"]
 
 
-async def test_the_default_bridge_asks_whom_systemd_resolved_asks() -> None:
-    """Ubuntu as installed: names of the company's own are known to its resolvers alone."""
+async def test_default_bridge_uses_the_upstream_servers_of_systemd_resolved() -> None:
+    """On a default Ubuntu host, only those servers know the company's internal names."""
     machine = Machine()
     machine.texts["/etc/resolv.conf"] = "nameserver 127.0.0.53\nsearch corp.example\n"
-    asked = "nameserver 10.0.0.1\nsearch corp.example\n"
-    machine.texts["/run/systemd/resolve/resolv.conf"] = asked
+    upstream = "nameserver 10.0.0.1\nsearch corp.example\n"
+    machine.texts["/run/systemd/resolve/resolv.conf"] = upstream
 
-    assert asked == await _resolvers(machine, "bridge")
+    assert upstream == await _resolvers(machine, "bridge")
 
 
-async def test_the_hosts_network_keeps_the_hosts_stub() -> None:
+async def test_host_network_keeps_the_systemd_stub() -> None:
     machine = Machine()
     machine.texts["/etc/resolv.conf"] = "nameserver 127.0.0.53\n"
     machine.texts["/run/systemd/resolve/resolv.conf"] = "nameserver 10.0.0.1\n"
@@ -67,7 +67,7 @@ async def test_hosts_file_has_full_and_short_name(
         HostConfig(PortBindings={"80/tcp": [PortBinding("fd00::1%x }", "80")]}),
     ],
 )
-async def test_address_with_foreign_text_is_refused(
+async def test_address_with_injected_text_is_refused(
     daemon: Daemon, host_config: HostConfig
 ) -> None:
     with pytest.raises(InvalidArgument, match="invalid IP address"):

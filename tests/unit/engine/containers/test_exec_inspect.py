@@ -1,4 +1,4 @@
-"""Inspect commands, until they are forgotten."""
+"""Inspect exec instances until they expire."""
 
 from __future__ import annotations
 
@@ -7,34 +7,34 @@ import pytest
 from api.errors import NoSuchExec
 from engine.containers.exec_create import exec_create
 from engine.containers.exec_start import exec_start
-from tests.fakes.container_io import CONTAINER_ID, World
+from tests.fakes.container_io import CONTAINER_ID, ContainerHarness
 from tests.unit.engine.containers.execs import DETACHED, LIST, inspect, settle
 
 
-async def test_ended_commands_are_forgotten_after_five_minutes(world: World) -> None:
-    """A container that is probed every second must not fill the memory."""
-    exec_id = await exec_create(world.env, "web", LIST)
-    await exec_start(world.env, exec_id, DETACHED)
-    world.monitor.exit(world.monitor.execs[0].directory)
+async def test_finished_exec_expires_after_five_minutes(harness: ContainerHarness) -> None:
+    """A container that gets an exec every second must not exhaust memory."""
+    exec_id = await exec_create(harness.env, "web", LIST)
+    await exec_start(harness.env, exec_id, DETACHED)
+    harness.monitor.exit(harness.monitor.execs[0].directory)
     await settle()
 
-    world.clock.advance(301)
-    await settle()
-
-    with pytest.raises(NoSuchExec):
-        await inspect(world, exec_id)
-
-
-async def test_removed_container_takes_its_commands_along(world: World) -> None:
-    """And the end of the command, which comes later, harms nobody."""
-    exec_id = await exec_create(world.env, "web", LIST)
-    await exec_start(world.env, exec_id, DETACHED)
-
-    world.store.hide(CONTAINER_ID)
-    world.live.forget(CONTAINER_ID)
-    world.monitor.exit(world.monitor.execs[0].directory, 137)
+    harness.clock.advance(301)
     await settle()
 
     with pytest.raises(NoSuchExec):
-        await inspect(world, exec_id)
-    assert "exec_die" not in world.events.actions
+        await inspect(harness, exec_id)
+
+
+async def test_removing_a_container_removes_its_execs(harness: ContainerHarness) -> None:
+    """The exec's later exit is ignored."""
+    exec_id = await exec_create(harness.env, "web", LIST)
+    await exec_start(harness.env, exec_id, DETACHED)
+
+    harness.store.hide(CONTAINER_ID)
+    harness.live.forget(CONTAINER_ID)
+    harness.monitor.exit(harness.monitor.execs[0].directory, 137)
+    await settle()
+
+    with pytest.raises(NoSuchExec):
+        await inspect(harness, exec_id)
+    assert "exec_die" not in harness.events.actions

@@ -1,4 +1,4 @@
-"""Resize the terminals of commands."""
+"""Resize the terminal of an exec."""
 
 from __future__ import annotations
 
@@ -11,29 +11,28 @@ from engine.containers.exec_create import exec_create
 from engine.containers.exec_resize import exec_resize
 from engine.containers.exec_start import exec_start
 from tests.fakes.client import FakeClient
-from tests.fakes.container_io import World
-from tests.unit.engine.containers.execs import DETACHED, SHELL, attached, settle
+from tests.fakes.container_io import ContainerHarness
+from tests.unit.engine.containers.execs import DETACHED, SHELL, settle, start_attached
 
 
-async def test_size_waits_for_the_start(world: World) -> None:
-    """The CLI sends the first size while the command is on its way up."""
-    exec_id = await exec_create(world.env, "web", SHELL)
-    resizing = asyncio.ensure_future(exec_resize(world.env, exec_id, 40, 120))
+async def test_resize_waits_for_the_exec_to_start(harness: ContainerHarness) -> None:
+    """The CLI sends the first size while the exec is starting."""
+    exec_id = await exec_create(harness.env, "web", SHELL)
+    resizing = asyncio.ensure_future(exec_resize(harness.env, exec_id, 40, 120))
     await asyncio.sleep(0)
 
-    serving = await attached(world, exec_id, FakeClient(), tty=True)
+    serving = await start_attached(harness, exec_id, FakeClient(), tty=True)
     await resizing
 
-    assert world.monitor.sizes == [(world.monitor.execs[0].directory, 40, 120)]
+    assert harness.monitor.sizes == [(harness.monitor.execs[0].directory, 40, 120)]
     serving.cancel()
 
 
-async def test_resizing_an_ended_command_is_a_conflict(world: World) -> None:
-    """There is no terminal any more."""
-    exec_id = await exec_create(world.env, "web", SHELL)
-    await exec_start(world.env, exec_id, DETACHED)
-    world.monitor.exit(world.monitor.execs[0].directory)
+async def test_resizing_a_finished_exec_is_a_conflict(harness: ContainerHarness) -> None:
+    exec_id = await exec_create(harness.env, "web", SHELL)
+    await exec_start(harness.env, exec_id, DETACHED)
+    harness.monitor.exit(harness.monitor.execs[0].directory)
     await settle()
 
     with pytest.raises(Conflict, match="cannot resize a stopped exec"):
-        await exec_resize(world.env, exec_id, 1, 1)
+        await exec_resize(harness.env, exec_id, 1, 1)

@@ -1,4 +1,4 @@
-"""Probing a container: when, what it makes of the result, and what it leaves alone."""
+"""Health checks: scheduling, results and events."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from engine.containers.health import watch_health
 from engine.core.containers.container_state import Status
 from engine.core.containers.health import HealthState, HealthStatus
 from engine.core.errors import RuntimeFailed
-from tests.fakes.container_io import CONTAINER_ID, World
+from tests.fakes.container_io import CONTAINER_ID, ContainerHarness
 
 CHECK = HealthConfig(
     Test=["CMD", "probe"], Interval=10_000_000_000, Timeout=2_000_000_000, Retries=1
@@ -21,14 +21,14 @@ CHECK = HealthConfig(
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> World:
-    """Give a world with a running container that is watched."""
-    world = World(tmp_path)
-    record = world.add(config=ContainerConfig(Healthcheck=CHECK))
-    world.store.set(replace(record, health=HealthState()))
-    watch_health(world.env, world.store.get(CONTAINER_ID))
+async def harness(tmp_path: Path) -> ContainerHarness:
+    """Return a harness with a running container that has a health check."""
+    harness = ContainerHarness(tmp_path)
+    record = harness.add(config=ContainerConfig(Healthcheck=CHECK))
+    harness.store.set(replace(record, health=HealthState()))
+    watch_health(harness.env, harness.store.get(CONTAINER_ID))
     await _settle()
-    return world
+    return harness
 
 
 async def _settle() -> None:
@@ -36,119 +36,121 @@ async def _settle() -> None:
         await asyncio.sleep(0)
 
 
-async def pass_time(world: World, seconds: float) -> None:
-    """Let time pass, and all that follows from it happen."""
-    world.clock.advance(seconds)
+async def pass_time(harness: ContainerHarness, seconds: float) -> None:
+    """Advance the clock, and let the woken tasks run."""
+    harness.clock.advance(seconds)
     await _settle()
 
 
-def health(world: World) -> HealthState:
+def health(harness: ContainerHarness) -> HealthState:
     """Return the container's health."""
-    found = world.store.get(CONTAINER_ID).health
-    assert found is not None
-    return found
+    state = harness.store.get(CONTAINER_ID).health
+    assert state is not None
+    return state
 
 
-async def end_probe(world: World, exit_code: int, output: bytes = b"") -> None:
-    """End the newest probe."""
-    directory = world.monitor.execs[-1].directory
-    world.monitor.streams[directory][0].output(1, output)
-    world.monitor.exit(directory, exit_code)
+async def end_probe(harness: ContainerHarness, exit_code: int, output: bytes = b"") -> None:
+    """Make the newest probe exit."""
+    directory = harness.monitor.execs[-1].directory
+    harness.monitor.streams[directory][0].output(1, output)
+    harness.monitor.exit(directory, exit_code)
     await _settle()
 
 
-async def test_the_first_probe_comes_after_an_interval(world: World) -> None:
-    """As the reference: not at the start."""
-    await pass_time(world, 9)
-    before = len(world.monitor.execs)
-    await pass_time(world, 1)
+async def test_first_probe_runs_after_one_interval(harness: ContainerHarness) -> None:
+    """As in Docker, no probe runs at the start."""
+    await pass_time(harness, 9)
+    before = len(harness.monitor.execs)
+    await pass_time(harness, 1)
 
-    assert (before, len(world.monitor.execs)) == (0, 1)
+    assert (before, len(harness.monitor.execs)) == (0, 1)
 
 
-async def test_success_is_healthy_and_told_once(world: World) -> None:
-    """Clients wait for the event; the output is in the log of inspect."""
+async def test_success_publishes_healthy_once(harness: ContainerHarness) -> None:
+    """Clients wait for the event; inspect shows the probe's output."""
     for _ in range(2):
-        await pass_time(world, 10)
-        await end_probe(world, 0, b"fine")
+        await pass_time(harness, 10)
+        await end_probe(harness, 0, b"fine")
 
-    assert health(world).status is HealthStatus.HEALTHY
-    assert [each.output for each in health(world).results] == ["fine", "fine"]
-    assert world.events.actions.count("health_status: healthy") == 1
-    assert world.events.actions[:3] == ["exec_create: probe", "exec_start: probe", "exec_die"]
+    assert health(harness).status is HealthStatus.HEALTHY
+    assert [result.output for result in health(harness).results] == ["fine", "fine"]
+    assert harness.events.actions.count("health_status: healthy") == 1
+    assert harness.events.actions[:3] == ["exec_create: probe", "exec_start: probe", "exec_die"]
 
 
-async def test_a_probe_that_takes_too_long_is_killed(world: World) -> None:
-    """It counts as a failure, in the reference's words."""
-    await pass_time(world, 10)
-    await pass_time(world, 2)
-    killed = len(world.runtime.killed)
-    await end_probe(world, 137)
+async def test_probe_is_killed_at_its_timeout(harness: ContainerHarness) -> None:
+    """The timeout counts as a failure, with Docker's message."""
+    await pass_time(harness, 10)
+    await pass_time(harness, 2)
+    killed = len(harness.runtime.killed)
+    await end_probe(harness, 137)
 
     assert killed == 1
-    assert health(world).status is HealthStatus.UNHEALTHY
-    assert health(world).results[0].output == "Health check exceeded timeout (2s)"
+    assert health(harness).status is HealthStatus.UNHEALTHY
+    assert health(harness).results[0].output == "Health check exceeded timeout (2s)"
 
 
-async def test_a_probe_that_cannot_be_started_is_a_failure(world: World) -> None:
-    """The runtime's words are its output."""
-    world.monitor.failure = RuntimeFailed("no such program", 127)
+async def test_probe_that_cannot_start_is_a_failure(harness: ContainerHarness) -> None:
+    """The runtime's error becomes the probe's output."""
+    harness.monitor.failure = RuntimeFailed("no such program", 127)
 
-    await pass_time(world, 10)
+    await pass_time(harness, 10)
 
-    assert health(world).status is HealthStatus.UNHEALTHY
-    assert health(world).results[0].output == "no such program"
-
-
-async def test_frozen_containers_are_passed_over(world: World) -> None:
-    """Nothing would answer; afterwards probing goes on."""
-    world.become(Status.PAUSED)
-    await pass_time(world, 10)
-    while_frozen = len(world.monitor.execs)
-    world.become(Status.RUNNING)
-    await pass_time(world, 10)
-
-    assert (while_frozen, len(world.monitor.execs)) == (0, 1)
+    assert health(harness).status is HealthStatus.UNHEALTHY
+    assert health(harness).results[0].output == "no such program"
 
 
-async def test_what_a_frozen_container_did_to_its_probe_does_not_count(world: World) -> None:
-    """The probe was frozen with it."""
-    await pass_time(world, 10)
-    world.become(Status.PAUSED)
-    await end_probe(world, 1)
+async def test_paused_container_is_not_probed(harness: ContainerHarness) -> None:
+    """Probing resumes after unpause."""
+    harness.set_status(Status.PAUSED)
+    await pass_time(harness, 10)
+    while_frozen = len(harness.monitor.execs)
+    harness.set_status(Status.RUNNING)
+    await pass_time(harness, 10)
 
-    assert health(world) == HealthState()
+    assert (while_frozen, len(harness.monitor.execs)) == (0, 1)
 
 
-async def test_probing_ends_with_the_run(world: World) -> None:
-    """The next run has a watch of its own."""
-    world.exit()
-    await pass_time(world, 10)
-    await pass_time(world, 10)
+async def test_result_is_discarded_if_the_container_was_paused(harness: ContainerHarness) -> None:
+    """The probe was frozen with the container."""
+    await pass_time(harness, 10)
+    harness.set_status(Status.PAUSED)
+    await end_probe(harness, 1)
 
-    assert world.monitor.execs == []
-    watch = world.live.of(CONTAINER_ID).health_task
+    assert health(harness) == HealthState()
+
+
+async def test_probing_stops_when_the_container_exits(harness: ContainerHarness) -> None:
+    """The next run gets a new health task."""
+    harness.exit()
+    await pass_time(harness, 10)
+    await pass_time(harness, 10)
+
+    assert harness.monitor.execs == []
+    watch = harness.live.of(CONTAINER_ID).health_task
     assert watch is not None
     assert watch.done()
 
 
-async def test_status_is_on_disk_before_clients_see_it(world: World) -> None:
-    """A killed daemon must not come back with an older status than it showed."""
-    seen = []
-    world.records.on_apply = lambda: seen.append((health(world).status, world.events.actions[-1]))
+async def test_status_is_on_disk_before_clients_see_it(harness: ContainerHarness) -> None:
+    """A killed daemon must not restart with an older status than it reported."""
+    observed = []
+    harness.records.on_apply = lambda: observed.append(
+        (health(harness).status, harness.events.actions[-1])
+    )
 
-    await pass_time(world, 10)
-    await end_probe(world, 0)
+    await pass_time(harness, 10)
+    await end_probe(harness, 0)
 
-    assert [(HealthStatus.STARTING, "exec_die")] == seen
-    assert health(world).status is HealthStatus.HEALTHY
+    assert [(HealthStatus.STARTING, "exec_die")] == observed
+    assert health(harness).status is HealthStatus.HEALTHY
 
 
-async def test_probes_go_on_while_the_disk_is_full(world: World) -> None:
-    world.records.is_failing = True
+async def test_probing_continues_on_a_full_disk(harness: ContainerHarness) -> None:
+    harness.records.is_failing = True
 
     for exit_code, status in ((0, HealthStatus.HEALTHY), (1, HealthStatus.UNHEALTHY)):
-        await pass_time(world, 10)
-        await end_probe(world, exit_code)
+        await pass_time(harness, 10)
+        await end_probe(harness, exit_code)
 
-        assert status is health(world).status
+        assert status is health(harness).status

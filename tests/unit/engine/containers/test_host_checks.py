@@ -1,4 +1,4 @@
-"""Refuse what the host cannot hold."""
+"""Reject configurations that the host cannot enforce."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from engine.containers.create import create
 from tests.fakes.node import Daemon, Machine
 
 
-async def test_a_container_cannot_escape_the_limits_of_a_slice() -> None:
-    """A group in the place of a slice that systemd has not made has none."""
+async def test_inactive_slice_is_refused_as_cgroup_parent() -> None:
+    """A cgroup at the path of a slice that systemd has not created would have no limits."""
     daemon = Daemon(Machine())
     await daemon.boot()
 

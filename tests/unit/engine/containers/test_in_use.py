@@ -1,4 +1,4 @@
-"""Which images are used: told from what was found before while no container has changed."""
+"""Track which images are in use by containers."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ RECORD = ContainerRecord(
 )  # fmt: skip
 
 
-async def test_uses_follow_the_containers() -> None:
-    """The listing of images compares the object: another one for every change, the same else."""
+async def test_image_uses_are_cached_until_a_container_changes() -> None:
+    """The image list compares results by identity to validate its own cache."""
     store = ContainerStore(FakeRecords())
     uses = image_uses(store)
 

@@ -9,26 +9,25 @@ import pytest
 from engine.containers.inspect import inspect
 from engine.containers.start import start
 from tests.fakes.node import IMAGE, Daemon, settled
-from tests.unit.engine.containers.lifecycle import make, run
+from tests.unit.engine.containers.lifecycle import create_container, run_container
 
 
-async def test_inspect_shows_what_was_asked_for_and_what_is(daemon: Daemon) -> None:
-    """Merged configuration, state, endpoints."""
-    container_id = await run(daemon)
+async def test_inspect_shows_merged_config_state_and_endpoints(daemon: Daemon) -> None:
+    container_id = await run_container(daemon)
 
-    shown = await inspect(daemon.env, "c1", size=True)
+    response = await inspect(daemon.env, "c1", size=True)
 
-    assert (container_id, "/c1", IMAGE.id) == (shown.Id, shown.Name, shown.Image)
-    assert ["PATH=/bin"] == shown.Config.Env
-    assert shown.State.Running
-    assert shown.NetworkSettings.Networks["bridge"].IPAddress
-    assert (10, 1010) == (shown.SizeRw, shown.SizeRootFs)
+    assert (container_id, "/c1", IMAGE.id) == (response.Id, response.Name, response.Image)
+    assert ["PATH=/bin"] == response.Config.Env
+    assert response.State.Running
+    assert response.NetworkSettings.Networks["bridge"].IPAddress
+    assert (10, 1010) == (response.SizeRw, response.SizeRootFs)
 
 
 async def test_inspect_waits_for_a_start_whose_cgroup_exists(
     daemon: Daemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    container_id = await make(daemon)
+    container_id = await create_container(daemon)
     is_created, may_start = asyncio.Event(), asyncio.Event()
 
     async def start_late(*_: object) -> None:

@@ -6,12 +6,11 @@ import pytest
 
 from engine.containers.kill import CannotKill, kill
 from tests.fakes.node import Daemon
-from tests.unit.engine.containers.lifecycle import make
+from tests.unit.engine.containers.lifecycle import create_container
 
 
-async def test_kill_of_what_does_not_run_is_a_conflict(daemon: Daemon) -> None:
-    """Docker's words."""
-    container_id = await make(daemon)
+async def test_killing_a_stopped_container_is_a_conflict(daemon: Daemon) -> None:
+    container_id = await create_container(daemon)
 
     with pytest.raises(CannotKill, match=f"container {container_id} is not running"):
         await kill(daemon.env, "c1")

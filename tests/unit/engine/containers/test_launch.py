@@ -1,4 +1,4 @@
-"""Start a container, or leave it as it was created."""
+"""A failed or cancelled start is rolled back."""
 
 from __future__ import annotations
 
@@ -15,15 +15,28 @@ from engine.core.containers.container_state import Status
 from engine.core.errors import RuntimeFailed
 from engine.settings import Settings
 from tests.fakes.node import Daemon, Machine, settled
-from tests.unit.engine.containers.lifecycle import VOLUMES, exits, make, run
+from tests.unit.engine.containers.lifecycle import (
+    VOLUMES,
+    create_container,
+    exit_container,
+    run_container,
+)
 
 
 @pytest.mark.parametrize(
-    "step", ["mount.take", "netns.take", "files.take", "bundle.take", "state.take", "runtime.start"]
+    "step",
+    [
+        "mount.acquire",
+        "netns.acquire",
+        "files.acquire",
+        "bundle.acquire",
+        "state.acquire",
+        "runtime.start",
+    ],
 )
-async def test_a_failing_start_leaves_what_create_made(daemon: Daemon, step: str) -> None:
-    """Whatever step fails; the state tells why, and the next start works."""
-    container_id = await make(daemon, VOLUMES)
+async def test_failed_start_is_rolled_back(daemon: Daemon, step: str) -> None:
+    """Whichever step fails, the state has the error and the next start succeeds."""
+    container_id = await create_container(daemon, VOLUMES)
     before = set(daemon.machine.held)
     daemon.machine.failing = {step}
 
@@ -39,15 +52,13 @@ async def test_a_failing_start_leaves_what_create_made(daemon: Daemon, step: str
     assert "" == daemon.store.get(container_id).state.error
 
 
-@pytest.mark.parametrize("moment", range(12))
-async def test_a_start_that_is_cancelled_leaves_what_create_made(
-    daemon: Daemon, moment: int
-) -> None:
-    """As the task is that is to end while it starts, at whatever turn of the event loop."""
-    container_id = await make(daemon, VOLUMES)
+@pytest.mark.parametrize("iterations", range(12))
+async def test_cancelled_start_is_rolled_back(daemon: Daemon, iterations: int) -> None:
+    """A task that is shut down while starting may be cancelled at any event loop iteration."""
+    container_id = await create_container(daemon, VOLUMES)
     before = set(daemon.machine.held)
     starting = asyncio.ensure_future(start(daemon.env, container_id))
-    for _ in range(moment):
+    for _ in range(iterations):
         await asyncio.sleep(0)
 
     starting.cancel()
@@ -55,15 +66,15 @@ async def test_a_start_that_is_cancelled_leaves_what_create_made(
     await settled()
 
     if not starting.cancelled():
-        await exits(daemon, container_id)
+        await exit_container(daemon, container_id)
     assert before == daemon.machine.held - {("files", container_id)}
     assert daemon.env.networks.store.sandbox(container_id) is None
     await start(daemon.env, container_id)
 
 
-async def test_a_command_that_does_not_exist_is_127(daemon: Daemon) -> None:
-    """The runtime's words reach the client and the state."""
-    container_id = await make(daemon)
+async def test_missing_command_gives_exit_code_127(daemon: Daemon) -> None:
+    """The runtime's error reaches the client and the container's state."""
+    container_id = await create_container(daemon)
     daemon.monitor.refusal = RuntimeFailed('exec: "x": executable file not found in $PATH', 127)
 
     with pytest.raises(RuntimeFailed, match="not found"):
@@ -74,25 +85,25 @@ async def test_a_command_that_does_not_exist_is_127(daemon: Daemon) -> None:
 
 async def test_a_failed_start_of_an_auto_remove_container_removes_it(daemon: Daemon) -> None:
     """`docker run --rm` waits for the removal."""
-    container_id = await make(daemon, HostConfig(AutoRemove=True))
+    container_id = await create_container(daemon, HostConfig(AutoRemove=True))
     daemon.monitor.refusal = RuntimeFailed("no", 127)
     removed = wait(daemon.env, container_id, "removed")
 
     with pytest.raises(RuntimeFailed):
         await start(daemon.env, container_id)
-    answer = await removed()
+    response = await removed()
     await settled()
 
-    assert 127 == answer.StatusCode
+    assert 127 == response.StatusCode
     assert daemon.machine.held == set()
 
 
-async def test_without_a_default_network_a_container_has_loopback_alone() -> None:
-    """As with `"bridge": "none"` of dockerd, inspect names the network all the same."""
+async def test_bridge_none_leaves_only_loopback() -> None:
+    """As with dockerd's `"bridge": "none"`, inspect still lists the network."""
     daemon = Daemon(Machine(), Settings(bridge="none"))
     await daemon.boot()
     try:
-        container_id = await run(daemon)
+        container_id = await run_container(daemon)
         await settled()
         sandbox = daemon.env.networks.store.sandbox(container_id)
 

@@ -10,12 +10,12 @@ from engine.containers.remove import CannotRemove, remove
 from engine.containers.unpause import unpause
 from engine.core.containers.container_state import Status
 from tests.fakes.node import Daemon
-from tests.unit.engine.containers.lifecycle import run
+from tests.unit.engine.containers.lifecycle import run_container
 
 
 async def test_pause_and_unpause(daemon: Daemon) -> None:
-    """A frozen container cannot be frozen again, nor removed without force."""
-    container_id = await run(daemon)
+    """A paused container cannot be paused again, or removed without force."""
+    container_id = await run_container(daemon)
 
     await pause(daemon.env, container_id)
     with pytest.raises(Conflict, match="already paused"):

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from engine.containers.prune import prune
 from tests.fakes.node import Daemon
-from tests.unit.engine.containers.lifecycle import make, run
+from tests.unit.engine.containers.lifecycle import create_container, run_container
 
 
-async def test_prune_removes_only_what_does_not_run(daemon: Daemon) -> None:
-    """And tells the bytes."""
-    stopped = await make(daemon, name="stopped")
-    running = await run(daemon, name="running")
+async def test_prune_removes_only_stopped_containers_and_reports_bytes(daemon: Daemon) -> None:
+    stopped = await create_container(daemon, name="stopped")
+    running = await run_container(daemon, name="running")
 
     pruned = await prune(daemon.env)
 

@@ -8,12 +8,11 @@ from api.errors import Internal, NoSuchContainer
 from engine.containers.remove import CannotRemove, remove
 from engine.core.containers.container_state import Status
 from tests.fakes.node import Daemon, settled
-from tests.unit.engine.containers.lifecycle import make, run
+from tests.unit.engine.containers.lifecycle import create_container, run_container
 
 
-async def test_removing_what_runs_needs_force(daemon: Daemon) -> None:
-    """The words that the docker command shows."""
-    container_id = await run(daemon)
+async def test_removing_a_running_container_needs_force(daemon: Daemon) -> None:
+    container_id = await run_container(daemon)
     await settled()
 
     with pytest.raises(CannotRemove) as raised:
@@ -28,10 +27,10 @@ async def test_removing_what_runs_needs_force(daemon: Daemon) -> None:
         daemon.store.resolve("c1")
 
 
-async def test_a_removal_that_fails_leaves_a_dead_container(daemon: Daemon) -> None:
-    """It is shown, tells why, and can be removed again."""
-    container_id = await make(daemon)
-    daemon.machine.failing = {"tree.give"}
+async def test_failed_removal_leaves_a_dead_container(daemon: Daemon) -> None:
+    """The container stays visible, and can be removed again."""
+    container_id = await create_container(daemon)
+    daemon.machine.failing = {"tree.release"}
 
     with pytest.raises(Internal):
         await remove(daemon.env, container_id)

@@ -6,12 +6,12 @@ from api.types.containers import HostConfig
 from engine.containers.restart import restart
 from engine.core.containers.container_state import Status
 from tests.fakes.node import Daemon, settled
-from tests.unit.engine.containers.lifecycle import run
+from tests.unit.engine.containers.lifecycle import run_container
 
 
 async def test_restart_keeps_an_auto_remove_container(daemon: Daemon) -> None:
     """Only an exit that is not part of a restart removes it."""
-    container_id = await run(daemon, HostConfig(AutoRemove=True))
+    container_id = await run_container(daemon, HostConfig(AutoRemove=True))
     await settled()
 
     await restart(daemon.env, container_id)

@@ -1,4 +1,4 @@
-"""The daemon dies at any moment; the next one puts all right."""
+"""Restore containers after a daemon crash at any point."""
 
 from __future__ import annotations
 
@@ -15,24 +15,24 @@ from engine.overlay.networks import put_overlay
 from engine.settings import Settings
 from tests.fakes.cluster import SHOP, Cluster
 from tests.fakes.node import Daemon, Machine, settled
-from tests.unit.engine.containers.lifecycle import exits, run
+from tests.unit.engine.containers.lifecycle import exit_container, run_container
 
 
-async def booted(machine: Machine, settings: Settings | None = None) -> Daemon:
-    """Return a daemon that has restored what is on the machine."""
+async def boot_daemon(machine: Machine, settings: Settings | None = None) -> Daemon:
+    """Start a daemon, which restores the machine's containers."""
     daemon = Daemon(machine, settings)
     await daemon.boot()
     return daemon
 
 
 async def test_a_running_container_is_adopted() -> None:
-    """Its later exit is seen by the new daemon."""
+    """The new daemon sees the container's later exit."""
     machine = Machine()
-    first = await booted(machine)
-    container_id = await run(first)
+    first = await boot_daemon(machine)
+    container_id = await run_container(first)
     await first.kill()
 
-    second = await booted(machine)
+    second = await boot_daemon(machine)
     await settled()
     adopted = second.store.get(container_id).state
     second.monitor.end(container_id, 4)
@@ -47,15 +47,15 @@ async def test_a_running_container_is_adopted() -> None:
 
 
 async def test_a_full_disk_does_not_keep_the_daemon_from_starting() -> None:
-    """It has to come up for somebody to be able to remove what fills the disk."""
+    """The daemon must start so that users can free disk space."""
     machine = Machine()
-    first = await booted(machine)
-    container_id = await run(first)
+    first = await boot_daemon(machine)
+    container_id = await run_container(first)
     await first.kill()
     Daemon(machine).monitor.end(container_id, 23)
     machine.records.is_failing = True
 
-    second = await booted(machine)
+    second = await boot_daemon(machine)
     await settled()
 
     state = second.store.get(container_id).state
@@ -63,32 +63,31 @@ async def test_a_full_disk_does_not_keep_the_daemon_from_starting() -> None:
     await second.kill()
 
 
-@pytest.mark.parametrize(("code", "shown"), [(23, 23), (None, 137)])
-async def test_an_exit_that_nobody_saw_is_told(code: int | None, shown: int) -> None:
-    """The monitor wrote it down; a monitor that was killed too counts as SIGKILL."""
+@pytest.mark.parametrize(("code", "expected"), [(23, 23), (None, 137)])
+async def test_exit_during_downtime_is_recorded(code: int | None, expected: int) -> None:
+    """The monitor saved the exit code; if the monitor was killed too, it counts as SIGKILL."""
     machine = Machine()
-    first = await booted(machine)
-    container_id = await run(first)
+    first = await boot_daemon(machine)
+    container_id = await run_container(first)
     await first.kill()
     Daemon(machine).monitor.end(container_id, code)
 
-    second = await booted(machine)
+    second = await boot_daemon(machine)
     await settled()
 
-    assert shown == second.store.get(container_id).state.exit_code
+    assert expected == second.store.get(container_id).state.exit_code
     assert machine.keys("mount") | machine.keys("bundle") | machine.keys("netns") == set()
     await second.kill()
 
 
-async def test_an_unseen_exit_of_an_auto_remove_container_removes_it() -> None:
-    """Its promise holds over the crash."""
+async def test_exit_during_downtime_triggers_auto_remove() -> None:
     machine = Machine()
-    first = await booted(machine)
-    container_id = await run(first, HostConfig(AutoRemove=True, Binds=["/v"]))
+    first = await boot_daemon(machine)
+    container_id = await run_container(first, HostConfig(AutoRemove=True, Binds=["/v"]))
     await first.kill()
     Daemon(machine).monitor.end(container_id, 0)
 
-    second = await booted(machine)
+    second = await boot_daemon(machine)
     await settled()
 
     assert second.store.all() == []
@@ -102,17 +101,17 @@ async def test_an_unseen_exit_of_an_auto_remove_container_removes_it() -> None:
     [("always", True, True), ("unless-stopped", True, False), ("unless-stopped", False, True),
      ("no", False, False)],
 )  # fmt: skip
-async def test_policies_are_obeyed_at_boot(policy: str, stopped: bool, runs: bool) -> None:
-    """After a shutdown that stopped all, and after a person's stop."""
+async def test_restart_policies_apply_at_boot(policy: str, stopped: bool, runs: bool) -> None:
+    """Covers a shutdown that stopped all containers, and a stop by the user."""
     machine = Machine()
-    first = await booted(machine, Settings(live_restore=False))
-    container_id = await run(first, HostConfig(RestartPolicy=RestartPolicy(policy)))
+    first = await boot_daemon(machine, Settings(live_restore=False))
+    container_id = await run_container(first, HostConfig(RestartPolicy=RestartPolicy(policy)))
     if stopped:
         await stop(first.env, container_id)
     await shutdown(first.env)
     between = machine.processes
 
-    second = await booted(machine)
+    second = await boot_daemon(machine)
     await settled()
 
     assert {} == between or runs
@@ -121,28 +120,28 @@ async def test_policies_are_obeyed_at_boot(policy: str, stopped: bool, runs: boo
 
 
 async def test_live_restore_leaves_containers_running_at_shutdown() -> None:
-    """The default."""
+    """Live restore is on by default."""
     machine = Machine()
-    first = await booted(machine)
-    container_id = await run(first)
+    first = await boot_daemon(machine)
+    container_id = await run_container(first)
 
     await shutdown(first.env)
 
     assert container_id in machine.processes
 
 
-async def test_a_creation_cut_short_is_taken_back() -> None:
-    """A record whose tree was never made, with the volume that it had made."""
+async def test_interrupted_create_is_rolled_back() -> None:
+    """The record has no writable layer; its anonymous volume is removed too."""
     machine = Machine()
-    first = await booted(machine)
-    container_id = await run(first, HostConfig(Binds=["/v"]))
+    first = await boot_daemon(machine)
+    container_id = await run_container(first, HostConfig(Binds=["/v"]))
     record = replace(first.store.get(container_id), state=LifecycleState())
     await first.kill()
     machine.processes.clear()
     machine.held.clear()
     machine.records.documents["container", container_id] = msgspec.json.encode(record)
 
-    second = await booted(machine)
+    second = await boot_daemon(machine)
 
     assert second.store.all() == []
     assert ("container", container_id) not in machine.records.documents
@@ -150,67 +149,64 @@ async def test_a_creation_cut_short_is_taken_back() -> None:
     await second.kill()
 
 
-async def test_a_removal_cut_short_is_finished_and_its_name_is_free() -> None:
-    """The record says removing: nobody sees it again."""
+async def test_interrupted_removal_is_finished_and_frees_the_name() -> None:
     machine = Machine()
-    first = await booted(machine)
-    container_id = await run(first)
+    first = await boot_daemon(machine)
+    container_id = await run_container(first)
     record = first.store.get(container_id)
-    gone = replace(record, state=LifecycleState(status=Status.REMOVING))
+    removing = replace(record, state=LifecycleState(status=Status.REMOVING))
     await first.kill()
     machine.processes.clear()
-    machine.records.documents["container", container_id] = msgspec.json.encode(gone)
+    machine.records.documents["container", container_id] = msgspec.json.encode(removing)
 
-    second = await booted(machine)
-    other = await run(second)
+    second = await boot_daemon(machine)
+    other = await run_container(second)
 
-    assert [other] == [each.id for each in second.store.all()]
+    assert [other] == [container.id for container in second.store.all()]
     assert {other} == machine.keys("tree")
     await second.kill()
 
 
-async def test_what_no_record_explains_is_removed() -> None:
-    """Trees, files, bundles and runtime states of unknown containers."""
+async def test_leftovers_without_a_record_are_removed() -> None:
+    """These are the layers, files, bundles and runtime state of unknown containers."""
     machine = Machine()
     for kind in ("tree", "files", "bundle", "state", "netns"):
         machine.held.add((kind, "f" * 64))
 
-    daemon = await booted(machine)
+    daemon = await boot_daemon(machine)
 
     assert machine.held - {("netns", "f" * 64)} == set()
     await daemon.kill()
 
 
-async def test_a_start_cut_short_is_undone() -> None:
-    """The monitor made the container, the record does not say running: the client got no answer."""
+async def test_interrupted_start_is_rolled_back() -> None:
+    """The monitor created the container, but it was not recorded as running or acknowledged."""
     machine = Machine()
-    first = await booted(machine)
-    container_id = await run(first)
+    first = await boot_daemon(machine)
+    container_id = await run_container(first)
     before: ContainerRecord = replace(first.store.get(container_id), state=LifecycleState())
     await first.kill()
     machine.records.documents["container", container_id] = msgspec.json.encode(before)
 
-    second = await booted(machine)
+    second = await boot_daemon(machine)
 
     assert Status.CREATED is second.store.get(container_id).state.status
     assert machine.keys("state") | machine.keys("bundle") | machine.keys("mount") == set()
     await second.kill()
 
 
-async def test_a_container_on_a_network_of_the_cluster_is_started_when_its_managers_are_there() -> (
-    None
-):
-    """They give the address, and the daemon is there before its session with them."""
+async def test_container_on_an_overlay_network_starts_once_managers_are_reachable() -> None:
+    """The managers assign the address, but the daemon starts before it has a session with them."""
     machine = Machine()
-    first = await booted(machine)
+    first = await boot_daemon(machine)
     first.overlay.state.attachments = Cluster(first)
     await put_overlay(first.overlay, SHOP)
-    wanted = HostConfig(NetworkMode="shop_net", RestartPolicy=RestartPolicy("always"))
-    container_id = await run(first, wanted)
+    host_config = HostConfig(NetworkMode="shop_net", RestartPolicy=RestartPolicy("always"))
+    container_id = await run_container(first, host_config)
     await first.kill()
     machine.processes.clear()
 
-    second = await booted(machine)
+    second = await boot_daemon(machine)
     await settled()
     machine.clock.advance(2)
     await settled()
@@ -224,19 +220,19 @@ async def test_a_container_on_a_network_of_the_cluster_is_started_when_its_manag
     await second.kill()
 
 
-async def test_the_default_network_goes_once_no_container_runs_on_it() -> None:
-    """A container that runs keeps its network over the change of the configuration."""
+async def test_disabled_default_bridge_is_removed_once_unused() -> None:
+    """A running container keeps its network across the configuration change."""
     machine = Machine()
     first = Daemon(machine)
     await first.boot()
-    container_id = await run(first)
+    container_id = await run_container(first)
     await settled()
     await first.kill()
 
     second = Daemon(machine, Settings(bridge="none"))
     await second.boot()
     during = second.env.networks.store.find("bridge")
-    await exits(second, container_id)
+    await exit_container(second, container_id)
     await second.kill()
     third = Daemon(machine, Settings(bridge="none"))
     await third.boot()

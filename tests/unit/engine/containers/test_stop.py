@@ -9,12 +9,12 @@ from api.types.containers import HostConfig, RestartPolicy
 from engine.containers.stop import stop
 from engine.core.containers.container_state import Status
 from tests.fakes.node import Daemon, settled
-from tests.unit.engine.containers.lifecycle import exits, make, run
+from tests.unit.engine.containers.lifecycle import create_container, exit_container, run_container
 
 
-async def test_stop_asks_and_then_kills(daemon: Daemon) -> None:
-    """A process that ignores TERM gets KILL when the time is over."""
-    container_id = await run(daemon)
+async def test_stop_sends_sigterm_then_sigkill(daemon: Daemon) -> None:
+    """A process that ignores TERM gets KILL after the timeout."""
+    container_id = await run_container(daemon)
     daemon.runtime.obeys = {9}
     await settled()
 
@@ -25,18 +25,16 @@ async def test_stop_asks_and_then_kills(daemon: Daemon) -> None:
     assert ["create", "start", "kill", "kill", "die", "stop"] == daemon.actions()
 
 
-async def test_stopping_what_is_stopped_is_not_modified(daemon: Daemon) -> None:
-    """Api 1.56: 304."""
-    container_id = await make(daemon)
+async def test_stopping_a_stopped_container_is_not_modified(daemon: Daemon) -> None:
+    container_id = await create_container(daemon)
 
     with pytest.raises(NotModified):
         await stop(daemon.env, container_id)
 
 
-async def test_stop_during_the_back_off_ends_it(daemon: Daemon) -> None:
-    """No start comes after a person said stop."""
-    container_id = await run(daemon, HostConfig(RestartPolicy=RestartPolicy("always")))
-    await exits(daemon, container_id, 1)
+async def test_stop_during_back_off_cancels_the_restart(daemon: Daemon) -> None:
+    container_id = await run_container(daemon, HostConfig(RestartPolicy=RestartPolicy("always")))
+    await exit_container(daemon, container_id, 1)
 
     await stop(daemon.env, container_id)
     daemon.machine.clock.advance(100)

@@ -1,4 +1,4 @@
-"""Follow a container to its exit, and what comes after it."""
+"""Handle a container's exit: cleanup, AutoRemove and restart policies."""
 
 from __future__ import annotations
 
@@ -9,14 +9,19 @@ from engine.containers.remove import remove
 from engine.containers.wait import wait
 from engine.core.containers.container_state import Status
 from tests.fakes.node import Daemon, settled
-from tests.unit.engine.containers.lifecycle import VOLUMES, exits, make, run
+from tests.unit.engine.containers.lifecycle import (
+    VOLUMES,
+    create_container,
+    exit_container,
+    run_container,
+)
 
 
-async def test_a_whole_life_leaves_nothing(daemon: Daemon) -> None:
-    """Create, start, exit, remove: every tree, mount, bundle and namespace goes."""
+async def test_full_lifecycle_leaks_nothing(daemon: Daemon) -> None:
+    """After create, start, exit and remove, no layer, mount, bundle or namespace remains."""
     before = set(daemon.machine.records.documents)
-    container_id = await run(daemon, VOLUMES)
-    await exits(daemon, container_id, 3)
+    container_id = await run_container(daemon, VOLUMES)
+    await exit_container(daemon, container_id, 3)
     state = daemon.store.get(container_id).state
 
     await remove(daemon.env, container_id, volumes=True)
@@ -28,41 +33,41 @@ async def test_a_whole_life_leaves_nothing(daemon: Daemon) -> None:
     assert ["create", "start", "die", "destroy"] == daemon.actions()
 
 
-async def test_auto_remove_tells_the_exit_code_and_frees_the_name(daemon: Daemon) -> None:
-    """Who hears of the removal can use the name, and finds the anonymous volume gone."""
-    container_id = await run(daemon, HostConfig(AutoRemove=True, Binds=["/v"]))
+async def test_auto_remove_reports_the_exit_code_and_frees_the_name(daemon: Daemon) -> None:
+    """When a waiter sees the removal, the name is free and the anonymous volume is gone."""
+    container_id = await run_container(daemon, HostConfig(AutoRemove=True, Binds=["/v"]))
     removed = asyncio.ensure_future(wait(daemon.env, container_id, "removed")())
     await settled()
     daemon.monitor.end(container_id, 5)
 
-    answer = await removed
+    response = await removed
 
-    assert 5 == answer.StatusCode
+    assert 5 == response.StatusCode
     assert daemon.machine.disk.present == set()
-    await make(daemon)
+    await create_container(daemon)
 
 
-async def test_a_lost_monitor_ends_its_container_before_anybody_is_told(daemon: Daemon) -> None:
-    """A container that counts as exited must not run on."""
-    container_id = await run(daemon)
-    answer = wait(daemon.env, container_id)
+async def test_container_is_killed_before_a_lost_monitor_is_reported(daemon: Daemon) -> None:
+    """A container that is reported as exited must not keep running."""
+    container_id = await run_container(daemon)
+    response = wait(daemon.env, container_id)
 
     daemon.monitor.end(container_id, None)
 
-    assert 137 == (await answer()).StatusCode
+    assert 137 == (await response()).StatusCode
     assert container_id not in daemon.machine.keys("state")
 
 
-async def test_a_restart_policy_starts_again_after_its_back_off(daemon: Daemon) -> None:
-    """on-failure:1 is two tries; in between the state is restarting."""
+async def test_restart_policy_restarts_after_the_back_off(daemon: Daemon) -> None:
+    """`on-failure:1` allows two runs; the status is `restarting` in between."""
     policy = RestartPolicy("on-failure", 1)
-    container_id = await run(daemon, HostConfig(RestartPolicy=policy))
-    await exits(daemon, container_id, 1)
+    container_id = await run_container(daemon, HostConfig(RestartPolicy=policy))
+    await exit_container(daemon, container_id, 1)
     between = daemon.store.get(container_id).state.status
     daemon.machine.clock.advance(0.2)
     await settled()
     again = daemon.store.get(container_id)
-    await exits(daemon, container_id, 1)
+    await exit_container(daemon, container_id, 1)
 
     assert (Status.RESTARTING, Status.RUNNING) == (between, again.state.status)
     assert 1 == again.restart_count

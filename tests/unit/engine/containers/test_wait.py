@@ -8,25 +8,25 @@ from api.types.containers import HostConfig
 from engine.containers.start import start
 from engine.containers.wait import wait
 from tests.fakes.node import Daemon
-from tests.unit.engine.containers.lifecycle import exits, make, run
+from tests.unit.engine.containers.lifecycle import create_container, exit_container, run_container
 
 
-async def test_wait_answers_at_once_for_what_does_not_run(daemon: Daemon) -> None:
-    """Condition not-running; next-exit waits on."""
-    container_id = await make(daemon)
+async def test_wait_returns_immediately_for_a_stopped_container(daemon: Daemon) -> None:
+    """The condition `not-running` is met; `next-exit` keeps waiting."""
+    container_id = await create_container(daemon)
 
-    answer = await wait(daemon.env, container_id)()
+    response = await wait(daemon.env, container_id)()
     pending = asyncio.ensure_future(wait(daemon.env, container_id, "next-exit")())
     await start(daemon.env, container_id)
-    await exits(daemon, container_id, 9)
+    await exit_container(daemon, container_id, 9)
 
-    assert 0 == answer.StatusCode
+    assert 0 == response.StatusCode
     assert 9 == (await pending).StatusCode
 
 
 async def test_late_wait_gets_the_exit_code_of_an_auto_removed_container(daemon: Daemon) -> None:
-    container_id = await run(daemon, HostConfig(AutoRemove=True))
-    await exits(daemon, container_id, 4)
+    container_id = await run_container(daemon, HostConfig(AutoRemove=True))
+    await exit_container(daemon, container_id, 4)
 
     assert daemon.env.store.find(container_id) is None
     assert (await wait(daemon.env, container_id)()).StatusCode == 4

@@ -23,7 +23,7 @@ RELOAD = event("daemon", "reload", "id-1", name="host1")
 
 
 @pytest.mark.parametrize(
-    ("wanted", "passing"),
+    ("filters", "passing"),
     [
         ({}, [START, EXEC, PULL, CONNECT, RELOAD]),
         ({"type": ["container"]}, [START, EXEC]),
@@ -52,7 +52,9 @@ RELOAD = event("daemon", "reload", "id-1", name="host1")
         ({"unknown": ["x"]}, [START, EXEC, PULL, CONNECT, RELOAD]),
     ],
 )
-def test_filter_selects(wanted: dict[str, list[str]], passing: list[EventMessage]) -> None:
-    passes = compile_filters(wanted)
+def test_filter_selects(filters: dict[str, list[str]], passing: list[EventMessage]) -> None:
+    passes = compile_filters(filters)
 
-    assert passing == [each for each in (START, EXEC, PULL, CONNECT, RELOAD) if passes(each)]
+    assert passing == [
+        message for message in (START, EXEC, PULL, CONNECT, RELOAD) if passes(message)
+    ]

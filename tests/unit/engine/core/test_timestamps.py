@@ -1,4 +1,4 @@
-"""Moments in requests."""
+"""Parse timestamps in requests."""
 
 from __future__ import annotations
 
@@ -23,29 +23,28 @@ from engine.core.timestamps import format_utc, parse_timestamp, parse_until
         ("1969-12-31T23:59:59Z", -1_000_000_000),
     ],
 )
-def test_forms_that_clients_send(text: str, expected_ns: int) -> None:
-    """The CLI sends unix seconds with fraction; people using curl write RFC 3339."""
+def test_unix_and_rfc3339_timestamps_are_parsed(text: str, expected_ns: int) -> None:
+    """The CLI sends unix seconds with a fraction; curl users write RFC 3339."""
     assert parse_timestamp(text) == expected_ns
 
 
 @pytest.mark.parametrize(
     "text", ["", "yesterday", "2024-13-01", "1e309", "NaN", "2024-01-01T25:00"]
 )
-def test_what_is_no_moment_is_refused(text: str) -> None:
-    """Named in the error, so that the user sees which."""
+def test_invalid_timestamp_is_refused(text: str) -> None:
     with pytest.raises(InvalidArgument):
         parse_timestamp(text)
 
 
 @given(st.text(alphabet="0123456789-:.TZ+", max_size=40))
-def test_any_text_gives_a_moment_or_an_error(text: str) -> None:
-    """Hostile numbers neither crash nor overflow when written again."""
+def test_any_text_gives_a_timestamp_or_an_error(text: str) -> None:
+    """Extreme numbers neither crash the parser nor overflow when formatted."""
     try:
-        moment_ns = parse_timestamp(text)
+        time_ns = parse_timestamp(text)
     except InvalidArgument:
         return
 
-    assert len(format_utc(moment_ns)) == 29
+    assert len(format_utc(time_ns)) == 29
 
 
 @pytest.mark.parametrize(

@@ -31,7 +31,7 @@ def test_name_with_other_characters_is_refused(name: str) -> None:
         check_name(name)
 
 
-def test_refusal_has_the_words_that_clients_know() -> None:
+def test_invalid_name_has_dockers_message() -> None:
     with pytest.raises(InvalidArgument) as refusal:
         check_name("a/b")
 
@@ -80,7 +80,7 @@ def test_options_are_accepted(options: dict[str, str]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("options", "words"),
+    ("options", "message"),
     [
         ({"colour": "red"}, 'invalid option: "colour"'),
         ({"type": "tmpfs"}, 'missing required option: "device"'),
@@ -89,12 +89,12 @@ def test_options_are_accepted(options: dict[str, str]) -> None:
         ({"type": "tmpfs", "device": "a\0b"}, "NUL"),
     ],
 )
-def test_options_are_refused(options: dict[str, str], words: str) -> None:
-    with pytest.raises(InvalidArgument, match=words):
+def test_options_are_refused(options: dict[str, str], message: str) -> None:
+    with pytest.raises(InvalidArgument, match=message):
         check_options(options)
 
 
-def test_flags_are_parted_from_what_the_file_system_reads() -> None:
+def test_mount_flags_are_separated_from_filesystem_data() -> None:
     plan = plan_mount({"type": "tmpfs", "device": "tmpfs", "o": "ro,size=1m,nosuid,uid=7,rw"})
 
     assert plan is not None
@@ -119,10 +119,10 @@ def test_bind_is_a_flag_and_plain_volume_has_no_mount() -> None:
         ("cifs", "//nas/share", "ip=10.0.0.8", "10.0.0.8", "addr=10.0.0.9"),
     ],
 )
-def test_network_file_systems_get_their_server_s_address(
+def test_network_filesystem_gets_the_server_address(
     fstype: str, device: str, o: str, server: str, data: str
 ) -> None:
-    """mount(2) looks up no names; mount(8) has helpers for it."""
+    """mount(2) does not resolve names; mount(8) has helpers for that."""
     plan = plan_mount({"type": fstype, "device": device, "o": o})
 
     assert plan is not None
@@ -137,5 +137,5 @@ def test_other_file_systems_have_no_server() -> None:
     assert "" == server_of(plan)
 
 
-def test_messages_cover_the_passwords_of_mount_options() -> None:
+def test_passwords_in_mount_options_are_masked() -> None:
     assert "username=a,password=********,ro" == without_secrets("username=a,password=x=y,ro")

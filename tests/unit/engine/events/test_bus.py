@@ -1,4 +1,4 @@
-"""The event bus never waits for a listener."""
+"""The event bus never blocks on a subscriber."""
 
 from __future__ import annotations
 
@@ -8,22 +8,22 @@ from tests.fakes.clock import FakeClock
 
 def actions(bus: EventBus) -> list[str]:
     """Return the actions kept in the history."""
-    return [each.Action for each in bus.history(None, None)]
+    return [message.Action for message in bus.history(None, None)]
 
 
-async def test_listener_hears_what_comes_after_it() -> None:
+async def test_subscriber_receives_only_later_events() -> None:
     bus = EventBus(FakeClock())
     bus.publish("container", "create", "a", {})
-    listener = bus.subscribe()
+    subscription = bus.subscribe()
 
     bus.publish("container", "start", "a", {"name": "web"})
     bus.publish("container", "die", "a", {})
 
-    assert ["start", "die"] == [each.Action for each in await listener.next()]
+    assert ["start", "die"] == [message.Action for message in await subscription.next()]
 
 
-def test_times_increase_though_the_clock_stands_or_goes_back() -> None:
-    """A client resumes with `since`: two events of one nanosecond would be told twice."""
+def test_timestamps_increase_even_if_the_clock_does_not() -> None:
+    """A client resumes with `since`, so two events with one timestamp would be repeated."""
     clock = FakeClock()
     bus = EventBus(clock)
 
@@ -32,7 +32,7 @@ def test_times_increase_though_the_clock_stands_or_goes_back() -> None:
     clock.advance(-5)
     bus.publish("container", "die", "a", {})
 
-    times = [each.timeNano for each in bus.history(None, None)]
+    times = [message.timeNano for message in bus.history(None, None)]
     assert sorted(set(times)) == times
 
 
@@ -45,8 +45,8 @@ def test_history_keeps_the_newest() -> None:
     assert ["act2", "act3", "act4"] == actions(bus)
 
 
-async def test_listener_that_never_reads_is_dropped_and_others_go_on() -> None:
-    """Attack: an event listener that never reads fills the daemon's memory."""
+async def test_slow_subscriber_is_dropped_without_affecting_others() -> None:
+    """Otherwise a client that never reads would exhaust the daemon's memory."""
     bus = EventBus(FakeClock(), backlog=10)
     stuck, reader = bus.subscribe(), bus.subscribe()
 
@@ -61,7 +61,7 @@ async def test_listener_that_never_reads_is_dropped_and_others_go_on() -> None:
     assert [] == await stuck.next()
 
 
-def test_event_is_a_copy_of_its_attributes() -> None:
+def test_event_copies_its_attributes() -> None:
     bus = EventBus(FakeClock())
     attributes = {"name": "web"}
 
@@ -71,11 +71,11 @@ def test_event_is_a_copy_of_its_attributes() -> None:
     assert "web" == bus.history(None, None)[0].Actor.Attributes["name"]
 
 
-def test_closed_listener_is_forgotten() -> None:
+def test_closed_subscription_is_removed() -> None:
     bus = EventBus(FakeClock())
-    listener = bus.subscribe()
+    subscription = bus.subscribe()
 
-    listener.close()
-    listener.close()
+    subscription.close()
+    subscription.close()
 
     assert 0 == bus.listener_count

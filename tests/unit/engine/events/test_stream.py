@@ -19,14 +19,14 @@ def lines(chunk: bytes) -> list[dict[str, Any]]:
     return [msgspec.json.decode(line) for line in chunk.splitlines()]
 
 
-async def everything(chunks: EventStream) -> list[str]:
+async def read_actions(chunks: EventStream) -> list[str]:
     """Return the actions of a stream that ends, and close it."""
-    found = [each["Action"] async for chunk in chunks for each in lines(chunk)]
+    actions = [message["Action"] async for chunk in chunks for message in lines(chunk)]
     await chunks.aclose()
-    return found
+    return actions
 
 
-def filled(clock: FakeClock) -> EventBus:
+def bus_with_history(clock: FakeClock) -> EventBus:
     """Return a bus with an event at each of three seconds."""
     bus = EventBus(clock)
     for action in ("create", "start", "die"):
@@ -35,38 +35,38 @@ def filled(clock: FakeClock) -> EventBus:
     return bus
 
 
-async def test_history_between_two_moments_ends_the_stream() -> None:
+async def test_since_and_until_return_history_and_end_the_stream() -> None:
     clock = FakeClock()
     first_ns = clock.now_ns()
-    bus = filled(clock)
+    bus = bus_with_history(clock)
 
     query = EventQuery(since_ns=first_ns + 10**9, until_ns=first_ns + 2 * 10**9, filters={})
 
-    assert ["start", "die"] == await everything(EventStream(bus, clock, query))
+    assert ["start", "die"] == await read_actions(EventStream(bus, clock, query))
     assert 0 == bus.listener_count
 
 
 async def test_without_since_there_is_no_history() -> None:
     clock = FakeClock()
-    bus = filled(clock)
+    bus = bus_with_history(clock)
 
     query = EventQuery(until_ns=clock.now_ns(), filters={})
 
-    assert [] == await everything(EventStream(bus, clock, query))
+    assert [] == await read_actions(EventStream(bus, clock, query))
 
 
-async def test_news_follow_history_without_gap_or_repetition() -> None:
+async def test_live_events_follow_history_without_gap_or_repetition() -> None:
     clock = FakeClock()
     first_ns = clock.now_ns()
-    bus = filled(clock)
+    bus = bus_with_history(clock)
     chunks = EventStream(bus, clock, EventQuery(since_ns=first_ns, filters={}))
 
     history = lines(await anext(chunks))
     bus.publish("container", "destroy", "a", {})
-    news = lines(await anext(chunks))
+    live = lines(await anext(chunks))
 
-    assert ["create", "start", "die"] == [each["Action"] for each in history]
-    assert ["destroy"] == [each["Action"] for each in news]
+    assert ["create", "start", "die"] == [message["Action"] for message in history]
+    assert ["destroy"] == [message["Action"] for message in live]
 
 
 async def test_stream_ends_at_until() -> None:
@@ -75,10 +75,10 @@ async def test_stream_ends_at_until() -> None:
     query = EventQuery(until_ns=clock.now_ns() + 20_000_000, filters={})
 
     async with asyncio.timeout(5):
-        assert [] == await everything(EventStream(bus, clock, query))
+        assert [] == await read_actions(EventStream(bus, clock, query))
 
 
-async def test_client_that_leaves_takes_its_listener_along() -> None:
+async def test_client_disconnect_unsubscribes() -> None:
     clock = FakeClock()
     bus = EventBus(clock)
     chunks = EventStream(bus, clock, EventQuery(filters={}))
@@ -92,15 +92,15 @@ async def test_client_that_leaves_takes_its_listener_along() -> None:
     assert 0 == bus.listener_count
 
 
-async def test_stream_listens_before_it_is_read() -> None:
-    """A client acts as soon as it sees the answer's head: that must not be missed."""
+async def test_stream_subscribes_before_the_first_read() -> None:
+    """A client acts as soon as it sees the response headers, and must see the resulting events."""
     clock = FakeClock()
     bus = EventBus(clock)
     chunks = EventStream(bus, clock, EventQuery(filters={}))
 
     bus.publish("container", "start", "a", {})
 
-    assert ["start"] == [each["Action"] for each in lines(await anext(chunks))]
+    assert ["start"] == [message["Action"] for message in lines(await anext(chunks))]
 
 
 def test_since_after_until_is_refused() -> None:
@@ -128,7 +128,7 @@ async def test_old_versions_see_status_id_and_from(legacy: bool) -> None:
     assert "status" not in volume
 
 
-async def test_dropped_listener_ends_its_stream() -> None:
+async def test_dropped_subscriber_ends_its_stream() -> None:
     clock = FakeClock()
     bus = EventBus(clock, backlog=2)
     chunks = EventStream(bus, clock, EventQuery(filters={}))
@@ -137,8 +137,8 @@ async def test_dropped_listener_ends_its_stream() -> None:
     for turn in range(4):
         bus.publish("container", f"act{turn}", "a", {})
 
-    told = [each["Action"] for each in lines(await first)]
+    received = [message["Action"] for message in lines(await first)]
 
-    assert ["act0", "act1"] == told
+    assert ["act0", "act1"] == received
     with pytest.raises(StopAsyncIteration):
         await anext(chunks)

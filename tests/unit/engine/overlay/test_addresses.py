@@ -62,7 +62,7 @@ async def test_address_stays_granted_until_the_sandbox_is_registered(cluster: Cl
 
 async def test_failed_start_releases_the_address(cluster: Cluster) -> None:
     """Otherwise it would stay taken until another container leaves the network."""
-    cluster.daemon.machine.failing = {"netns.take"}
+    cluster.daemon.machine.failing = {"netns.acquire"}
 
     with pytest.raises(Internal):
         await open_sandbox(cluster.daemon.env.networks, request("shop_net"))
@@ -84,7 +84,7 @@ async def test_lost_attach_response_releases_the_address(cluster: Cluster) -> No
 async def test_failed_connect_releases_the_address(cluster: Cluster) -> None:
     env = cluster.daemon.env.networks
     await open_sandbox(env, request("bridge"))
-    cluster.daemon.machine.failing = {"link.take"}
+    cluster.daemon.machine.failing = {"link.acquire"}
 
     with pytest.raises(Internal):
         await connect(env, "box", "shop_net", EndpointSettings())

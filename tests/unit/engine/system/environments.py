@@ -1,4 +1,4 @@
-"""Environments of the system verbs, on fakes."""
+"""An environment of fakes for system operations."""
 
 from __future__ import annotations
 

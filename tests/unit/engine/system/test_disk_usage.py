@@ -41,7 +41,7 @@ def environment() -> SystemEnv:
 
 
 async def test_totals_by_kind() -> None:
-    found = msgspec.to_builtins(await disk_usage(environment(), [], NOW))
+    response = msgspec.to_builtins(await disk_usage(environment(), [], NOW))
 
     assert {
         "ActiveCount": 1,
@@ -49,29 +49,29 @@ async def test_totals_by_kind() -> None:
         "Reclaimable": 30,
         "TotalSize": 130,
         "Items": msgspec.to_builtins(VOLUMES),
-    } == found["VolumeUsage"]
-    assert 0 == found["BuildCacheUsage"]["TotalSize"]
+    } == response["VolumeUsage"]
+    assert 0 == response["BuildCacheUsage"]["TotalSize"]
 
 
-async def test_items_come_when_asked_for() -> None:
-    found = await disk_usage(environment(), ["volume"], NOW, is_verbose=True)
+async def test_verbose_includes_items() -> None:
+    response = await disk_usage(environment(), ["volume"], NOW, is_verbose=True)
 
-    assert found.VolumeUsage
-    assert VOLUMES == found.VolumeUsage.Items
+    assert response.VolumeUsage
+    assert VOLUMES == response.VolumeUsage.Items
 
 
-async def test_only_kinds_asked_for_are_counted() -> None:
-    found = msgspec.to_builtins(await disk_usage(environment(), ["volume"], NOW))
+async def test_only_requested_kinds_are_counted() -> None:
+    response = msgspec.to_builtins(await disk_usage(environment(), ["volume"], NOW))
 
-    assert {"Volumes", "VolumeUsage"} == set(found)
+    assert {"Volumes", "VolumeUsage"} == set(response)
 
 
 async def test_old_versions_get_the_objects() -> None:
-    found = await legacy_disk_usage(environment(), [], (1, 43))
+    response = await legacy_disk_usage(environment(), [], (1, 43))
 
-    assert VOLUMES == found.Volumes
-    assert [] == found.Containers
-    assert 0 == found.LayersSize
+    assert VOLUMES == response.Volumes
+    assert [] == response.Containers
+    assert 0 == response.LayersSize
 
 
 async def test_unknown_kind_is_refused() -> None:

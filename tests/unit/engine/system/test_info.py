@@ -1,4 +1,4 @@
-"""What `docker info` prints must be true."""
+"""GET /info."""
 
 from __future__ import annotations
 
@@ -9,32 +9,32 @@ import pytest
 
 from engine.settings import AddressPool, Settings
 from engine.system.info import info
-from tests.fakes.host import FakeHost, machine_without
+from tests.fakes.host import FakeHost, host_info_without
 from tests.unit.engine.system.environments import environment
 
 
-async def test_counts_are_of_this_moment() -> None:
+async def test_counts_are_current() -> None:
     env = environment()
     listener = env.events.subscribe()
 
-    found = await info(env)
+    response = await info(env)
 
     assert (3, 1, 0, 2) == (
-        found.Containers,
-        found.ContainersRunning,
-        found.ContainersPaused,
-        found.ContainersStopped,
+        response.Containers,
+        response.ContainersRunning,
+        response.ContainersPaused,
+        response.ContainersStopped,
     )
-    assert (2, 1) == (found.Images, found.NEventsListener)
+    assert (2, 1) == (response.Images, response.NEventsListener)
     listener.close()
 
 
-async def test_only_runtimes_that_are_installed_are_shown() -> None:
-    """The default one in any case: what it lacks is told where it is used."""
-    found = await info(environment())
+async def test_only_installed_runtimes_are_listed() -> None:
+    """The default runtime is always listed; a missing binary is reported when it is used."""
+    response = await info(environment())
     chosen = await info(environment(Settings(default_runtime="crun")))
 
-    assert ({"runc"}, {"runc", "crun"}) == (set(found.Runtimes), set(chosen.Runtimes))
+    assert ({"runc"}, {"runc", "crun"}) == (set(response.Runtimes), set(chosen.Runtimes))
 
 
 async def test_settings_are_shown() -> None:
@@ -45,63 +45,63 @@ async def test_settings_are_shown() -> None:
         address_pools=(AddressPool("10.1.0.0/16", 24),),
     )
 
-    found = await info(environment(settings))
+    response = await info(environment(settings))
 
     assert ("/srv/skep", ["rack=7"], False) == (
-        found.DockerRootDir,
-        found.Labels,
-        found.LiveRestoreEnabled,
+        response.DockerRootDir,
+        response.Labels,
+        response.LiveRestoreEnabled,
     )
-    assert found.DefaultAddressPools
+    assert response.DefaultAddressPools
     assert ("10.1.0.0/16", 24) == (
-        found.DefaultAddressPools[0].Base,
-        found.DefaultAddressPools[0].Size,
+        response.DefaultAddressPools[0].Base,
+        response.DefaultAddressPools[0].Size,
     )
-    assert "runc" == found.DefaultRuntime
-    assert "2023-11-14T22:13:20Z" == found.SystemTime
+    assert "runc" == response.DefaultRuntime
+    assert "2023-11-14T22:13:20Z" == response.SystemTime
 
 
-async def test_registries_are_parted_into_networks_and_names() -> None:
+async def test_insecure_registries_are_split_into_cidrs_and_names() -> None:
     settings = Settings(
         insecure_registries=("10.0.0.0/8", "registry.lan:5000"),
         registry_mirrors=("https://mirror.lan",),
     )
 
-    found = (await info(environment(settings))).RegistryConfig
+    response = (await info(environment(settings))).RegistryConfig
 
-    assert ["::1/128", "127.0.0.0/8", "10.0.0.0/8"] == found.InsecureRegistryCIDRs
-    assert not found.IndexConfigs["registry.lan:5000"].Secure
-    assert ["https://mirror.lan"] == found.IndexConfigs["docker.io"].Mirrors
+    assert ["::1/128", "127.0.0.0/8", "10.0.0.0/8"] == response.InsecureRegistryCIDRs
+    assert not response.IndexConfigs["registry.lan:5000"].Secure
+    assert ["https://mirror.lan"] == response.IndexConfigs["docker.io"].Mirrors
 
 
-async def test_lacking_limits_are_warned_of() -> None:
-    host = FakeHost(machine_without("swap", "pids"), is_forwarding=False)
+async def test_unsupported_limits_cause_warnings() -> None:
+    host = FakeHost(host_info_without("swap", "pids"), is_forwarding=False)
 
-    found = await info(environment(host=host))
+    response = await info(environment(host=host))
 
     assert [
         "WARNING: No swap limit support",
         "WARNING: No pids limit support",
         "WARNING: IPv4 forwarding is disabled",
-    ] == found.Warnings
-    assert not found.SwapLimit
-    assert not found.IPv4Forwarding
+    ] == response.Warnings
+    assert not response.SwapLimit
+    assert not response.IPv4Forwarding
 
 
-async def test_machine_with_everything_has_no_warnings() -> None:
+async def test_fully_supported_host_has_no_warnings() -> None:
     assert [] == (await info(environment())).Warnings
 
 
 async def test_security_options_follow_the_settings() -> None:
     settings = Settings(no_new_privileges=True, seccomp_profile="/etc/skep/seccomp.json")
 
-    found = await info(environment(settings))
+    response = await info(environment(settings))
 
     assert [
         "name=seccomp,profile=/etc/skep/seccomp.json",
         "name=cgroupns",
         "name=no-new-privileges",
-    ] == found.SecurityOptions
+    ] == response.SecurityOptions
 
 
 @pytest.mark.parametrize(
@@ -129,9 +129,9 @@ async def test_info_is_encoded_with_the_names_of_the_api() -> None:
     assert {"NCPU", "MemTotal", "CPUShares", "CpuCfsQuota", "IPv4Forwarding"} <= set(encoded)
 
 
-async def test_drivers_that_there_are_are_named() -> None:
-    """A swarm gives a task that wants one of them only to nodes that name it."""
-    found = (await info(environment())).Plugins
+async def test_built_in_drivers_are_listed() -> None:
+    """The scheduler places a task that needs a driver only on nodes that list it."""
+    response = (await info(environment())).Plugins
 
-    assert ["fluentd", "gelf", "journald", "json-file", "local", "syslog"] == found.Log
-    assert ["bridge", "host", "ipvlan", "macvlan", "null", "overlay"] == found.Network
+    assert ["fluentd", "gelf", "journald", "json-file", "local", "syslog"] == response.Log
+    assert ["bridge", "host", "ipvlan", "macvlan", "null", "overlay"] == response.Network

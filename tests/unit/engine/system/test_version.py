@@ -1,4 +1,4 @@
-"""Versions of the engine and of its programs."""
+"""GET /version."""
 
 from __future__ import annotations
 
@@ -6,18 +6,18 @@ from engine.system.version import version
 from tests.unit.engine.system.environments import environment
 
 
-async def test_version_tells_what_it_stands_on() -> None:
-    found = await version(environment())
+async def test_version_lists_the_engine_and_its_components() -> None:
+    response = await version(environment())
 
     assert ("29.8.0", "1.56", "1.24", "linux", "amd64", "6.1.0-test", "1234567") == (
-        found.Version,
-        found.ApiVersion,
-        found.MinAPIVersion,
-        found.Os,
-        found.Arch,
-        found.KernelVersion,
-        found.GitCommit,
+        response.Version,
+        response.ApiVersion,
+        response.MinAPIVersion,
+        response.Os,
+        response.Arch,
+        response.KernelVersion,
+        response.GitCommit,
     )
     assert [("Engine", "29.8.0"), ("Skep", "0.1.0"), ("runc", "1.1.5"), ("conmon", "2.1.6")] == [
-        (each.Name, each.Version) for each in found.Components
+        (component.Name, component.Version) for component in response.Components
     ]

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.unit.engine.volumes.harness import Bench
+from tests.unit.engine.volumes.harness import VolumesHarness
 
 
 @pytest.fixture
-def bench() -> Bench:
+def harness() -> VolumesHarness:
     """Return an engine without volumes."""
-    return Bench()
+    return VolumesHarness()

@@ -1,4 +1,4 @@
-"""The environment of fakes that volumes are tested on."""
+"""An environment of fakes for volume tests."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from tests.fakes.volume_disk import FakeVolumeDisk
 TMPFS = {"type": "tmpfs", "device": "tmpfs"}
 
 
-class Bench:
-    """An environment of fakes, its parts at hand."""
+class VolumesHarness:
+    """A `VolumesEnv` of fakes, with access to its parts."""
 
     def __init__(self) -> None:
         self.records = FakeRecords()
@@ -25,13 +25,13 @@ class Bench:
             VolumeStore(self.records), self.disk, self.events, self.clock, FakePinnedPaths()
         )
 
-    def told(self) -> list[tuple[str, str]]:
+    def published(self) -> list[tuple[str, str]]:
         """Return the events so far as (action, actor)."""
-        return [(each.Action, each.Actor.ID) for each in self.events.history(None, None)]
+        return [(event.Action, event.Actor.ID) for event in self.events.history(None, None)]
 
-    def restarted(self) -> Bench:
-        """Return a bench on the same records and disk, as after a kill of the daemon."""
-        fresh = Bench()
+    def restarted(self) -> VolumesHarness:
+        """Return a harness on the same records and disk, as after a daemon crash."""
+        fresh = VolumesHarness()
         fresh.records, fresh.disk = self.records, self.disk
         fresh.env = VolumesEnv(
             VolumeStore(self.records), self.disk, fresh.events, fresh.clock, FakePinnedPaths()

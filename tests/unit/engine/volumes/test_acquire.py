@@ -1,4 +1,4 @@
-"""Hold volumes for containers."""
+"""Acquire volumes for containers."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from api.errors import NoSuchVolume
 from engine.volumes.acquire import acquire
 from engine.volumes.create import create
 from engine.volumes.remove import remove
-from tests.unit.engine.volumes.harness import Bench
+from tests.unit.engine.volumes.harness import VolumesHarness
 
 
-async def test_volume_cannot_be_acquired_while_it_leaves(bench: Bench) -> None:
-    await create(bench.env, "data")
-    removal = asyncio.create_task(remove(bench.env, "data"))
+async def test_volume_cannot_be_acquired_during_its_removal(harness: VolumesHarness) -> None:
+    await create(harness.env, "data")
+    removal = asyncio.create_task(remove(harness.env, "data"))
     await asyncio.sleep(0)
-    assert bench.env.store.find("data") is None
+    assert harness.env.store.find("data") is None
 
     with pytest.raises(NoSuchVolume):
-        acquire(bench.env, "data", "c1")
+        acquire(harness.env, "data", "c1")
     await removal

@@ -7,17 +7,17 @@ from pathlib import Path
 from engine.volumes.copy_up import copy_up
 from engine.volumes.create import create
 from engine.volumes.mount import mount
-from tests.unit.engine.volumes.harness import Bench
+from tests.unit.engine.volumes.harness import VolumesHarness
 
 
-async def test_copy_is_staged_only_while_no_other_container_runs(bench: Bench) -> None:
-    await create(bench.env, "data")
-    await mount(bench.env, "data", "c1")
-    await copy_up(bench.env, Path("/root1"), "/var/www", "data")
-    await mount(bench.env, "data", "c2")
-    await copy_up(bench.env, Path("/root2"), "/var/www", "data", "sub")
+async def test_copy_is_staged_only_while_no_other_container_runs(harness: VolumesHarness) -> None:
+    await create(harness.env, "data")
+    await mount(harness.env, "data", "c1")
+    await copy_up(harness.env, Path("/root1"), "/var/www", "data")
+    await mount(harness.env, "data", "c2")
+    await copy_up(harness.env, Path("/root2"), "/var/www", "data", "sub")
 
     assert [
         ("data", "", "/root1/var/www", True),
         ("data", "sub", "/root2/var/www", False),
-    ] == bench.disk.copies
+    ] == harness.disk.copies

@@ -9,11 +9,11 @@ from api.filters import Filters
 from engine.volumes.acquire import acquire
 from engine.volumes.create import create
 from engine.volumes.list import list_volumes
-from tests.unit.engine.volumes.harness import Bench
+from tests.unit.engine.volumes.harness import VolumesHarness
 
 
 @pytest.mark.parametrize(
-    ("wanted", "found"),
+    ("filters", "expected"),
     [
         ({}, ["cache", "data", "data2"]),
         ({"name": ["data"]}, ["data", "data2"]),
@@ -27,23 +27,29 @@ from tests.unit.engine.volumes.harness import Bench
         ({"dangling": ["0"]}, ["data"]),
     ],
 )
-async def test_list_filters(bench: Bench, wanted: dict[str, list[str]], found: list[str]) -> None:
-    await create(bench.env, "data", labels={"tier": "db"})
-    await create(bench.env, "data2")
-    await create(bench.env, "cache")
-    acquire(bench.env, "data", "c1")
+async def test_list_filters(
+    harness: VolumesHarness, filters: dict[str, list[str]], expected: list[str]
+) -> None:
+    await create(harness.env, "data", labels={"tier": "db"})
+    await create(harness.env, "data2")
+    await create(harness.env, "cache")
+    acquire(harness.env, "data", "c1")
 
-    assert found == [each.Name for each in list_volumes(bench.env, Filters(wanted)).Volumes]
+    assert expected == [
+        volume.Name for volume in list_volumes(harness.env, Filters(filters)).Volumes
+    ]
 
 
 @pytest.mark.parametrize(
-    ("wanted", "words"),
+    ("filters", "message"),
     [
         ({"colour": ["red"]}, "invalid filter 'colour'"),
         ({"dangling": ["maybe"]}, r"invalid filter 'dangling=\[maybe\]'"),
         ({"dangling": ["true", "false"]}, "invalid filter 'dangling="),
     ],
 )
-def test_wrong_filter_is_refused(bench: Bench, wanted: dict[str, list[str]], words: str) -> None:
-    with pytest.raises(InvalidArgument, match=words):
-        list_volumes(bench.env, Filters(wanted))
+def test_wrong_filter_is_refused(
+    harness: VolumesHarness, filters: dict[str, list[str]], message: str
+) -> None:
+    with pytest.raises(InvalidArgument, match=message):
+        list_volumes(harness.env, Filters(filters))

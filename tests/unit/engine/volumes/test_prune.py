@@ -8,11 +8,11 @@ from api.filters import Filters
 from engine.volumes.acquire import acquire
 from engine.volumes.create import create
 from engine.volumes.prune import prune
-from tests.unit.engine.volumes.harness import Bench
+from tests.unit.engine.volumes.harness import VolumesHarness
 
 
 @pytest.mark.parametrize(
-    ("wanted", "is_all", "kept"),
+    ("filters", "is_all", "kept"),
     [
         ({}, False, ["kept", "named", "old"]),
         ({}, True, ["kept"]),
@@ -22,18 +22,18 @@ from tests.unit.engine.volumes.harness import Bench
         ({"all": ["1"], "label!": ["age"]}, False, ["kept", "old"]),
     ],
 )
-async def test_prune_takes_anonymous_unused_ones_unless_told(
-    bench: Bench, wanted: dict[str, list[str]], is_all: bool, kept: list[str]
+async def test_prune_removes_only_anonymous_volumes_unless_all_is_set(
+    harness: VolumesHarness, filters: dict[str, list[str]], is_all: bool, kept: list[str]
 ) -> None:
-    await create(bench.env, "named")
-    await create(bench.env, "old", labels={"age": "old"})
-    await create(bench.env, "kept")
-    acquire(bench.env, "kept", "c1")
-    anonymous = (await create(bench.env)).name
+    await create(harness.env, "named")
+    await create(harness.env, "old", labels={"age": "old"})
+    await create(harness.env, "kept")
+    acquire(harness.env, "kept", "c1")
+    anonymous = (await create(harness.env)).name
 
-    answer = await prune(bench.env, Filters(wanted), is_all=is_all)
+    response = await prune(harness.env, Filters(filters), is_all=is_all)
 
-    left = [each.name for each in bench.env.store.all() if each.name != anonymous]
+    left = [volume.name for volume in harness.env.store.all() if volume.name != anonymous]
     assert kept == left
-    assert 4096 * len(answer.VolumesDeleted) == answer.SpaceReclaimed
-    assert "prune" == bench.told()[-1][0]
+    assert 4096 * len(response.VolumesDeleted) == response.SpaceReclaimed
+    assert "prune" == harness.published()[-1][0]

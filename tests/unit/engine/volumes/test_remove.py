@@ -1,4 +1,4 @@
-"""Remove volumes that no container holds."""
+"""Remove volumes that no container uses."""
 
 from __future__ import annotations
 
@@ -10,37 +10,37 @@ from engine.volumes.create import create
 from engine.volumes.inspect import inspect
 from engine.volumes.release import release
 from engine.volumes.remove import remove
-from tests.unit.engine.volumes.harness import Bench
+from tests.unit.engine.volumes.harness import VolumesHarness
 
 
-async def test_volume_in_use_is_not_removed_even_by_force(bench: Bench) -> None:
-    await create(bench.env, "data")
-    acquire(bench.env, "data", "c1")
-    acquire(bench.env, "data", "c2")
+async def test_volume_in_use_is_not_removed_even_by_force(harness: VolumesHarness) -> None:
+    await create(harness.env, "data")
+    acquire(harness.env, "data", "c1")
+    acquire(harness.env, "data", "c2")
 
     with pytest.raises(Conflict) as refusal:
-        await remove(bench.env, "data", force=True)
+        await remove(harness.env, "data", force=True)
 
     assert "remove data: volume is in use - [c1, c2]" == refusal.value.message
 
 
-async def test_released_volume_is_removed(bench: Bench) -> None:
-    await create(bench.env, "data")
-    acquire(bench.env, "data", "c1")
-    release(bench.env, "data", "c1")
-    release(bench.env, "data", "c1")
+async def test_released_volume_is_removed(harness: VolumesHarness) -> None:
+    await create(harness.env, "data")
+    acquire(harness.env, "data", "c1")
+    release(harness.env, "data", "c1")
+    release(harness.env, "data", "c1")
 
-    await remove(bench.env, "data")
+    await remove(harness.env, "data")
 
-    assert not bench.disk.present
-    assert not bench.records.documents
-    assert ("destroy", "data") == bench.told()[-1]
+    assert not harness.disk.present
+    assert not harness.records.documents
+    assert ("destroy", "data") == harness.published()[-1]
     with pytest.raises(NoSuchVolume, match="get data: no such volume"):
-        inspect(bench.env, "data")
+        inspect(harness.env, "data")
 
 
-async def test_removal_of_nothing_is_forgiven_by_force_alone(bench: Bench) -> None:
-    await remove(bench.env, "none", force=True)
+async def test_removing_a_missing_volume_needs_force(harness: VolumesHarness) -> None:
+    await remove(harness.env, "none", force=True)
 
     with pytest.raises(NoSuchVolume):
-        await remove(bench.env, "none")
+        await remove(harness.env, "none")

@@ -7,27 +7,27 @@ import msgspec
 from engine.volumes.create import create
 from engine.volumes.inspect import inspect
 from engine.volumes.restore import restore
-from tests.unit.engine.volumes.harness import TMPFS, Bench
+from tests.unit.engine.volumes.harness import TMPFS, VolumesHarness
 
 
-async def test_removal_cut_short_is_finished_at_start(bench: Bench) -> None:
-    await create(bench.env, "data")
-    await create(bench.env, "other")
-    record = bench.env.store.get("data")
-    await bench.env.store.put(msgspec.structs.replace(record, removing=True))
+async def test_interrupted_removal_is_finished_at_start(harness: VolumesHarness) -> None:
+    await create(harness.env, "data")
+    await create(harness.env, "other")
+    record = harness.env.store.get("data")
+    await harness.env.store.put(msgspec.structs.replace(record, removing=True))
 
-    after = bench.restarted()
+    after = harness.restarted()
     await restore(after.env)
 
     assert {"other"} == after.disk.present
-    assert ["other"] == [each.name for each in after.env.store.all()]
+    assert ["other"] == [volume.name for volume in after.env.store.all()]
     assert after.disk.was_swept
 
 
-async def test_volumes_survive_a_restart(bench: Bench) -> None:
-    await create(bench.env, "data", labels={"tier": "db"}, options=TMPFS)
+async def test_volumes_survive_a_restart(harness: VolumesHarness) -> None:
+    await create(harness.env, "data", labels={"tier": "db"}, options=TMPFS)
 
-    after = bench.restarted()
+    after = harness.restarted()
     await restore(after.env)
 
-    assert inspect(bench.env, "data") == inspect(after.env, "data")
+    assert inspect(harness.env, "data") == inspect(after.env, "data")

@@ -5,14 +5,14 @@ from __future__ import annotations
 from engine.volumes.acquire import acquire
 from engine.volumes.create import create
 from engine.volumes.usage import usage
-from tests.unit.engine.volumes.harness import Bench
+from tests.unit.engine.volumes.harness import VolumesHarness
 
 
-async def test_usage_counts_bytes_and_users(bench: Bench) -> None:
-    await create(bench.env, "data")
-    acquire(bench.env, "data", "c1")
+async def test_usage_counts_bytes_and_users(harness: VolumesHarness) -> None:
+    await create(harness.env, "data")
+    acquire(harness.env, "data", "c1")
 
-    (volume,) = await usage(bench.env)
+    (volume,) = await usage(harness.env)
 
     assert volume.UsageData
     assert (1, 4096) == (volume.UsageData.RefCount, volume.UsageData.Size)

@@ -1,4 +1,4 @@
-"""Freezing by the files of the control groups: what is written, and what counts as done."""
+"""Freeze and thaw containers through cgroup files."""
 
 from __future__ import annotations
 
@@ -7,8 +7,7 @@ from pathlib import Path
 from engine.adapters.runtime.freezer import set_frozen
 
 
-def test_version_1_has_a_word_for_each(tmp_path: Path) -> None:
-    """The kernel answers with the word that is in force."""
+def test_cgroup_v1_writes_frozen_and_thawed(tmp_path: Path) -> None:
     state = tmp_path / "freezer.state"
     state.write_text("THAWED")
 
@@ -18,23 +17,23 @@ def test_version_1_has_a_word_for_each(tmp_path: Path) -> None:
     assert state.read_text() == "THAWED"
 
 
-def test_version_2_says_in_its_events_when_it_is_done(tmp_path: Path) -> None:
-    """`cgroup.freeze` is the order, `cgroup.events` the answer."""
+def test_cgroup_v2_waits_for_the_frozen_event(tmp_path: Path) -> None:
+    """`cgroup.freeze` takes the request, and `cgroup.events` confirms it."""
     (tmp_path / "cgroup.events").write_text("populated 1\nfrozen 1\n")
 
     assert set_frozen({"": str(tmp_path)}, frozen=True)
     assert (tmp_path / "cgroup.freeze").read_text() == "1"
 
 
-def test_what_does_not_freeze_in_time_is_let_go(tmp_path: Path) -> None:
-    """The caller asks the runtime then."""
+def test_freeze_timeout_thaws_the_cgroup(tmp_path: Path) -> None:
+    """The caller then falls back to the runtime."""
     (tmp_path / "cgroup.events").write_text("populated 1\nfrozen 0\n")
 
     assert not set_frozen({"": str(tmp_path)}, frozen=True)
     assert (tmp_path / "cgroup.freeze").read_text() == "0"
 
 
-def test_no_group_is_no_success() -> None:
-    """A kernel without a freezer, or a group that is gone."""
+def test_missing_cgroup_is_a_failure() -> None:
+    """The kernel may lack a freezer, or the cgroup may be gone."""
     assert not set_frozen({}, frozen=True)
     assert not set_frozen({"freezer": "/nosuch"}, frozen=True)

@@ -1,4 +1,4 @@
-"""Where the counters of a container are, by what the kernel says of its process."""
+"""Find a container's counter files from /proc/PID/cgroup."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ ID = "c" * 64
 GROUPS = Path("/sys/fs/cgroup")
 
 
-def test_each_hierarchy_of_version_1() -> None:
+def test_cgroup_v1_files_are_found_in_each_hierarchy() -> None:
     """Controllers that share a hierarchy are found by either name."""
     text = f"5:cpu,cpuacct:/skep/{ID}\n4:memory:/skep/{ID}\n0::/other\n"
 
@@ -21,8 +21,8 @@ def test_each_hierarchy_of_version_1() -> None:
     assert files["memory.stat"] == GROUPS / "memory/skep" / ID / "memory.stat"
 
 
-def test_the_one_group_of_version_2_also_of_a_process_that_moved_below_it() -> None:
-    """A systemd in a container goes to init.scope."""
+def test_cgroup_v2_uses_the_container_cgroup_of_a_nested_process() -> None:
+    """In a container, systemd moves itself to init.scope."""
     files = cgroup_files(f"0::/system.slice/skep-{ID}.scope/init.scope\n", ID)
 
     group = GROUPS / f"system.slice/skep-{ID}.scope"

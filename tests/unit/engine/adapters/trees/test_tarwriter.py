@@ -1,4 +1,4 @@
-"""What is written as a tar is read the same by two readers."""
+"""The tar writer's output can be read by Skep's reader and by `tarfile`."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ names = st.binary(min_size=1, max_size=300).filter(
 
 
 def member(name: bytes, kind: bytes = tarwriter.REGULAR, **fields: object) -> TarMember:
-    """Return a member of a file of nobody's."""
+    """Return a tar member owned by root, with these fields overridden."""
     stats = os.stat_result((0o640, 0, 0, 1, 0, 0, 0, 0, 0, 0), {"st_mtime_ns": 0})
-    found = TarMember(name, kind, stats)
+    result = TarMember(name, kind, stats)
     for key, value in fields.items():
-        setattr(found, key, value)
-    return found
+        setattr(result, key, value)
+    return result
 
 
 @given(
@@ -42,10 +42,10 @@ def member(name: bytes, kind: bytes = tarwriter.REGULAR, **fields: object) -> Ta
     mtime_s=st.integers(-(1 << 33), 1 << 36),
     value=st.binary(max_size=2000),
 )
-def test_our_reader_reads_what_was_written(
+def test_headers_round_trip_through_our_reader(
     name: bytes, link: bytes, uid: int, gid: int, mtime_s: int, value: bytes
 ) -> None:
-    """Whatever does not fit a header goes into records."""
+    """Values that do not fit a ustar header go into PAX records."""
     written = member(
         name, tarwriter.SYMLINK, link=link, uid=uid, gid=gid, mtime_s=mtime_s,
         xattrs={"user.x": value},
@@ -58,8 +58,8 @@ def test_our_reader_reads_what_was_written(
     assert read.xattrs == {b"user.x": value}
 
 
-def test_python_s_reader_reads_large_numbers() -> None:
-    """A file of more than 8 GiB, an owner beyond seven octal digits."""
+def test_tarfile_reads_large_size_and_uid() -> None:
+    """The size exceeds 8 GiB, and the uid exceeds seven octal digits."""
     written = member(b"big", size=9 << 30, uid=3_000_000)
 
     with tarfile.open(fileobj=io.BytesIO(encode_header(written) + bytes(512)), mode="r|") as read:
@@ -69,8 +69,7 @@ def test_python_s_reader_reads_large_numbers() -> None:
     assert (first.size, first.uid, first.mode) == (9 << 30, 3_000_000, 0o640)
 
 
-def test_a_device_keeps_its_number() -> None:
-    """Major and minor."""
+def test_device_keeps_major_and_minor() -> None:
     (read,) = tar.entries(
         StreamSource(
             iter((encode_header(member(b"d", tarwriter.CHAR, device=(1, 3))) + bytes(1024),))
@@ -80,8 +79,8 @@ def test_a_device_keeps_its_number() -> None:
     assert read.device == (1, 3)
 
 
-def test_a_small_output_gives_up_when_it_grows() -> None:
-    """So that a large tree is left to a process of its own."""
+def test_memory_output_raises_beyond_its_limit() -> None:
+    """The caller then hands the job to a worker process."""
     output = MemoryOutput(10_000)
     for _ in range(20):
         output.add(member(b"x"))

@@ -45,31 +45,30 @@ WEB = FilterAttributes(
         ("isolation", ["default"], True),
     ],
 )  # fmt: skip
-def test_filters_look_at_what_they_name(key: str, values: list[str], fits: bool) -> None:
-    """Any value of a key is enough; of labels all are needed."""
+def test_each_filter_matches_its_attribute(key: str, values: list[str], fits: bool) -> None:
+    """Any value of a key may match, but all labels must."""
     assert fits == matches(WEB, {key: values}, ResolvedFilters())
 
 
 @pytest.mark.parametrize(("images", "fits"), [({"sha256:2"}, True), (set(), False)])
 def test_ancestor_compares_resolved_images(images: set[str], fits: bool) -> None:
-    """A reference that names no image fits nothing."""
+    """A reference to an unknown image matches nothing."""
     assert fits == matches(WEB, {"ancestor": ["x"]}, ResolvedFilters(images))
 
 
 @pytest.mark.parametrize(
-    "wanted",
+    "filters",
     [{"nosuch": ["1"]}, {"status": ["odd"]}, {"exited": ["x"]}, {"exited": ["9" * 99]},
      {"health": ["odd"]}, {"publish": ["x"]}, {"expose": ["90-80"]}, {"expose": ["70000"]},
      {"is-task": ["maybe"]}],
 )  # fmt: skip
-def test_senseless_filters_are_refused(wanted: dict[str, list[str]]) -> None:
-    """400 instead of an answer that looks right."""
+def test_invalid_filters_are_refused(filters: dict[str, list[str]]) -> None:
+    """An error is better than a plausible but wrong list."""
     with pytest.raises(InvalidArgument):
-        check_list(wanted)
+        check_list(filters)
 
 
-def test_prune_knows_fewer_filters() -> None:
-    """Only label, label! and until."""
+def test_prune_accepts_only_label_and_until_filters() -> None:
     check_prune({"until": ["1h"], "label": ["a"], "label!": ["b"]})
 
     with pytest.raises(InvalidArgument):

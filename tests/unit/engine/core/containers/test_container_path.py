@@ -27,16 +27,17 @@ from engine.core.containers.container_path import absolute_path, base_name, go_m
         ("/a//b", "/a/b", "b"),
     ],
 )
-def test_paths_are_cleaned_but_for_their_end(path: str, cleaned: str, name: str) -> None:
-    """`dir/` and `dir/.` mean something else than `dir`."""
-    found = absolute_path(path)
+def test_paths_are_cleaned_but_keep_a_trailing_slash_or_dot(
+    path: str, cleaned: str, name: str
+) -> None:
+    """`dir/` and `dir/.` differ in meaning from `dir`."""
+    absolute = absolute_path(path)
 
-    assert (found, base_name(found)) == (cleaned, name)
+    assert (absolute, base_name(absolute)) == (cleaned, name)
 
 
 @pytest.mark.parametrize("path", ["", "/a\0b"])
-def test_paths_that_no_kernel_takes_are_refused(path: str) -> None:
-    """400, before anything is mounted."""
+def test_empty_path_and_nul_are_refused(path: str) -> None:
     with pytest.raises(InvalidArgument):
         absolute_path(path)
 
@@ -56,13 +57,12 @@ def test_paths_that_no_kernel_takes_are_refused(path: str) -> None:
         (stat.S_IFSOCK | 0o600, 1 << 24 | 0o600),
     ],
 )
-def test_modes_are_go_s(mode: int, bits: int) -> None:
+def test_mode_is_converted_to_go_file_mode(mode: int, bits: int) -> None:
     """Source: Go, package io/fs, FileMode."""
     assert go_mode(mode) == bits
 
 
-def test_the_header_is_base64_of_json() -> None:
-    """As the docker command decodes it."""
+def test_stat_header_is_base64_json() -> None:
     text = stat_header("sh", 7, stat.S_IFLNK | 0o777, 1_600_000_000_000_000_000, "/bin/busybox")
 
     assert json.loads(base64.b64decode(text)) == {

@@ -1,4 +1,4 @@
-"""What requests of older API versions mean."""
+"""Create requests from older API versions."""
 
 from __future__ import annotations
 
@@ -74,18 +74,18 @@ def test_newer_feature_is_refused(body: object, minor: int, message: str) -> Non
 
 
 @pytest.mark.parametrize(
-    ("version", "asked", "mode"),
+    ("version", "requested", "mode"),
     [((1, 39), "", "shareable"), ((1, 39), "private", "private"), ((1, 40), "", "")],
 )
-def test_ipc_was_shareable_before_1_40(version: Version, asked: str, mode: str) -> None:
-    """Clients of that time join such a container with `--ipc container:`."""
-    host, _ = _translate_host(HostConfig(IpcMode=asked), version)
+def test_ipc_was_shareable_before_1_40(version: Version, requested: str, mode: str) -> None:
+    """Clients of those versions join such a container with `--ipc container:`."""
+    host, _ = _translate_host(HostConfig(IpcMode=requested), version)
 
     assert mode == host.IpcMode
 
 
 def test_options_of_another_type_of_mount_were_ignored_before_1_42() -> None:
-    """docker-compose 1 sends empty ones with every mount."""
+    """docker-compose 1 sends empty options of every type with each mount."""
     mount = Mount(
         Type="volume",
         Target="/x",
@@ -104,7 +104,7 @@ def test_options_of_another_type_of_mount_were_ignored_before_1_42() -> None:
 
 @pytest.mark.parametrize(("version", "warns"), [((1, 51), False), ((1, 52), True), (CURRENT, True)])
 def test_a_port_without_bindings_gets_any_free_host_port(version: Version, *, warns: bool) -> None:
-    """SDKs send an empty list, or null, for "whatever port"."""
+    """SDKs send an empty list, or null, to mean any port."""
     bindings = {"80/tcp": [], "53/udp": None, "81/tcp": [PortBinding(HostPort="9")]}
 
     host, warnings = _translate_host(HostConfig(PortBindings=bindings), version)
@@ -112,4 +112,6 @@ def test_a_port_without_bindings_gets_any_free_host_port(version: Version, *, wa
     assert host.PortBindings == {
         "80/tcp": [PortBinding()], "53/udp": [PortBinding()], "81/tcp": [PortBinding(HostPort="9")],
     }  # fmt: skip
-    assert warns == any("empty list of port-bindings: 53/udp, 80/tcp." in each for each in warnings)
+    assert warns == any(
+        "empty list of port-bindings: 53/udp, 80/tcp." in warning for warning in warnings
+    )

@@ -1,4 +1,4 @@
-"""Keys that leave a terminal."""
+"""Parse and detect detach keys."""
 
 from __future__ import annotations
 
@@ -14,28 +14,28 @@ from engine.core.containers.detach_keys import DetachFilter, parse_detach_keys
     ("text", "expected"),
     [("", b"\x10\x11"), ("ctrl-p,ctrl-q", b"\x10\x11"), ("a,ctrl-@", b"a\0"), ("ctrl-[", b"\x1b")],
 )
-def test_sequences_have_their_bytes(text: str, expected: bytes) -> None:
+def test_detach_keys_are_parsed_to_bytes(text: str, expected: bytes) -> None:
     """Engine API, detachKeys."""
     assert parse_detach_keys(text) == expected
 
 
 @pytest.mark.parametrize("text", ["ctrl-", "ctrl-A1", "é", "ab", "a,,b", "ctrl-!"])
 def test_unknown_keys_are_refused(text: str) -> None:
-    """A sequence that can never be typed must not be taken silently."""
+    """A sequence that can never be typed must not be accepted silently."""
     with pytest.raises(InvalidArgument, match="Invalid detach keys"):
         parse_detach_keys(text)
 
 
-def test_sequence_is_found_across_pieces_and_never_passed_on() -> None:
-    """Each key arrives alone; the process must not see the first one."""
+def test_sequence_is_detected_across_reads_and_not_forwarded() -> None:
+    """Each key arrives separately; the process must not see the first one."""
     detach = DetachFilter(b"\x10\x11")
 
     assert detach.feed(b"ls\x10") == (b"ls", False)
     assert detach.feed(b"\x11rest") == (b"", True)
 
 
-def test_a_beginning_that_proves_to_be_none_is_passed_on() -> None:
-    """ctrl-p alone is a shell's own key."""
+def test_partial_match_is_forwarded_once_it_fails() -> None:
+    """ctrl-p by itself is a shell key binding."""
     detach = DetachFilter(b"\x10\x11")
 
     assert detach.feed(b"\x10") == (b"", False)
@@ -43,16 +43,17 @@ def test_a_beginning_that_proves_to_be_none_is_passed_on() -> None:
 
 
 @given(st.lists(st.binary(max_size=5)), st.binary(min_size=1, max_size=3))
-def test_nothing_is_lost_or_added(pieces: list[bytes], sequence: bytes) -> None:
-    """What passes is the input up to the first sequence."""
+def test_input_before_the_sequence_is_forwarded_unchanged(
+    chunks: list[bytes], sequence: bytes
+) -> None:
     detach = DetachFilter(sequence)
-    passed, found = b"", False
-    for piece in pieces:
-        if not found:
-            more, found = detach.feed(piece)
+    passed, is_detached = b"", False
+    for chunk in chunks:
+        if not is_detached:
+            more, is_detached = detach.feed(chunk)
             passed += more
     passed += detach.finish()
-    typed = b"".join(pieces)
+    typed = b"".join(chunks)
 
-    assert found == (sequence in typed)
+    assert is_detached == (sequence in typed)
     assert passed == typed.split(sequence, 1)[0]

@@ -1,4 +1,4 @@
-"""The files of /etc as Docker writes them."""
+"""The content of /etc/hosts and resolv.conf, as Docker writes it."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from engine.core.containers.etc_files import (
 )
 
 
-def test_hosts_names_the_container_last() -> None:
-    """With its domain first where it has one."""
+def test_hosts_file_lists_the_container_last() -> None:
+    """The fully qualified name comes first, if there is a domain."""
     lines = hosts_file("web", "lan", ["172.17.0.2"], ["db:10.0.0.5"]).splitlines()
 
     assert lines[0] == "127.0.0.1\tlocalhost"
@@ -22,14 +22,13 @@ def test_hosts_names_the_container_last() -> None:
 
 
 def test_host_gateway_becomes_the_gateway() -> None:
-    """Docker run --add-host host.docker.internal:host-gateway."""
+    """`docker run --add-host host.docker.internal:host-gateway`."""
     text = hosts_file("a", "", [], ["host.docker.internal:host-gateway"], "172.17.0.1")
 
     assert "172.17.0.1\thost.docker.internal\n" in text
 
 
 def test_host_gateway_without_a_gateway_is_refused() -> None:
-    """A line without an address would be none."""
     with pytest.raises(InvalidArgument, match="unable to derive the IP value for host-gateway"):
         hosts_file("a", "", [], ["host.docker.internal:host-gateway"])
 
@@ -43,33 +42,32 @@ def test_host_gateway_without_a_gateway_is_refused() -> None:
         ("a:fd00::2", ("a", "fd00::2")),
     ],
 )
-def test_an_extra_host_is_read(entry: str, expected: tuple[str, str]) -> None:
-    """Both separators, both families."""
+def test_extra_host_is_parsed(entry: str, expected: tuple[str, str]) -> None:
+    """Both separators and both address families are accepted."""
     assert expected == parse_extra_host(entry)
 
 
 @pytest.mark.parametrize("entry", ["", "a", ":1.2.3.4", "a:", "a:b", "a b:1.2.3.4", "a\nb:1.2.3.4"])
 def test_a_bad_extra_host_is_refused(entry: str) -> None:
-    """A line break would write lines of its own."""
+    """A line break would inject lines into the file."""
     with pytest.raises(InvalidArgument, match="add-host"):
         parse_extra_host(entry)
 
 
-def test_resolvers_on_the_hosts_loopback_are_left_out() -> None:
-    """A container's loopback is another one."""
+def test_loopback_nameservers_are_omitted() -> None:
+    """A container has its own loopback interface."""
     text = resolv_conf("nameserver 127.0.0.53\nnameserver 10.0.0.2\nsearch lan\noptions edns0\n")
 
     assert text == "nameserver 10.0.0.2\nsearch lan\noptions edns0\n"
 
 
 @pytest.mark.parametrize("host", ["", "nameserver 127.0.0.1\n", "nameserver fe80::1%eth0\n"])
-def test_docker_public_resolvers_stand_in(host: str) -> None:
-    """When nothing else is left."""
+def test_public_nameservers_are_the_fallback(host: str) -> None:
     assert resolv_conf(host) == "nameserver 8.8.8.8\nnameserver 8.8.4.4\n"
 
 
-def test_what_was_asked_for_replaces_the_hosts_part() -> None:
-    """Each part on its own; "." means no search domain."""
+def test_dns_options_override_the_hosts() -> None:
+    """Each setting is overridden separately; "." means no search domain."""
     host = "nameserver 10.0.0.2\nsearch lan\noptions edns0\n"
 
     assert resolv_conf(host, ["127.0.0.1"], ["."], ["ndots:2"]) == (
@@ -77,8 +75,7 @@ def test_what_was_asked_for_replaces_the_hosts_part() -> None:
     )
 
 
-def test_the_hosts_network_has_the_hosts_resolvers() -> None:
-    """Loopback included."""
+def test_host_network_keeps_loopback_nameservers() -> None:
     text = resolv_conf("# made by hand\nnameserver 127.0.0.53\n", in_host_mode=True)
 
     assert text == "nameserver 127.0.0.53\n"
@@ -93,5 +90,5 @@ def test_the_hosts_network_has_the_hosts_resolvers() -> None:
         ("", False),
     ],
 )
-def test_a_host_that_asks_systemd_resolved_alone_is_told(text: str, is_stub: bool) -> None:
+def test_systemd_stub_as_only_nameserver_is_detected(text: str, is_stub: bool) -> None:
     assert is_stub == uses_only_systemd_stub(text)

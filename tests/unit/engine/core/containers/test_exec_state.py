@@ -1,4 +1,4 @@
-"""The life of an exec instance."""
+"""The state machine of an exec instance."""
 
 from __future__ import annotations
 
@@ -18,8 +18,7 @@ LEGAL = {
 
 
 @pytest.mark.parametrize(("phase", "event"), [*itertools.product(ExecPhase, ExecEvent)])
-def test_every_cell_of_the_table(phase: ExecPhase, event: ExecEvent) -> None:
-    """A missing cell is an error, never a silent change."""
+def test_only_listed_transitions_are_allowed(phase: ExecPhase, event: ExecEvent) -> None:
     state = ExecState(phase=phase)
 
     if (phase, event) in LEGAL:
@@ -29,14 +28,14 @@ def test_every_cell_of_the_table(phase: ExecPhase, event: ExecEvent) -> None:
             advance("x", state, event)
 
 
-def test_second_start_is_a_conflict_in_dockers_words() -> None:
-    """Clients match the text."""
+def test_second_start_is_a_conflict() -> None:
+    """Clients match on Docker's message."""
     with pytest.raises(Conflict, match="Error: Exec command x is already running"):
         advance("x", ExecState(phase=ExecPhase.RUNNING), ExecEvent.START)
 
 
 def test_exit_keeps_pid_and_sets_code() -> None:
-    """Inspect shows both after the end."""
+    """Inspect shows both after the exit."""
     running = advance("x", ExecState(phase=ExecPhase.STARTING), ExecEvent.STARTED, pid=7)
 
     assert advance("x", running, ExecEvent.EXITED, exit_code=3) == ExecState(

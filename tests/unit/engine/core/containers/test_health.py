@@ -1,4 +1,4 @@
-"""Which command probes a container, and what the results make of its health."""
+"""Health check commands, and the status that follows from their results."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from engine.core.containers.health import (
 
 SECOND = 1_000_000_000
 PROBE = Probe(command=["x"], retries=2)
-PATIENT = Probe(command=["x"], retries=1, start_period_ns=10 * SECOND)
+WITH_START_PERIOD = Probe(command=["x"], retries=1, start_period_ns=10 * SECOND)
 
 
 def result(exit_code: int, start_ns: int = 0) -> ProbeResult:
@@ -37,7 +37,9 @@ def result(exit_code: int, start_ns: int = 0) -> ProbeResult:
         (["CMD-SHELL", "exit 0"], ["/bin/ash", "-ec"], ["/bin/ash", "-ec", "exit 0"]),
     ],
 )
-def test_command_of_each_kind(test: list[str], shell: list[str] | None, command: list[str]) -> None:
+def test_cmd_and_cmd_shell_become_the_probe_command(
+    test: list[str], shell: list[str] | None, command: list[str]
+) -> None:
     """Engine API, HealthConfig.Test; the image's shell runs CMD-SHELL."""
     probe = probe_of(ContainerConfig(Healthcheck=HealthConfig(Test=test), Shell=shell))
 
@@ -47,13 +49,12 @@ def test_command_of_each_kind(test: list[str], shell: list[str] | None, command:
 
 @pytest.mark.parametrize("test", [[], ["NONE"], ["CMD"], ["CMD-SHELL"], ["NOSUCH", "x"]])
 def test_no_probe_without_a_command(test: list[str]) -> None:
-    """Off is off, and so is what makes no sense."""
+    """NONE and invalid tests disable the health check."""
     assert probe_of(ContainerConfig(Healthcheck=HealthConfig(Test=test))) is None
     assert probe_of(ContainerConfig()) is None
 
 
 def test_zero_means_the_default() -> None:
-    """30 s, 30 s, 0, 5 s, three times."""
     probe = probe_of(ContainerConfig(Healthcheck=HealthConfig(Test=["CMD", "x"], Interval=0)))
 
     assert probe == Probe(
@@ -66,36 +67,35 @@ def test_zero_means_the_default() -> None:
     )
 
 
-def test_failures_in_a_row_make_unhealthy_and_one_success_healthy() -> None:
+def test_consecutive_failures_make_unhealthy_and_one_success_healthy() -> None:
     """Any exit code but 0 is a failure."""
     once = apply_result(HealthState(), PROBE, result(1), 0)
     twice = apply_result(once, PROBE, result(-1), 0)
     again = apply_result(twice, PROBE, result(0), 0)
 
-    seen = [(each.status, each.failing_streak) for each in (once, twice, again)]
+    observed = [(item.status, item.failing_streak) for item in (once, twice, again)]
     expected = [(HealthStatus.STARTING, 1), (HealthStatus.UNHEALTHY, 2), (HealthStatus.HEALTHY, 0)]
-    assert expected == seen
+    assert expected == observed
 
 
-def test_start_period_excuses_until_the_first_success() -> None:
+def test_start_period_ignores_failures_until_the_first_success() -> None:
     """Engine API, StartPeriod."""
-    excused = apply_result(HealthState(), PATIENT, result(1, 5 * SECOND), 0)
-    late = apply_result(excused, PATIENT, result(1, 10 * SECOND), 0)
+    excused = apply_result(HealthState(), WITH_START_PERIOD, result(1, 5 * SECOND), 0)
+    late = apply_result(excused, WITH_START_PERIOD, result(1, 10 * SECOND), 0)
     was_healthy = apply_result(
-        HealthState(status=HealthStatus.HEALTHY), PATIENT, result(1, SECOND), 0
+        HealthState(status=HealthStatus.HEALTHY), WITH_START_PERIOD, result(1, SECOND), 0
     )
 
     assert excused.failing_streak == 0
     assert late.status is was_healthy.status is HealthStatus.UNHEALTHY
 
 
-def test_start_interval_holds_while_starting_in_the_start_period() -> None:
-    """Afterwards the interval, as it does once healthy."""
+def test_start_interval_applies_only_while_starting_in_the_start_period() -> None:
     healthy = HealthState(status=HealthStatus.HEALTHY)
 
-    assert delay_ns(HealthState(), PATIENT, 0) == 5 * SECOND
-    assert delay_ns(HealthState(), PATIENT, 10 * SECOND) == 30 * SECOND
-    assert delay_ns(healthy, PATIENT, 0) == 30 * SECOND
+    assert delay_ns(HealthState(), WITH_START_PERIOD, 0) == 5 * SECOND
+    assert delay_ns(HealthState(), WITH_START_PERIOD, 10 * SECOND) == 30 * SECOND
+    assert delay_ns(healthy, WITH_START_PERIOD, 0) == 30 * SECOND
 
 
 def test_the_last_five_results_are_kept() -> None:
@@ -104,11 +104,11 @@ def test_the_last_five_results_are_kept() -> None:
     for number in range(7):
         state = apply_result(state, PROBE, result(number), 0)
 
-    assert [each.exit_code for each in state.results] == [2, 3, 4, 5, 6]
+    assert [item.exit_code for item in state.results] == [2, 3, 4, 5, 6]
 
 
-def test_what_ended_is_not_healthy() -> None:
-    """Containers without a check have no health at all."""
+def test_exited_container_is_unhealthy() -> None:
+    """A container without a health check has no health status."""
     ended = health_after_exit(HealthState(status=HealthStatus.HEALTHY))
 
     assert ended is not None
@@ -116,8 +116,8 @@ def test_what_ended_is_not_healthy() -> None:
     assert health_after_exit(None) is None
 
 
-def test_output_is_clipped_to_4096_bytes() -> None:
-    """Bytes that are no text do not matter."""
+def test_output_is_truncated_to_4096_bytes() -> None:
+    """Invalid UTF-8 is replaced."""
     assert truncate_output(b"a" * 4096) == "a" * 4096
     assert truncate_output(b"a" * 4097) == "a" * 4096 + "..."
     assert truncate_output(b"\xff") == "\ufffd"
@@ -134,8 +134,7 @@ def test_output_is_clipped_to_4096_bytes() -> None:
         (3600 * SECOND, "1h0m0s"),
     ],
 )
-def test_spans_are_printed_as_clients_know_them(span_ns: int, text: str) -> None:
-    """The words of the time-out."""
+def test_durations_are_formatted_as_in_go(span_ns: int, text: str) -> None:
     assert text == format_duration(span_ns)
-    words = timeout_message(Probe(command=["x"], timeout_ns=span_ns), b"")
-    assert words == f"Health check exceeded timeout ({text})"
+    message = timeout_message(Probe(command=["x"], timeout_ns=span_ns), b"")
+    assert message == f"Health check exceeded timeout ({text})"

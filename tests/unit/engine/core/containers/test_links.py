@@ -19,24 +19,24 @@ from engine.core.containers.links import (
     ("text", "parsed"),
     [("db:sql", ("db", "sql")), ("db", ("db", "db")), ("/db:/web/sql", ("db", "sql"))],
 )
-def test_links_are_read(text: str, parsed: tuple[str, str]) -> None:
-    """As a user writes them and as inspect shows them."""
+def test_links_are_parsed(text: str, parsed: tuple[str, str]) -> None:
+    """Both the user's form and inspect's form are accepted."""
     assert parse_link(text) == parsed
 
 
-def test_a_link_tells_address_ports_and_variables() -> None:
-    """As Docker names them; the lowest port is the link's own."""
+def test_link_environment_has_address_ports_and_variables() -> None:
+    """The names are Docker's; `_PORT` is the lowest port."""
     ports = ["5433/tcp", "53/udp", "x"]
 
-    told = link_environment("web", "my-db", "172.17.0.2", ports, ["A=b", "HOME=/root"])
+    environment = link_environment("web", "my-db", "172.17.0.2", ports, ["A=b", "HOME=/root"])
 
-    assert told[:3] == [
+    assert environment[:3] == [
         "MY_DB_NAME=/web/my-db",
         "MY_DB_PORT=udp://172.17.0.2:53",
         "MY_DB_PORT_53_UDP=udp://172.17.0.2:53",
     ]
-    assert "MY_DB_PORT_5433_TCP_ADDR=172.17.0.2" in told
-    assert told[-1] == "MY_DB_ENV_A=b"
+    assert "MY_DB_PORT_5433_TCP_ADDR=172.17.0.2" in environment
+    assert environment[-1] == "MY_DB_ENV_A=b"
 
 
 @pytest.mark.parametrize(("mode", "links"), [("bridge", [("db", "sql")]), ("shop", [])])
@@ -49,8 +49,7 @@ def test_only_the_default_bridge_has_links(mode: str, links: list[tuple[str, str
     ("ref", "parts"),
     [("web/sql", ("web", "sql")), ("/web/sql", ("web", "sql")), ("/web", ("", "")), ("", ("", ""))],
 )
-def test_a_link_has_the_name_of_its_owner_and_its_alias(ref: str, parts: tuple[str, str]) -> None:
-    """As `docker ps` shows it."""
+def test_link_name_is_split_into_owner_and_alias(ref: str, parts: tuple[str, str]) -> None:
     assert parts == split_name(ref)
 
 

@@ -1,4 +1,4 @@
-"""Image and request become one configuration."""
+"""Merge the image's configuration into a create request."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ IMAGE = ContainerConfig(
 
 
 @pytest.mark.parametrize(
-    ("entrypoint", "command", "words"),
+    ("entrypoint", "command", "argv"),
     [
         (None, None, ["/entry", "serve"]),
         (None, ["other"], ["/entry", "other"]),
@@ -26,32 +26,30 @@ IMAGE = ContainerConfig(
         ([], None, ["serve"]),
     ],
 )
-def test_own_entrypoint_drops_the_image_s_command(
-    entrypoint: list[str] | None, command: list[str] | None, words: list[str]
+def test_entrypoint_override_drops_the_image_cmd(
+    entrypoint: list[str] | None, command: list[str] | None, argv: list[str]
 ) -> None:
-    """The rules of ENTRYPOINT and CMD."""
     merged = merge(ContainerConfig(Entrypoint=entrypoint, Cmd=command), IMAGE)
 
     path, args = command_line(merged)
 
-    assert words == [path, *args]
+    assert argv == [path, *args]
 
 
 def test_no_command_anywhere_is_refused() -> None:
-    """Docker's words."""
     with pytest.raises(NoCommand, match="no command specified"):
         merge(ContainerConfig(Entrypoint=[""]), IMAGE)
 
 
-def test_own_variables_hide_the_image_s() -> None:
-    """Own ones first, as the reference orders them."""
+def test_request_env_overrides_image_env() -> None:
+    """The request's variables come first, as in Docker."""
     merged = merge(ContainerConfig(Env=["A=mine", "B"]), IMAGE)
 
     assert ["A=mine", "B", "PATH=/bin"] == merged.Env
 
 
-def test_the_rest_is_filled_in_from_the_image() -> None:
-    """Empty means inherit; maps are joined, own values first."""
+def test_empty_fields_are_inherited_from_the_image() -> None:
+    """Maps are merged, and the request's values win."""
     merged = merge(ContainerConfig(Labels={"a": "mine"}, ExposedPorts={"81/tcp": {}}), IMAGE)
 
     assert {"a": "mine", "b": "image"} == merged.Labels

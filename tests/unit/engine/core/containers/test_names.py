@@ -12,7 +12,7 @@ from engine.core.containers.names import InvalidName, check_name, random_name
 
 
 @pytest.mark.parametrize("name", ["a1", "web.1", "a-b_c", "/web", "A" * 200])
-def test_good_names_pass_without_their_slash(name: str) -> None:
+def test_valid_name_is_returned_without_its_slash(name: str) -> None:
     """Old clients put a slash before the name."""
     assert name.lstrip("/") == check_name(name)
 
@@ -20,8 +20,8 @@ def test_good_names_pass_without_their_slash(name: str) -> None:
 @pytest.mark.parametrize(
     "name", ["", "a", "-a", ".a", "a b", "a/b", "../x", "a\n", "\u00e4b", "a" * 256, "//a1"]
 )
-def test_bad_names_are_refused_in_docker_s_words(name: str) -> None:
-    """Names become paths, hosts and prefixes elsewhere: nothing odd gets through."""
+def test_invalid_name_is_refused_with_dockers_message(name: str) -> None:
+    """Names are later used in paths, hostnames and prefixes."""
     with pytest.raises(InvalidName) as raised:
         check_name(name)
 
@@ -31,8 +31,7 @@ def test_bad_names_are_refused_in_docker_s_words(name: str) -> None:
 
 
 @given(st.integers(0, 60))
-def test_random_names_are_good_names(attempt: int) -> None:
-    """Whatever is drawn."""
+def test_random_names_are_valid(attempt: int) -> None:
     name = random_name(secrets.randbelow, attempt)
 
     assert name == check_name(name)

@@ -31,7 +31,7 @@ def test_threads_follow_their_process() -> None:
 
 
 def test_listing_without_pid_column_is_an_error() -> None:
-    """`ps_args=-o comm` cannot be filtered; Docker's words."""
+    """Output such as that of `ps_args=-o comm` cannot be filtered."""
     with pytest.raises(Internal, match="Couldn't find PID field in ps output"):
         select_processes("COMMAND\nsh\n", {1})
 
@@ -44,13 +44,12 @@ def test_renaming_the_pid_column_is_refused(argument: str) -> None:
 
 
 def test_usual_arguments_pass() -> None:
-    """What people type."""
     check_ps_arguments(["aux", "-eo", "pid,ppid,comm=NAME", "-opid=PID"])
 
 
 @given(st.text(), st.sets(st.integers(0, 100)))
 def test_any_text_gives_rows_or_an_error(listing: str, pids: set[int]) -> None:
-    """`ps` prints what processes call themselves."""
+    """Processes choose their own names, so `ps` may print anything."""
     try:
         table = select_processes("PID CMD\n" + listing, pids)
     except SkepError:

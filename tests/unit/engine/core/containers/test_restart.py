@@ -32,7 +32,7 @@ from engine.core.containers.restart import (
 def test_policy_decides_by_exit_code_and_count(
     name: str, limit: int, exit_code: int, failures: int, due: bool
 ) -> None:
-    """on-failure:2 makes two more tries."""
+    """`on-failure:2` allows two retries."""
     policy = RestartPolicy(name, limit)
 
     assert due == should_restart(
@@ -41,27 +41,24 @@ def test_policy_decides_by_exit_code_and_count(
 
 
 @pytest.mark.parametrize("name", ["always", "unless-stopped", "on-failure"])
-def test_a_person_s_stop_is_obeyed(name: str) -> None:
-    """`docker stop` is not answered by a restart."""
+def test_user_stop_prevents_a_restart(name: str) -> None:
     assert not should_restart(RestartPolicy(name), exit_code=137, failures=1, stop_requested=True)
 
 
 @pytest.mark.parametrize(("name", "due"), [("always", True), ("unless-stopped", False)])
 def test_only_always_starts_a_stopped_container_with_the_daemon(name: str, due: bool) -> None:
-    """That is the difference between the two."""
+    """`always` and `unless-stopped` differ only here."""
     policy = RestartPolicy(name)
 
     assert due == should_restart_at_boot(policy, exit_code=0, failures=1, stop_requested=True)
 
 
 def test_back_off_doubles_up_to_a_minute() -> None:
-    """100 ms, 200 ms, ... 1 min, however often."""
     assert [0.1, 0.2, 0.4] == [back_off_s(attempt) for attempt in range(3)]
     assert back_off_s(10_000) == 60
 
 
-def test_ten_seconds_up_begin_the_back_off_anew() -> None:
-    """A container that ran well has earned a quick restart."""
+def test_back_off_resets_after_ten_seconds_of_running() -> None:
     assert resets_back_off(10_000_000_000)
     assert not resets_back_off(9_999_999_999)
 
@@ -75,7 +72,6 @@ def test_ten_seconds_up_begin_the_back_off_anew() -> None:
         (RestartPolicy("always"), True),
     ],
 )
-def test_senseless_policies_are_refused(policy: RestartPolicy, auto_remove: bool) -> None:
-    """Before a container is made."""
+def test_invalid_policies_are_refused(policy: RestartPolicy, auto_remove: bool) -> None:
     with pytest.raises(InvalidArgument):
         check(policy, auto_remove=auto_remove)

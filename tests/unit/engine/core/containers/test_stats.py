@@ -1,4 +1,4 @@
-"""The kernel's counters as statistics, from files of both versions of the control groups."""
+"""Parse container stats from cgroup v1 and v2 files."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from api.types.stats import BlkioStatEntry, CpuUsage, NetworkStats, PidsStats, T
 from engine.core.containers.stats import Sample, parse_net_dev, parse_sample
 
 DATA = Path(__file__).parents[4] / "data"
-MACHINE_BYTES = 1 << 30
+HOST_MEMORY_BYTES = 1 << 30
 NET_DEV = """Inter-|   Receive                                                |  Transmit
  face |bytes    packets errs drop fifo frame compressed multicast|bytes    packets errs drop fifo
     lo:     100       1    0    0    0     0          0         0      100       1    0    0    0 0
@@ -23,12 +23,12 @@ intr 1
 """
 
 
-def sample(version: int, host_memory_bytes: int = MACHINE_BYTES) -> Sample:
-    """Return the sample of the stored files of a version."""
+def sample(version: int, host_memory_bytes: int = HOST_MEMORY_BYTES) -> Sample:
+    """Parse the sample files of a cgroup version."""
     directory = DATA / f"cgroup_v{version}"
     return parse_sample(
         version=version,
-        files={each.name: each.read_text() for each in directory.iterdir()},
+        files={path.name: path.read_text() for path in directory.iterdir()},
         net_dev=NET_DEV,
         cpu_stat=CPU_STAT,
         read_ns=1,
@@ -36,8 +36,8 @@ def sample(version: int, host_memory_bytes: int = MACHINE_BYTES) -> Sample:
     )
 
 
-def test_cpu_times_of_version_1() -> None:
-    """Nanoseconds as they are, ticks of 10 ms."""
+def test_cgroup_v1_cpu_usage() -> None:
+    """Total usage is in nanoseconds, user and system time in ticks of 10 ms."""
     cpu = sample(1).cpu
 
     assert cpu.cpu_usage == CpuUsage(
@@ -50,8 +50,8 @@ def test_cpu_times_of_version_1() -> None:
     assert expected == cpu.throttling_data
 
 
-def test_cpu_times_of_version_2() -> None:
-    """Microseconds become nanoseconds; CPUs are not told apart."""
+def test_cgroup_v2_cpu_usage() -> None:
+    """Microseconds become nanoseconds; there is no per-CPU usage."""
     cpu = sample(2).cpu
 
     assert cpu.cpu_usage == CpuUsage(
@@ -64,25 +64,25 @@ def test_cpu_times_of_version_2() -> None:
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_time_of_the_machine(version: int) -> None:
-    """The first seven fields of /proc/stat, in nanoseconds: what clients divide by."""
+def test_system_cpu_usage_comes_from_proc_stat(version: int) -> None:
+    """It is the sum of the first seven fields, in nanoseconds; clients divide by it."""
     cpu = sample(version).cpu
 
     assert cpu.system_cpu_usage == 970 * 10_000_000
     assert cpu.online_cpus == 2
 
 
-def test_memory_of_version_1() -> None:
-    """No limit is the machine's memory; clients subtract total_inactive_file."""
+def test_cgroup_v1_memory_usage() -> None:
+    """Without a limit, the host's memory is reported; clients subtract total_inactive_file."""
     memory = sample(1).memory
 
     assert (memory.usage, memory.max_usage, memory.failcnt) == (544_768, 3_796_992, 5)
-    assert memory.limit == MACHINE_BYTES
+    assert memory.limit == HOST_MEMORY_BYTES
     assert memory.stats
     assert memory.stats["total_inactive_file"] == 1024
 
 
-def test_memory_of_version_2() -> None:
+def test_cgroup_v2_memory_usage() -> None:
     """Clients subtract inactive_file."""
     memory = sample(2).memory
 
@@ -91,28 +91,28 @@ def test_memory_of_version_2() -> None:
     assert memory.stats["inactive_file"] == 1 << 20
 
 
-def test_processes() -> None:
-    """No limit is the largest number, as the API says."""
+def test_pids_count_and_limit() -> None:
+    """Under cgroup v2, no limit is reported as the largest number."""
     assert PidsStats(current=1, limit=50) == sample(1).pids
     assert PidsStats(current=4, limit=(1 << 64) - 1) == sample(2).pids
 
 
-def test_processes_without_a_limit_of_version_1() -> None:
-    """The field is left out, as the reference does."""
-    found = parse_sample(
+def test_cgroup_v1_omits_an_unlimited_pids_limit() -> None:
+    """Docker does the same."""
+    parsed = parse_sample(
         version=1,
         files={"pids.current": "1", "pids.max": "max"},
         net_dev="",
         cpu_stat="",
         read_ns=1,
-        host_memory_bytes=MACHINE_BYTES,
+        host_memory_bytes=HOST_MEMORY_BYTES,
     )
 
-    assert found.pids == PidsStats(current=1)
+    assert parsed.pids == PidsStats(current=1)
 
 
-def test_input_and_output_by_device() -> None:
-    """The total over all devices is no device."""
+def test_block_io_by_device() -> None:
+    """The total over all devices is skipped."""
     old, new = sample(1).blkio, sample(2).blkio
 
     assert old.io_service_bytes_recursive == [
@@ -129,8 +129,7 @@ def test_input_and_output_by_device() -> None:
     ]
 
 
-def test_traffic_by_interface() -> None:
-    """Without the loopback."""
+def test_network_stats_by_interface_omit_loopback() -> None:
     expected = NetworkStats(
         rx_bytes=1296, rx_packets=16, rx_errors=1, rx_dropped=2,
         tx_bytes=700, tx_packets=9, tx_errors=3, tx_dropped=4,
@@ -140,17 +139,17 @@ def test_traffic_by_interface() -> None:
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_missing_files_count_as_nothing(version: int) -> None:
-    """A kernel without a controller, or a group that vanished meanwhile."""
+def test_missing_files_count_as_zero(version: int) -> None:
+    """The kernel may lack a controller, or the cgroup may have been removed."""
     empty = parse_sample(
         version=version,
         files={},
         net_dev="",
         cpu_stat="",
         read_ns=1,
-        host_memory_bytes=MACHINE_BYTES,
+        host_memory_bytes=HOST_MEMORY_BYTES,
     )
 
     assert empty.cpu.cpu_usage.total_usage == 0
-    assert empty.memory.limit == MACHINE_BYTES
+    assert empty.memory.limit == HOST_MEMORY_BYTES
     assert empty.networks == {}

@@ -21,8 +21,7 @@ HOUR = 3600 * SECOND
         (731 * 24 * HOUR, "2 years"), (-5, "Less than a second"),
     ],
 )  # fmt: skip
-def test_spans_are_said_as_people_say_them(span_ns: int, text: str) -> None:
-    """One unit, rounded."""
+def test_durations_are_rounded_to_one_unit(span_ns: int, text: str) -> None:
     assert text == duration_text(span_ns)
 
 
@@ -50,6 +49,6 @@ def test_spans_are_said_as_people_say_them(span_ns: int, text: str) -> None:
         (LifecycleState(status=Status.DEAD), "", "Dead"),
     ],
 )  # fmt: skip
-def test_status_is_told_as_docker_tells_it(state: LifecycleState, health: str, text: str) -> None:
-    """At second five."""
+def test_status_text_matches_docker(state: LifecycleState, health: str, text: str) -> None:
+    """The current time is second five."""
     assert text == status_text(state, health, 5 * SECOND)

@@ -1,4 +1,4 @@
-"""What an update makes of a host configuration, and what it must not."""
+"""Apply `docker update` to a host configuration."""
 
 from __future__ import annotations
 
@@ -11,8 +11,7 @@ from api.versions import Version
 from engine.core.containers.update import apply_update, without_ignored_fields
 
 
-def test_what_is_not_asked_for_stays() -> None:
-    """Zero and empty mean: leave it."""
+def test_zero_and_empty_fields_are_unchanged() -> None:
     host = HostConfig(Memory=1 << 25, CpuShares=512, PidsLimit=5, CpusetCpus="0")
 
     after = apply_update(host, ContainerUpdateRequest(CpuShares=256))
@@ -20,16 +19,15 @@ def test_what_is_not_asked_for_stays() -> None:
     assert after == HostConfig(Memory=1 << 25, CpuShares=256, PidsLimit=5, CpusetCpus="0")
 
 
-@pytest.mark.parametrize("asked", [0, -1, -2])
-def test_a_limit_of_processes_is_lifted_by_zero_and_less(asked: int) -> None:
+@pytest.mark.parametrize("requested", [0, -1, -2])
+def test_pids_limit_is_removed_by_zero_or_less(requested: int) -> None:
     """`docker update --pids-limit -1`."""
-    after = apply_update(HostConfig(PidsLimit=5), ContainerUpdateRequest(PidsLimit=asked))
+    after = apply_update(HostConfig(PidsLimit=5), ContainerUpdateRequest(PidsLimit=requested))
 
     assert after.PidsLimit == 0
 
 
 def test_restart_policy_is_changed_when_named() -> None:
-    """`docker update --restart always`."""
     host = HostConfig(RestartPolicy=RestartPolicy("no"))
     always = RestartPolicy("always")
 
@@ -41,19 +39,21 @@ def test_restart_policy_is_changed_when_named() -> None:
     ("version", "rates", "pids"),
     [((1, 39), None, None), ((1, 54), None, 7), ((1, 55), [ThrottleDevice("/dev/sda", 9)], 7)],
 )
-def test_old_versions_change_less(
+def test_old_api_versions_ignore_newer_fields(
     version: Version, rates: list[ThrottleDevice] | None, pids: int | None
 ) -> None:
-    """Clients sent fields then that had no effect."""
-    asked = ContainerUpdateRequest(PidsLimit=7, BlkioDeviceReadBps=[ThrottleDevice("/dev/sda", 9)])
+    """Clients of those versions sent the fields without effect."""
+    requested = ContainerUpdateRequest(
+        PidsLimit=7, BlkioDeviceReadBps=[ThrottleDevice("/dev/sda", 9)]
+    )
 
-    after = apply_update(HostConfig(), without_ignored_fields(asked, version))
+    after = apply_update(HostConfig(), without_ignored_fields(requested, version))
 
     assert (rates, pids) == (after.BlkioDeviceReadBps, after.PidsLimit)
 
 
-def test_an_empty_list_lifts_the_limits_of_all_devices() -> None:
-    """An absent one leaves them."""
+def test_empty_list_removes_all_device_limits() -> None:
+    """An absent list leaves them unchanged."""
     host = HostConfig(BlkioDeviceReadIOps=[ThrottleDevice("/dev/sda", 9)])
 
     assert (
@@ -63,7 +63,7 @@ def test_an_empty_list_lifts_the_limits_of_all_devices() -> None:
 
 
 @pytest.mark.parametrize(
-    ("host", "asked", "words"),
+    ("host", "requested", "message"),
     [
         (
             HostConfig(AutoRemove=True),
@@ -92,11 +92,11 @@ def test_an_empty_list_lifts_the_limits_of_all_devices() -> None:
         ),
     ],
 )
-def test_contradictions_are_refused(
-    host: HostConfig, asked: ContainerUpdateRequest, words: str
+def test_conflicting_updates_are_refused(
+    host: HostConfig, requested: ContainerUpdateRequest, message: str
 ) -> None:
-    """In Docker's words; 409 for what contradicts the container, 400 for the request itself."""
-    with pytest.raises((Conflict, InvalidArgument), match=words) as refusal:
-        apply_update(host, asked)
+    """A conflict with the container gives 409; a conflict within the request gives 400."""
+    with pytest.raises((Conflict, InvalidArgument), match=message) as refusal:
+        apply_update(host, requested)
 
     assert (409 if host != HostConfig() else 400) == refusal.value.http

@@ -1,4 +1,4 @@
-"""Lines for log servers, out of the monitor's records."""
+"""Reassemble the monitor's records into lines for remote log drivers."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ def record(stream: str, kind: str, text: bytes) -> bytes:
     return b"%b %b %b %b\n" % (STAMP, stream.encode(), kind.encode(), text)
 
 
-def test_pieces_become_one_line() -> None:
-    """Those of the other stream in between are lines of their own."""
+def test_partial_records_are_joined() -> None:
+    """Interleaved records of the other stream remain separate lines."""
     block = (
         record("stdout", "P", b"a\rb")
         + record("stderr", "F", b"other")
@@ -29,8 +29,8 @@ def test_pieces_become_one_line() -> None:
     assert lines == [LogLine(b"stderr", STAMP, b"other"), LogLine(b"stdout", STAMP, b"a\rbc")]
 
 
-def test_a_long_line_goes_out_in_numbered_pieces() -> None:
-    """Cut where Docker cuts it."""
+def test_long_line_is_split_into_numbered_parts() -> None:
+    """The limit is Docker's."""
     text = b"x" * (2 * MAX_LINE_BYTES + 1)
 
     lines = LineReader().feed(record("stdout", "F", text))
@@ -42,8 +42,7 @@ def test_a_long_line_goes_out_in_numbered_pieces() -> None:
     ]
 
 
-def test_what_never_ended_comes_last() -> None:
-    """A prompt, for example."""
+def test_flush_returns_an_unterminated_line() -> None:
     reader = LineReader()
 
     assert reader.feed(record("stdout", "P", b"name? ")) == []
@@ -51,8 +50,8 @@ def test_what_never_ended_comes_last() -> None:
     assert reader.flush() == []
 
 
-def test_what_is_no_record_is_left_out() -> None:
-    """A log that somebody edited must not stop the rest."""
+def test_malformed_records_are_skipped() -> None:
+    """An edited log must not stop the delivery of later lines."""
     assert LineReader().feed(b"\nhello\n" + record("stdout", "F", b"x")) == [
         LogLine(b"stdout", STAMP, b"x")
     ]
@@ -62,22 +61,22 @@ def test_what_is_no_record_is_left_out() -> None:
     st.lists(st.tuples(st.sampled_from(["stdout", "stderr"]), st.sampled_from("PF"), st.text())),
     st.lists(st.integers(0, 500)),
 )
-def test_another_reader_goes_on_at_any_cut(
+def test_new_reader_resumes_at_any_block_boundary(
     records: list[tuple[str, str, str]], cuts: list[int]
 ) -> None:
-    """A daemon that died between two blocks leaves what the next one needs."""
+    """The buffered state lets a restarted daemon continue without loss."""
     log = b"".join(
         record(stream, kind, text.replace("\n", "").encode()) for stream, kind, text in records
     )
     whole = LineReader()
     expected = whole.feed(log) + whole.flush()
 
-    held, found, start = BufferedOutput(), [], 0
+    state, lines, start = BufferedOutput(), [], 0
     for end in [*sorted(cuts), len(log)]:
-        reader = LineReader(held)
-        found += reader.feed(log[start:end])
-        held = msgpack.decode(msgpack.encode(reader.buffered), type=BufferedOutput)
+        reader = LineReader(state)
+        lines += reader.feed(log[start:end])
+        state = msgpack.decode(msgpack.encode(reader.buffered), type=BufferedOutput)
         start = max(start, end)
 
-    found += LineReader(held).flush()
-    assert sorted(expected) == sorted(found)
+    lines += LineReader(state).flush()
+    assert sorted(expected) == sorted(lines)

@@ -53,12 +53,11 @@ def write(driver: str, line: LogLine, options: Mapping[str, str] | None = None) 
     ],
 )
 def test_syslog_formats(options: dict[str, str], expected: bytes) -> None:
-    """Errors have a severity of their own; over TLS the length leads."""
+    """Over TLS, the length precedes the message."""
     assert [expected] == write("syslog", OUT, options)
 
 
 def test_stderr_has_the_severity_of_errors() -> None:
-    """As with Docker."""
     assert write("syslog", ERR)[0].startswith(b"<27>")
     assert b"\nPRIORITY=3\n" in write("journald", ERR)[0]
 
@@ -82,12 +81,12 @@ def test_stderr_has_the_severity_of_errors() -> None:
     ],
 )
 def test_syslog_addresses(address: str, servers: list[LogServer]) -> None:
-    """The port may be left out."""
+    """The port is optional."""
     assert servers == list(REMOTE_DRIVERS["syslog"].servers({"syslog-address": address}))
 
 
-def test_only_a_true_value_skips_the_check_of_certificates() -> None:
-    """Docker skips it at the word "false" too; nobody means that."""
+def test_only_a_true_value_skips_tls_verification() -> None:
+    """Docker also skips verification for "false", which no user intends."""
     options = {"syslog-address": "tcp+tls://h", "syslog-tls-skip-verify": "false"}
     (server,) = REMOTE_DRIVERS["syslog"].servers(options)
     assert server.tls is not None
@@ -98,8 +97,8 @@ def test_only_a_true_value_skips_the_check_of_certificates() -> None:
     assert not server.tls.verify
 
 
-def test_fields_of_the_journal() -> None:
-    """Docker's names; a value with newlines is led by its length."""
+def test_journald_fields() -> None:
+    """The names are Docker's; a value with newlines is prefixed with its length."""
     (message,) = write("journald", LogLine(b"stdout", STAMP, b"hi", 2, is_last=False))
 
     for field in (
@@ -120,35 +119,37 @@ def test_fields_of_the_journal() -> None:
         assert field + b"\n" in message
 
 
-def test_gelf_over_tcp_is_json_that_ends_in_a_zero() -> None:
-    """With the container's names as additional fields."""
+def test_gelf_over_tcp_is_nul_terminated_json() -> None:
+    """The container's names are additional fields."""
     (message,) = write("gelf", OUT, {"gelf-address": "tcp://h:1"})
 
     assert message.endswith(b"\0")
-    found = json.decode(message[:-1])
-    assert (found["short_message"], found["level"], found["host"]) == ("hi", 6, "box")
-    assert found["timestamp"] == 1767362645.123
-    assert (found["_container_name"], found["_com.example.tier"]) == ("web", "front\nend")
+    decoded = json.decode(message[:-1])
+    assert (decoded["short_message"], decoded["level"], decoded["host"]) == ("hi", 6, "box")
+    assert decoded["timestamp"] == 1767362645.123
+    assert (decoded["_container_name"], decoded["_com.example.tier"]) == ("web", "front\nend")
 
 
-def test_gelf_cuts_long_messages_into_numbered_datagrams() -> None:
-    """Each with the id of the message."""
+def test_gelf_splits_long_messages_into_chunks() -> None:
+    """All chunks carry the message's id."""
     line = LogLine(b"stdout", STAMP, b"x" * 4000)
     options = {"gelf-address": "udp://h:1", "gelf-compression-type": "none"}
 
     datagrams = write("gelf", line, options)
 
-    assert [each[10:12] for each in datagrams] == [bytes((n, 4)) for n in range(4)]
-    assert len({each[:10] for each in datagrams}) == 1
+    assert [datagram[10:12] for datagram in datagrams] == [bytes((n, 4)) for n in range(4)]
+    assert len({datagram[:10] for datagram in datagrams}) == 1
     assert max(map(len, datagrams)) <= 1420
-    assert json.decode(b"".join(each[12:] for each in datagrams))["short_message"] == "x" * 4000
+    assert (
+        json.decode(b"".join(datagram[12:] for datagram in datagrams))["short_message"]
+        == "x" * 4000
+    )
 
 
 @pytest.mark.parametrize(
     ("packing", "unpack"), [("gzip", gzip.decompress), ("zlib", zlib.decompress)]
 )
-def test_gelf_packs_datagrams(packing: str, unpack: object) -> None:
-    """With gzip unless told otherwise."""
+def test_gelf_compresses_datagrams(packing: str, unpack: object) -> None:
     options = {"gelf-address": "udp://h:1", "gelf-compression-type": packing}
 
     (datagram,) = write("gelf", OUT, options)
@@ -157,12 +158,11 @@ def test_gelf_packs_datagrams(packing: str, unpack: object) -> None:
     assert json.decode(unpack(datagram))["short_message"] == "hi"
 
 
-def test_fluentd_gets_a_record_of_texts() -> None:
-    """Tag, time, record, options."""
+def test_fluentd_message_has_tag_time_record_and_options() -> None:
     (message,) = write("fluentd", OUT)
 
-    tag, moment, record, option = msgpack.decode(message)
-    assert (tag, moment, option) == ("web-tag", 1767362645, {})
+    tag, event_time, record, option = msgpack.decode(message)
+    assert (tag, event_time, option) == ("web-tag", 1767362645, {})
     assert record == {
         "container_id": "ab" * 32,
         "container_name": "/web",
@@ -172,20 +172,20 @@ def test_fluentd_gets_a_record_of_texts() -> None:
     }
 
 
-def test_fluentd_acknowledges_by_the_id_of_the_chunk() -> None:
-    """The length of the answer is known beforehand."""
+def test_fluentd_ack_has_the_size_of_the_chunk_id_reply() -> None:
+    """The connection reads a fixed number of bytes per acknowledgement."""
     options = {"fluentd-request-ack": "true", "fluentd-sub-second-precision": "1"}
 
     (message,) = write("fluentd", OUT, options)
 
-    _, moment, _, option = msgpack.decode(message)
+    _, event_time, _, option = msgpack.decode(message)
     (server,) = REMOTE_DRIVERS["fluentd"].servers(options)
     assert server.reply_bytes == len(msgpack.encode({"ack": option["chunk"]}))
-    assert moment == msgpack.Ext(0, struct.pack(">II", 1767362645, 123456789))
+    assert event_time == msgpack.Ext(0, struct.pack(">II", 1767362645, 123456789))
 
 
 @pytest.mark.parametrize(
-    ("driver", "options", "words"),
+    ("driver", "options", "message"),
     [
         ("syslog", {"syslog-address": "host:514"}, "should be in form proto://address, got host"),
         ("syslog", {"syslog-address": "http://host"}, "should be in form proto://address"),
@@ -210,11 +210,10 @@ def test_fluentd_acknowledges_by_the_id_of_the_chunk() -> None:
         ("fluentd", {"fluentd-retry-wait": "5"}, 'invalid duration "5"'),
     ],
 )
-def test_bad_values_are_refused(driver: str, options: dict[str, str], words: str) -> None:
-    """In Docker's words, when the container is created."""
+def test_bad_values_are_refused(driver: str, options: dict[str, str], message: str) -> None:
     with pytest.raises(InvalidArgument, match=r".*") as caught:
         REMOTE_DRIVERS[driver].check(options)
-    assert words in caught.value.message
+    assert message in caught.value.message
 
 
 @pytest.mark.parametrize(
@@ -226,9 +225,7 @@ def test_bad_values_are_refused(driver: str, options: dict[str, str], words: str
         ("gelf", "udp://:12201", LogServer(network="udp", host="127.0.0.1", port=12201)),
     ],
 )
-def test_addresses_that_docker_accepts_are_read(
-    driver: str, address: str, expected: LogServer
-) -> None:
+def test_docker_address_forms_are_parsed(driver: str, address: str, expected: LogServer) -> None:
     assert REMOTE_DRIVERS[driver].servers({f"{driver}-address": address}) == (expected,)
 
 

@@ -1,4 +1,4 @@
-"""Options of log drivers: what they mean, and the words of refusals."""
+"""Validate and interpret log driver options."""
 
 from __future__ import annotations
 
@@ -32,15 +32,15 @@ from engine.core.logs.log_options import Rotation, check_log, rotation_of
         ),
     ],
 )
-def test_rotation_as_the_reference_has_it(
+def test_rotation_limits_match_docker(
     driver: str, options: dict[str, str], expected: Rotation | None
 ) -> None:
-    """Sizes are decimal; max-file alone does nothing."""
+    """Sizes are decimal; `max-file` without `max-size` has no effect."""
     assert expected == rotation_of(LogConfig(driver, options))
 
 
 @pytest.mark.parametrize(
-    ("driver", "options", "words"),
+    ("driver", "options", "message"),
     [
         ("json-file", {"foo": "1"}, "unknown log opt 'foo' for json-file log driver"),
         ("local", {"labels": "x"}, "unknown log opt 'labels' for log driver local"),
@@ -78,11 +78,10 @@ def test_rotation_as_the_reference_has_it(
         ),
     ],
 )
-def test_refusals_in_the_words_of_the_reference(
-    driver: str, options: dict[str, str], words: str
+def test_invalid_options_are_refused_with_dockers_message(
+    driver: str, options: dict[str, str], message: str
 ) -> None:
-    """Clients show them as they are."""
     with pytest.raises(InvalidArgument) as refusal:
         check_log(LogConfig(driver, options))
 
-    assert words in refusal.value.message
+    assert message in refusal.value.message

@@ -1,4 +1,4 @@
-"""What a client reads of a log."""
+"""Render log records for clients."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ def record(text: bytes, kind: bytes = b"stdout F", stamp: bytes = STAMP) -> byte
 
 
 def render(query: LogQuery, log: bytes, cuts: Iterable[int] = ()) -> bytes:
-    """Render a log that arrives cut at the given places."""
+    """Render a log that arrives in blocks split at the given offsets."""
     renderer = LogRenderer(query)
     edges = sorted({0, len(log), *(min(cut, len(log)) for cut in cuts)})
-    pieces = [log[a:b] for a, b in pairwise(edges)]
-    return b"".join(renderer.feed(piece) for piece in pieces)
+    blocks = [log[a:b] for a, b in pairwise(edges)]
+    return b"".join(renderer.feed(block) for block in blocks)
 
 
 def frames(wire: bytes) -> list[tuple[Stream, bytes]]:
@@ -51,8 +51,8 @@ def test_each_line_is_one_frame_of_its_stream() -> None:
     ]
 
 
-def test_pieces_carry_no_newline_until_the_line_ends() -> None:
-    """The monitor cuts long lines and unfinished ones (a prompt); the text must come back whole."""
+def test_partial_records_get_no_newline() -> None:
+    """The monitor splits long and unterminated lines; the text must be reproduced exactly."""
     log = record(b"ab", b"stdout P") + record(b"X", b"stderr F") + record(b"c")
 
     rendered = frames(render(LogQuery(), log))
@@ -60,8 +60,8 @@ def test_pieces_carry_no_newline_until_the_line_ends() -> None:
     assert rendered == [(Stream.STDOUT, b"ab"), (Stream.STDERR, b"X\n"), (Stream.STDOUT, b"c\n")]
 
 
-def test_with_details_pieces_of_a_line_come_together() -> None:
-    """`docker service logs` fails with `invalid details format` at a frame that has none."""
+def test_details_join_partial_records() -> None:
+    """`docker service logs` fails with `invalid details format` on a frame without details."""
     log = record(b"ab", b"stdout P") + record(b"X", b"stderr F") + record(b"c") + record(b"d")
     unended = record(b"> ", b"stdout P", LATER)
     renderer = LogRenderer(LogQuery(timestamps=True, details=b"app=x "))
@@ -78,8 +78,8 @@ def test_with_details_pieces_of_a_line_come_together() -> None:
     assert frames(renderer.flush()) == [(Stream.STDOUT, LATER + b"Z app=x > \n")]
 
 
-def test_with_details_a_line_without_end_comes_in_parts() -> None:
-    """Nobody holds more of it in memory."""
+def test_details_split_an_overlong_line() -> None:
+    """The limit bounds the memory for one line."""
     log = record(b"y" * 8000, b"stdout P") * 40
     renderer = LogRenderer(LogQuery(details=b"app=x "))
 
@@ -90,8 +90,8 @@ def test_with_details_a_line_without_end_comes_in_parts() -> None:
     assert 40 * 8000 == sum(text.count(b"y") for _, text in [*first, *rest])
 
 
-def test_with_details_a_progress_bar_is_one_line() -> None:
-    """A carriage return ends no record."""
+def test_details_keep_a_progress_bar_on_one_line() -> None:
+    """A carriage return does not end a record."""
     log = record(b"10%\r", b"stdout P") + record(b"20%\rdone")
 
     renderer = LogRenderer(LogQuery(details=b"app=x "))
@@ -99,8 +99,8 @@ def test_with_details_a_progress_bar_is_one_line() -> None:
     assert frames(renderer.feed(log)) == [(Stream.STDOUT, b"app=x 10%\r20%\rdone\n")]
 
 
-def test_a_terminals_log_is_sent_without_frames() -> None:
-    """With a tty the client writes bytes to its terminal as they come (api 1.24)."""
+def test_tty_log_is_sent_without_frames() -> None:
+    """With a TTY, the client writes the bytes directly to its terminal (API 1.24)."""
     log = record(b"$ ", b"stdout P") + record(b"ls\r")
 
     assert render(LogQuery(raw=True), log) == b"$ ls\r\n"
@@ -113,17 +113,16 @@ def test_a_terminals_log_is_sent_without_frames() -> None:
         (LogQuery(stdout=False), [(Stream.STDERR, b"e\n")]),
     ],
 )
-def test_streams_not_asked_for_are_left_out(
+def test_unrequested_streams_are_omitted(
     query: LogQuery, expected: list[tuple[Stream, bytes]]
 ) -> None:
-    """`docker logs 2>/dev/null` of a client that asks for one stream."""
     log = record(b"o") + record(b"e", b"stderr F")
 
     assert frames(render(query, log)) == expected
 
 
 def test_timestamps_are_utc_with_nine_digits_once_per_line() -> None:
-    """RFC3339Nano of fixed width, as Docker's clients parse it; pieces get no second one."""
+    """Docker's clients parse fixed-width RFC3339Nano; continued records get no second timestamp."""
     late = b"2024-01-01T02:30:00.000000001+02:30 stdout F other zone\n"
     log = record(b"a", b"stdout P") + record(b"b") + late
 
@@ -134,7 +133,7 @@ def test_timestamps_are_utc_with_nine_digits_once_per_line() -> None:
     )
 
 
-def test_details_stand_between_time_and_text() -> None:
+def test_details_come_between_timestamp_and_text() -> None:
     """`docker logs --details -t`."""
     query = LogQuery(timestamps=True, raw=True, details=b"app=x ")
 
@@ -149,7 +148,6 @@ def _numbered(seconds: Iterable[int]) -> bytes:
 
 
 def test_since_and_until_are_inclusive() -> None:
-    """A line at exactly the moment belongs to both sides."""
     since = parse_timestamp("2024-01-01T00:00:03Z")
     until = parse_timestamp("2024-01-01T00:00:05Z")
     query = LogQuery(since_ns=since, until_ns=until, raw=True)
@@ -158,8 +156,8 @@ def test_since_and_until_are_inclusive() -> None:
 
 
 @given(st.lists(st.integers(0, 1000), max_size=6))
-def test_range_does_not_depend_on_the_blocks(cuts: list[int]) -> None:
-    """Blocks wholly inside the range take a short cut that must not change the answer."""
+def test_time_range_does_not_depend_on_block_boundaries(cuts: list[int]) -> None:
+    """Blocks inside the range take a fast path, which must give the same output."""
     since = parse_timestamp("2024-01-01T00:00:03Z")
     until = parse_timestamp("2024-01-01T00:00:15Z")
     query = LogQuery(since_ns=since, until_ns=until, raw=True)
@@ -176,11 +174,11 @@ def test_range_does_not_depend_on_the_blocks(cuts: list[int]) -> None:
     st.integers(0, 6),
     st.booleans(),
 )
-def test_what_is_read_on_from_a_position_is_just_what_is_left(
-    moments: list[int], cuts: list[int], later_cuts: list[int], blocks: int, timestamps: bool
+def test_resuming_from_a_position_returns_exactly_the_rest(
+    seconds: list[int], cuts: list[int], later_cuts: list[int], blocks: int, timestamps: bool
 ) -> None:
-    """Also where many lines bear one moment, as those that were written together do."""
-    log = _numbered(sorted(moments))
+    """Many lines may share a timestamp, as lines written together do."""
+    log = _numbered(sorted(seconds))
     query = LogQuery(raw=not timestamps, timestamps=timestamps)
     renderer = LogRenderer(query)
     sent = b"".join(renderer.feed(block) for block in [*_cut(log, cuts)][:blocks])
@@ -196,13 +194,13 @@ def test_what_is_read_on_from_a_position_is_just_what_is_left(
 
 
 def _cut(log: bytes, cuts: list[int]) -> Iterator[bytes]:
-    places = sorted({min(each, len(log)) for each in cuts})
-    for start, end in zip([0, *places], [*places, len(log)], strict=True):
+    offsets = sorted({min(cut, len(log)) for cut in cuts})
+    for start, end in zip([0, *offsets], [*offsets, len(log)], strict=True):
         yield log[start:end]
 
 
 def test_reading_ends_at_the_first_line_after_until() -> None:
-    """A follower with `until` in the past must not go on reading for ever."""
+    """A follower with `until` in the past must stop reading."""
     renderer = LogRenderer(LogQuery(until_ns=parse_timestamp("2024-01-01T00:00:01Z")))
 
     renderer.feed(_numbered([0, 1, 2]))
@@ -211,15 +209,15 @@ def test_reading_ends_at_the_first_line_after_until() -> None:
     assert renderer.feed(_numbered([0])) == b""
 
 
-def test_garbage_is_left_out_and_the_rest_is_read() -> None:
+def test_malformed_records_are_skipped() -> None:
     """A power cut may leave a torn record in the middle of the log."""
     log = record(b"one") + b"\0\0\0garbage\n" + b"\n" + record(b"two")
 
     assert frames(render(LogQuery(), log)) == [(Stream.STDOUT, b"one\n"), (Stream.STDOUT, b"two\n")]
 
 
-def test_stamped_frames_hold_what_they_say() -> None:
-    """Blocks of whole lines take a short cut; one with a piece does not."""
+def test_timestamped_frames_have_correct_lengths() -> None:
+    """Blocks of full lines take a fast path; a block with a partial record does not."""
     plain = record(b"a") + record(b"bc", b"stderr F")
     query = LogQuery(timestamps=True)
 
@@ -241,12 +239,12 @@ RECORDS = st.lists(
 
 
 @given(RECORDS, st.lists(st.integers(0, 3000), max_size=8), st.booleans())
-def test_every_byte_of_each_stream_comes_back(
+def test_streams_round_trip_for_any_bytes_and_block_boundaries(
     records: list[tuple[bytes, bytes]],
     cuts: list[int],
     plain: bool,
 ) -> None:
-    """Any bytes, any cutting, by block or line by line: the streams are what the process wrote."""
+    """Covers both the fast path and the slow path."""
     log = b"".join(record(text, kind) for kind, text in records)
     query = LogQuery() if plain else LogQuery(since_ns=1, until_ns=2**62)
     expected = {
@@ -265,8 +263,8 @@ def test_every_byte_of_each_stream_comes_back(
 
 
 @given(st.integers(-(2**55), 2**62))
-def test_stamps_sort_as_time_does(moment_ns: int) -> None:
-    """Comparing moments as text is only right while their texts have one width."""
+def test_timestamps_have_fixed_width_and_round_trip(moment_ns: int) -> None:
+    """Comparing timestamps as text is only correct if they all have the same width."""
     text = format_utc(moment_ns)
 
     assert len(text) == 29

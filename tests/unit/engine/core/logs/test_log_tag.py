@@ -39,7 +39,7 @@ CONTEXT = TagContext(
         ("{{with .ExtraAttributes nil}}{{.site}}{{else}}none{{end}}", "none"),
     ],
 )
-def test_tag_shows_the_container(template: str, expected: str) -> None:
+def test_tag_template_is_expanded(template: str, expected: str) -> None:
     check_tag(template)
 
     assert expand_tag(template, CONTEXT) == expected
@@ -48,7 +48,7 @@ def test_tag_shows_the_container(template: str, expected: str) -> None:
 @pytest.mark.parametrize(
     "template", ["{{.Name", "{{.Nope}}", "{{printf 1}}", "{{}}", "{" * 20_000], ids=range(5)
 )
-def test_tag_that_fits_no_container_is_refused(template: str) -> None:
+def test_invalid_template_is_refused(template: str) -> None:
     with pytest.raises(
         InvalidTag, match="failed to initialize logging driver: template: log-tag:1"
     ):

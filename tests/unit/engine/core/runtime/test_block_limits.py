@@ -10,14 +10,14 @@ DISK = {"major": 8, "minor": 0}
 OTHER = {"major": 8, "minor": 16}
 
 
-def test_a_device_that_is_not_limited_any_more_is_set_to_none() -> None:
-    """The kernel keeps what nobody changes."""
+def test_removed_device_limit_is_reset_to_zero() -> None:
+    """The kernel keeps a limit until it is overwritten."""
     before = {"blockIO": {"throttleReadBpsDevice": [{**DISK, "rate": 5}, {**OTHER, "rate": 6}]}}
     after = {"cpu": {}, "blockIO": {"throttleReadBpsDevice": [{**DISK, "rate": 7}]}}
 
-    found = with_removed_limits(before, after)
+    limits = with_removed_limits(before, after)
 
-    assert [{**DISK, "rate": 7}, {**OTHER, "rate": 0}] == found["blockIO"]["throttleReadBpsDevice"]
+    assert [{**DISK, "rate": 7}, {**OTHER, "rate": 0}] == limits["blockIO"]["throttleReadBpsDevice"]
     assert {"cpu": {}} == with_removed_limits({}, {"cpu": {}})
 
 
@@ -34,8 +34,9 @@ def test_a_device_that_is_not_limited_any_more_is_set_to_none() -> None:
         ),
     ],
 )
-def test_each_limit_is_a_line_of_a_file(*, unified: bool, lines: list[tuple[str, str]]) -> None:
-    """Both versions of control groups."""
+def test_limits_become_cgroup_v1_and_v2_writes(
+    *, unified: bool, lines: list[tuple[str, str]]
+) -> None:
     block = {
         "throttleReadBpsDevice": [{**DISK, "rate": 7}],
         "throttleWriteIOPSDevice": [{**DISK, "rate": 0}],

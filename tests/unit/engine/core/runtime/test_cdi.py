@@ -1,4 +1,4 @@
-"""Which devices a request means, and what they change in a container's configuration."""
+"""Select CDI devices, and apply their edits to the OCI spec."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ def names(*requests: DeviceRequest) -> list[str]:
     return [device.name for _, device in select_devices(requests, [SPEC])]
 
 
-def test_a_device_by_its_qualified_name() -> None:
-    """`--device vendor.com/kind=name`; asked for twice, it is given once."""
+def test_device_is_selected_by_qualified_name() -> None:
+    """With `--device vendor.com/kind=name`, a device requested twice is added once."""
     request = DeviceRequest(Driver="cdi", DeviceIDs=["nvidia.com/gpu=1"])
 
     assert names(request, request) == ["1"]
@@ -52,13 +52,13 @@ def test_a_device_by_its_qualified_name() -> None:
         (DeviceRequest(Driver="nvidia", Count=1, Capabilities=[["gpu"]]), ["0"]),
     ],
 )
-def test_gpus_by_number_and_name(request_: DeviceRequest, expected: list[str]) -> None:
+def test_gpus_are_selected_by_count_or_name(request_: DeviceRequest, expected: list[str]) -> None:
     """`--gpus all`, `--gpus 2`, `--gpus device=1`."""
     assert expected == names(request_)
 
 
 @pytest.mark.parametrize(
-    ("request_", "words"),
+    ("request_", "message"),
     [
         (
             DeviceRequest(Driver="cdi", DeviceIDs=["a.com/b=c"]),
@@ -76,20 +76,19 @@ def test_gpus_by_number_and_name(request_: DeviceRequest, expected: list[str]) -
         ),
     ],
 )
-def test_what_nobody_has_is_refused(request_: DeviceRequest, words: str) -> None:
-    """In Docker's words."""
-    with pytest.raises(InvalidArgument, match=words):
+def test_unavailable_device_is_refused(request_: DeviceRequest, message: str) -> None:
+    with pytest.raises(InvalidArgument, match=message):
         names(request_)
 
 
-def test_no_specification_means_no_driver() -> None:
-    """What most machines answer to `--gpus all`."""
+def test_gpu_request_without_a_cdi_spec_is_refused() -> None:
+    """Most hosts respond to `--gpus all` this way."""
     with pytest.raises(InvalidArgument, match=r"capabilities: \[\[gpu\]\]"):
         select_devices([DeviceRequest(Count=-1, Capabilities=[["gpu"]])], [])
 
 
-def test_edits_reach_every_part_of_the_configuration() -> None:
-    """The specification's own come first; a variable of the same name gives way."""
+def test_edits_apply_env_groups_mounts_hooks_and_devices() -> None:
+    """The spec's own edits come first, and replace variables of the same name."""
     spec: dict[str, Any] = {
         "process": {"env": ["GPU=none", "A=1"], "user": {"uid": 0}},
         "mounts": [],
@@ -106,14 +105,13 @@ def test_edits_reach_every_part_of_the_configuration() -> None:
     ]
     hook = {"path": "/bin/hook", "args": ["hook", "x"], "env": []}
     assert spec["hooks"] == {"createContainer": [hook]}
-    assert [each["major"] for each in spec["linux"]["devices"]] == [195]
+    assert [device["major"] for device in spec["linux"]["devices"]] == [195]
     assert spec["linux"]["resources"]["devices"] == [
         {"allow": True, "type": "c", "major": 195, "minor": 7, "access": "rw"}
     ]
 
 
 @pytest.mark.parametrize("kind", ["", "gpu", "nvidia.com/", "/gpu", "a b/c", "../x/y"])
-def test_a_kind_is_a_vendor_and_a_class(kind: str) -> None:
-    """Files without one are no specifications."""
+def test_kind_must_be_vendor_and_class(kind: str) -> None:
     assert is_valid(SPEC)
     assert not is_valid(CdiSpec(cdi_version="0.6.0", kind=kind))

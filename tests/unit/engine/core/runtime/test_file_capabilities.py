@@ -1,4 +1,4 @@
-"""Capabilities of files on their way into a user namespace and out of it."""
+"""Convert file capabilities to and from a user namespace."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from engine.core.runtime.file_capabilities import capability_to_container, capab
 EVERYWHERE = struct.pack("<5I", 0x02000001, 128, 0, 3, 0)
 
 
-def test_capabilities_get_the_root_that_they_hold_for_and_lose_it_again() -> None:
-    """Revision 2 and 3 of capabilities(7)."""
+def test_capabilities_round_trip_between_revisions_2_and_3() -> None:
+    """Source: capabilities(7)."""
     owned = capability_to_host(EVERYWHERE, 100_000)
 
     assert struct.pack("<6I", 0x03000001, 128, 0, 3, 0, 100_000) == owned
@@ -20,12 +20,12 @@ def test_capabilities_get_the_root_that_they_hold_for_and_lose_it_again() -> Non
 
 
 @pytest.mark.parametrize("value", [b"", b"short", bytes(20), bytes(24)])
-def test_what_is_no_capability_of_ours_stays_as_it_is(value: bytes) -> None:
+def test_unrecognized_value_is_unchanged(value: bytes) -> None:
     assert value == capability_to_host(value, 100_000)
     assert value == capability_to_container(value, 100_000)
 
 
-def test_capabilities_of_another_root_stay_its_own() -> None:
+def test_capabilities_of_another_root_are_unchanged() -> None:
     owned = capability_to_host(EVERYWHERE, 5)
 
     assert owned == capability_to_container(owned, 100_000)

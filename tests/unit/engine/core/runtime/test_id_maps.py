@@ -1,4 +1,4 @@
-"""Ids inside and outside of user namespaces."""
+"""Map IDs between a user namespace and the host."""
 
 from __future__ import annotations
 
@@ -17,29 +17,29 @@ MAP = IdMap.of_subordinates([(100_000, 1000), (300_000, 500)])
 MAPS = IdMaps(MAP, IdMap.of_subordinates([(700_000, 10)]))
 
 
-def test_ranges_of_subordinates_follow_one_another_inside() -> None:
+def test_subordinate_ranges_are_contiguous_in_the_container() -> None:
     assert ((0, 100_000, 1000), (1000, 300_000, 500)) == MAP.ranges
     assert "0 100000 1000\n1000 300000 500\n" == MAP.table()
     assert 1500 == MAP.count
 
 
 @given(some.integers(0, 1499))
-def test_every_id_inside_comes_back_from_outside(number: int) -> None:
+def test_container_ids_round_trip_through_the_host(number: int) -> None:
     assert number == MAP.to_container(MAP.to_host(number))
 
 
-def test_ids_without_a_number_outside_are_refused_in_the_reference_words() -> None:
+def test_unmapped_container_id_is_refused() -> None:
     with pytest.raises(NotMapped, match="Container ID 1500 cannot be mapped to a host ID"):
         MAP.to_host(1500)
 
 
-def test_host_ids_without_a_number_inside_are_shown_as_the_kernel_does() -> None:
+def test_unmapped_host_id_becomes_the_overflow_id() -> None:
     assert (OVERFLOW_ID, 0) == MAPS.to_container(5, 700_000)
     assert (5, 0) == MAPS.keeping_unmapped().to_container(5, 700_000)
 
 
 @pytest.mark.parametrize("maps", [MAPS, MAPS.keeping_unmapped()])
-def test_maps_travel_as_text(maps: IdMaps) -> None:
+def test_maps_round_trip_through_text(maps: IdMaps) -> None:
     assert maps == IdMaps.from_text(maps.text())
     assert None is IdMaps.from_text("")
 

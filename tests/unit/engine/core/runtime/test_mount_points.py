@@ -1,4 +1,4 @@
-"""The mounts that a container gets."""
+"""Parse and merge a container's mounts."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ UPWARD = ImageOptions(Subpath="a/../../b")
 def test_binds_are_paths_or_volumes(
     text: str, kind: str, source: str, volume: str, read_only: bool
 ) -> None:
-    """A source that begins with a slash is a host path, any other a volume."""
+    """A source that starts with a slash is a host path; any other is a volume name."""
     mount = parse_bind(text)
 
     assert ("/dst", kind, source, volume, read_only) == (
@@ -62,14 +62,13 @@ def test_binds_are_paths_or_volumes(
      "../x:/b", "./x:/b", "a/b:/c", "/a:/b/../..", "/a:/b:nocopy", "v:/b:rshared", "/a:/b\0c"],
 )  # fmt: skip
 def test_malformed_binds_are_refused(text: str) -> None:
-    """Nothing is guessed."""
     with pytest.raises(InvalidArgument):
         parse_bind(text)
 
 
 @given(st.text(alphabet="/:.,ab\0-ronwz", max_size=20))
 def test_any_bind_is_parsed_or_refused(text: str) -> None:
-    """Whatever comes, destinations are absolute, clean and not the root."""
+    """Parsed destinations are always absolute, clean and not the root."""
     try:
         mount = parse_bind(text)
     except InvalidArgument:
@@ -81,7 +80,7 @@ def test_any_bind_is_parsed_or_refused(text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("mount", "words"),
+    ("mount", "message"),
     [
         (Mount(Type="bind", Source="/a"), "field Target must not be empty"),
         (Mount(Type="bind", Target="/b"), "field Source must not be empty"),
@@ -125,16 +124,15 @@ def test_any_bind_is_parsed_or_refused(text: str) -> None:
         ),
     ],
 )  # fmt: skip
-def test_malformed_mounts_say_what_is_wrong(mount: Mount, words: str) -> None:
-    """The words that clients know, with the type before them."""
+def test_malformed_mounts_are_refused_with_dockers_message(mount: Mount, message: str) -> None:
     with pytest.raises(InvalidArgument) as raised:
         parse_mount(mount)
 
-    assert words in raised.value.message
+    assert message in raised.value.message
 
 
 @pytest.mark.parametrize(
-    ("text", "words"),
+    ("text", "message"),
     [
         ("va:rel", "'va:rel': invalid mount config for type \"volume\": invalid mount path: 'rel'"),
         ("va:/", 'invalid mount config for type "volume": invalid specification'),
@@ -143,23 +141,21 @@ def test_malformed_mounts_say_what_is_wrong(mount: Mount, words: str) -> None:
         ("/a:/b:z,Z", "invalid mode: z,Z"),
     ],
 )
-def test_malformed_binds_say_what_is_wrong(text: str, words: str) -> None:
-    """As the reference answers the same."""
+def test_malformed_binds_are_refused_with_dockers_message(text: str, message: str) -> None:
     with pytest.raises(InvalidArgument) as raised:
         parse_bind(text)
 
-    assert words in raised.value.message
+    assert message in raised.value.message
 
 
-def test_an_image_is_mounted_read_only() -> None:
-    """Whatever is asked for."""
+def test_image_mount_is_always_read_only() -> None:
     mount = parse_mount(Mount(Type="image", Target="/i", Source="busybox", ReadOnly=False))
 
     assert ("image", "busybox", True) == (mount.kind, mount.source, mount.read_only)
 
 
-def test_tmpfs_options_become_mount_words() -> None:
-    """Size in bytes, mode in octal."""
+def test_tmpfs_options_become_mount_options() -> None:
+    """The size is in bytes, and the mode is octal."""
     mount = parse_mount(
         Mount(Type="tmpfs", Target="/t", TmpfsOptions=TmpfsOptions(SizeBytes=4096, Mode=0o1777))
     )
@@ -175,21 +171,19 @@ def test_tmpfs_options_become_mount_words() -> None:
         HostConfig(Binds=["/a:/d"], Tmpfs={"/d": ""}),
     ],
 )
-def test_two_mounts_on_one_place_are_refused(host_config: HostConfig) -> None:
-    """Docker's words."""
+def test_duplicate_destination_is_refused(host_config: HostConfig) -> None:
     with pytest.raises(DuplicateMount, match="Duplicate mount point: /d"):
         plan_mounts(host_config, {}, {})
 
 
-def test_image_volumes_fill_only_free_places() -> None:
-    """What the user mounts hides the image's volume."""
+def test_user_mount_overrides_an_image_volume() -> None:
     mounts = plan_mounts(HostConfig(Binds=["/a:/d"]), {"/d": {}, "/e": {}}, {})
 
     assert [("bind", "/d"), ("volume", "/e")] == [(m.kind, m.destination) for m in mounts]
 
 
 def test_outer_mounts_come_before_inner_ones() -> None:
-    """Or the outer would hide the inner."""
+    """Otherwise the outer mount would hide the inner one."""
     mounts = plan_mounts(HostConfig(Binds=["/a:/x/y/z", "/b:/x"]), {"/x/y": {}}, {})
 
     assert ["/x", "/x/y", "/x/y/z"] == [m.destination for m in mounts]
@@ -203,10 +197,9 @@ def _other(read_only: bool = False) -> MountRecord:
     ("text", "mount", "read_only"),
     [("o", _other, False), ("o:ro", _other, True), ("o:rw", lambda: _other(read_only=True), True)],
 )
-def test_volumes_from_may_only_take_rights_away(
+def test_volumes_from_cannot_make_a_mount_writable(
     text: str, mount: Callable[[], MountRecord], read_only: bool
 ) -> None:
-    """A mount that is read-only there cannot be written from here."""
     mounts = plan_mounts(HostConfig(VolumesFrom=[text]), {}, {"o": [mount()]})
 
     assert [read_only] == [m.read_only for m in mounts]
@@ -221,8 +214,8 @@ def test_forced_recursive_read_only_goes_with_any_propagation() -> None:
 
 
 @pytest.mark.parametrize("path", ["data", "./data/", "/data/", "//data/.", "/a/../data"])
-def test_volume_of_an_image_may_have_any_spelling(path: str) -> None:
-    assert [each.destination for each in plan_mounts(HostConfig(), {path: {}}, {})] == ["/data"]
+def test_image_volume_path_is_normalized(path: str) -> None:
+    assert [mount.destination for mount in plan_mounts(HostConfig(), {path: {}}, {})] == ["/data"]
 
 
 @pytest.mark.parametrize("subpath", ["b/", "./b", "a/../b"])
@@ -235,7 +228,7 @@ def test_subpath_is_cleaned(subpath: str) -> None:
     )
 
 
-def test_last_access_option_of_a_tmpfs_counts() -> None:
+def test_last_access_option_of_a_tmpfs_wins() -> None:
     mount = parse_tmpfs("/x/", "defaults,ro,rw")
 
     assert (mount.destination, mount.options, mount.read_only) == ("/x", ["ro", "rw"], False)

@@ -1,4 +1,4 @@
-"""Resource limits: the reference's ranges, words and defaults."""
+"""Resource limits: Docker's ranges, messages and defaults."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ FEATURES = KernelFeatures(
 
 
 @pytest.mark.parametrize(
-    ("host", "words"),
+    ("host", "message"),
     [
         (HostConfig(Memory=1 << 20), "Minimum memory limit allowed is 6MB"),
         (HostConfig(MemorySwap=1 << 30), "You should always set the Memory limit when using"),
@@ -52,27 +52,25 @@ FEATURES = KernelFeatures(
         (HostConfig(DeviceCgroupRules=["x 1:2 rwm"]), "invalid device cgroup rule format"),
     ],
 )
-def test_limit_out_of_range_is_refused_in_the_references_words(
-    host: HostConfig, words: str
-) -> None:
+def test_limit_out_of_range_is_refused_with_dockers_message(host: HostConfig, message: str) -> None:
     with pytest.raises(InvalidArgument) as error:
         check_limits(host, FEATURES)
 
-    assert words in error.value.message
+    assert message in error.value.message
 
 
-def test_swap_is_as_much_again_as_memory_unless_said() -> None:
+def test_memory_swap_defaults_to_twice_the_memory() -> None:
     host, warnings = check_limits(HostConfig(Memory=64 << 20), FEATURES)
 
     assert (host.MemorySwap, warnings) == (128 << 20, [])
     assert build_resources(host, FEATURES, {})["memory"] == {"limit": 64 << 20, "swap": 128 << 20}
 
 
-def test_weights_of_devices_are_discarded_where_the_kernel_has_none() -> None:
-    """A kernel without BFQ; the runtime would fail at the start."""
-    asked = HostConfig(BlkioWeightDevice=[WeightDevice("/dev/sda", 100)])
+def test_device_weights_are_discarded_without_kernel_support() -> None:
+    """Without BFQ in the kernel, the runtime would fail at the start."""
+    requested = HostConfig(BlkioWeightDevice=[WeightDevice("/dev/sda", 100)])
 
-    host, warnings = check_limits(asked, replace(FEATURES, has_blkio_weight=False))
+    host, warnings = check_limits(requested, replace(FEATURES, has_blkio_weight=False))
 
     assert None is host.BlkioWeightDevice
     assert "Weight-device discarded" in warnings[0]
@@ -88,9 +86,7 @@ def test_cpus_become_a_quota() -> None:
     ("cpus", "quota", "period"),
     [(10**7, 1000, 100_000), (5 * 10**6, 5000, 1_000_000), (1, 1000, 1_000_000)],
 )
-def test_a_tiny_share_of_a_cpu_is_one_that_the_kernel_takes(
-    cpus: int, quota: int, period: int
-) -> None:
+def test_tiny_cpu_limit_is_clamped_to_the_kernel_range(cpus: int, quota: int, period: int) -> None:
     """The shortest quota is 1 ms, the longest period 1 s."""
     host, _ = check_limits(HostConfig(NanoCpus=cpus), FEATURES)
 
@@ -98,12 +94,12 @@ def test_a_tiny_share_of_a_cpu_is_one_that_the_kernel_takes(
 
 
 @given(st.text(max_size=30))
-def test_any_text_is_a_cpuset_or_not_and_never_large(text: str) -> None:
+def test_parsed_cpuset_is_bounded_for_any_text(text: str) -> None:
     numbers = parse_cpuset(text)
 
     assert numbers is None or len(numbers) <= 8192
 
 
 @given(st.frozensets(st.integers(0, 8191), min_size=1, max_size=50))
-def test_formatted_cpuset_reads_back(numbers: frozenset[int]) -> None:
+def test_cpuset_round_trips(numbers: frozenset[int]) -> None:
     assert numbers == parse_cpuset(format_cpuset(numbers))

@@ -1,4 +1,4 @@
-"""The runtime's configuration: the reference's defaults, and what is refused."""
+"""The OCI spec: Docker's defaults, and invalid configurations."""
 
 from __future__ import annotations
 
@@ -35,10 +35,10 @@ FEATURES = KernelFeatures(
 )
 
 
-def given_input(
+def spec_input(
     host: HostConfig | None = None, config: ContainerConfig | None = None, **more: Any
 ) -> SpecInput:
-    """Return an input with these parts and nothing special else."""
+    """Return a minimal `SpecInput` with these overrides."""
     parts: dict[str, Any] = {
         "container_id": "c1",
         "config": config or ContainerConfig(),
@@ -60,16 +60,16 @@ def mounts_of(spec: dict[str, Any]) -> dict[str, dict[str, Any]]:
     return {mount["destination"]: mount for mount in spec["mounts"]}
 
 
-def test_process_gets_fourteen_capabilities_and_none_to_inherit() -> None:
+def test_default_capabilities_have_no_inheritable_set() -> None:
     """CVE-2022-24769: an inheritable set lets unprivileged users gain file capabilities."""
-    sets = build_spec(given_input())["process"]["capabilities"]
+    sets = build_spec(spec_input())["process"]["capabilities"]
 
     assert set(sets) == {"bounding", "effective", "permitted"}
     assert sorted(capabilities.DEFAULT) == sets["bounding"] == sets["effective"]
 
 
 def test_user_other_than_root_has_the_same_sets_before_execve() -> None:
-    spec = build_spec(given_input(user=User(5, 6, (6,))))
+    spec = build_spec(spec_input(user=User(5, 6, (6,))))
 
     assert list(spec["process"]["capabilities"]) == ["bounding", "effective", "permitted"]
     assert spec["process"]["user"] == {"uid": 5, "gid": 6, "additionalGids": [6]}
@@ -78,46 +78,46 @@ def test_user_other_than_root_has_the_same_sets_before_execve() -> None:
 def test_drop_all_leaves_what_is_added() -> None:
     host = HostConfig(CapDrop=["ALL"], CapAdd=["net_admin"])
 
-    assert build_spec(given_input(host))["process"]["capabilities"]["bounding"] == ["CAP_NET_ADMIN"]
+    assert build_spec(spec_input(host))["process"]["capabilities"]["bounding"] == ["CAP_NET_ADMIN"]
 
 
 def test_unknown_capability_is_named() -> None:
     with pytest.raises(InvalidArgument, match='invalid CapAdd: unknown capability: "CAP_X"'):
-        build_spec(given_input(HostConfig(CapAdd=["x"])))
+        build_spec(spec_input(HostConfig(CapAdd=["x"])))
 
 
 def test_privileged_has_no_masks_no_filter_and_all_devices() -> None:
     disk = Device("/dev/sda", "b", 8, 0)
-    spec = build_spec(given_input(HostConfig(Privileged=True), host_devices=[disk]))
+    spec = build_spec(spec_input(HostConfig(Privileged=True), host_devices=[disk]))
 
     assert spec["linux"]["maskedPaths"] == spec["linux"]["readonlyPaths"] == []
     assert "seccomp" not in spec["linux"]
-    assert [each["path"] for each in spec["linux"]["devices"]] == ["/dev/sda"]
+    assert [device["path"] for device in spec["linux"]["devices"]] == ["/dev/sda"]
     assert spec["linux"]["resources"]["devices"] == [{"allow": True, "access": "rwm"}]
     assert "ro" not in mounts_of(spec)["/sys"]["options"]
 
 
 def test_privileged_has_mapped_devices_beside_those_of_the_host() -> None:
-    """`--privileged --device /dev/null:/dev/foo`; a mapping hides the host's device there."""
+    """With `--privileged --device /dev/null:/dev/foo`, the mapping replaces the host's device."""
     null, foo = Device("/dev/null", "c", 1, 3), Device("/dev/foo", "c", 9, 9)
     mapping = DeviceMapping("/dev/null", "/dev/foo")
     host = HostConfig(Privileged=True)
-    spec = build_spec(given_input(host, host_devices=[null, foo], devices=[(mapping, [null])]))
+    spec = build_spec(spec_input(host, host_devices=[null, foo], devices=[(mapping, [null])]))
 
-    nodes = {each["path"]: each["major"] for each in spec["linux"]["devices"]}
+    nodes = {device["path"]: device["major"] for device in spec["linux"]["devices"]}
 
     assert {"/dev/null": 1, "/dev/foo": 1} == nodes
 
 
 def test_devices_are_denied_before_any_is_allowed() -> None:
-    rules = build_spec(given_input())["linux"]["resources"]["devices"]
+    rules = build_spec(spec_input())["linux"]["resources"]["devices"]
 
     assert rules[0] == {"allow": False, "access": "rwm"}
     assert all(rule["allow"] for rule in rules[1:])
 
 
-def test_default_filter_refuses_dangerous_calls() -> None:
-    filtered = build_spec(given_input())["linux"]["seccomp"]
+def test_default_seccomp_filter_denies_dangerous_syscalls() -> None:
+    filtered = build_spec(spec_input())["linux"]["seccomp"]
     named = {name for rule in filtered["syscalls"] for name in rule["names"]}
 
     assert filtered["defaultAction"] == "SCMP_ACT_ERRNO"
@@ -125,9 +125,9 @@ def test_default_filter_refuses_dangerous_calls() -> None:
 
 
 @pytest.mark.parametrize("has_x32", [True, False])
-def test_filter_speaks_of_x32_where_the_kernel_runs_it(*, has_x32: bool) -> None:
+def test_seccomp_filter_includes_x32_only_if_the_kernel_has_it(*, has_x32: bool) -> None:
     """The runtime compiles the filter once per ABI, for every create and exec."""
-    spec = build_spec(given_input(features=dataclasses.replace(FEATURES, has_x32=has_x32)))
+    spec = build_spec(spec_input(features=dataclasses.replace(FEATURES, has_x32=has_x32)))
 
     architectures = spec["linux"]["seccomp"]["architectures"]
 
@@ -136,9 +136,9 @@ def test_filter_speaks_of_x32_where_the_kernel_runs_it(*, has_x32: bool) -> None
 
 
 @pytest.mark.parametrize("family", range(48))
-def test_filter_allows_every_address_family_but_two(family: int) -> None:
-    """CVE-2026-31431: AF_ALG (38); AF_VSOCK (40) reaches the machine that hosts us."""
-    rules = build_spec(given_input())["linux"]["seccomp"]["syscalls"]
+def test_seccomp_filter_denies_af_alg_and_af_vsock(family: int) -> None:
+    """AF_ALG (38) is CVE-2026-31431; AF_VSOCK (40) reaches the hypervisor."""
+    rules = build_spec(spec_input())["linux"]["seccomp"]["syscalls"]
     terms = [rule["args"][0] for rule in rules if rule["names"] == ["socket"]]
 
     allowed = any(family & term["value"] == term["valueTwo"] for term in terms)
@@ -146,33 +146,32 @@ def test_filter_allows_every_address_family_but_two(family: int) -> None:
     assert allowed is (family not in {38, 40})
 
 
-def test_own_mount_takes_the_place_of_a_system_mount() -> None:
+def test_user_mount_replaces_a_system_mount() -> None:
     mount = SpecMount(destination="/dev/shm", source="/host")
-    spec = build_spec(given_input(mounts=[mount], files={"/etc/hosts": "/h"}))
+    spec = build_spec(spec_input(mounts=[mount], files={"/etc/hosts": "/h"}))
 
     assert [m["source"] for m in spec["mounts"] if m["destination"] == "/dev/shm"] == ["/host"]
     assert mounts_of(spec)["/etc/hosts"]["source"] == "/h"
 
 
 @pytest.mark.parametrize("read_only", [True, False])
-def test_our_files_are_as_writable_as_the_root(*, read_only: bool) -> None:
-    """--read-only means /etc/hosts too."""
+def test_etc_files_are_read_only_with_the_rootfs(*, read_only: bool) -> None:
     host = HostConfig(ReadonlyRootfs=read_only)
 
-    spec = build_spec(given_input(host, files={"/etc/hosts": "/h"}))
+    spec = build_spec(spec_input(host, files={"/etc/hosts": "/h"}))
 
     assert read_only == ("ro" in mounts_of(spec)["/etc/hosts"]["options"])
 
 
 def test_no_ipc_means_no_shared_memory() -> None:
     """`--ipc none`."""
-    assert "/dev/shm" not in mounts_of(build_spec(given_input(HostConfig(IpcMode="none"))))
+    assert "/dev/shm" not in mounts_of(build_spec(spec_input(HostConfig(IpcMode="none"))))
 
 
-def test_tmpfs_is_neither_executable_nor_setuid_unless_asked() -> None:
+def test_tmpfs_defaults_to_noexec_nosuid_nodev() -> None:
     mount = SpecMount(destination="/t", options=["exec", "size=1m"])
 
-    options = mounts_of(build_spec(given_input(mounts=[mount])))["/t"]["options"]
+    options = mounts_of(build_spec(spec_input(mounts=[mount])))["/t"]["options"]
 
     assert options == ["nosuid", "nodev", "exec", "size=1m"]
 
@@ -185,7 +184,7 @@ def test_working_directory_behind_a_descriptor_is_refused(path: str) -> None:
 
 
 def test_init_runs_the_command() -> None:
-    spec = build_spec(given_input(init_path="/usr/bin/tini"))
+    spec = build_spec(spec_input(init_path="/usr/bin/tini"))
 
     assert spec["process"]["args"] == ["/sbin/docker-init", "--", "sh", "-c", "true"]
     assert mounts_of(spec)["/sbin/docker-init"]["source"] == "/usr/bin/tini"
@@ -194,31 +193,31 @@ def test_init_runs_the_command() -> None:
 @pytest.mark.parametrize("name", ["vm.swappiness", "kernel.core_pattern", "fs.file-max"])
 def test_sysctl_of_the_host_is_refused(name: str) -> None:
     with pytest.raises(InvalidArgument, match="is not in a separate kernel namespace"):
-        build_spec(given_input(HostConfig(Sysctls={name: "1"})))
+        build_spec(spec_input(HostConfig(Sysctls={name: "1"})))
 
 
-def test_network_sysctl_needs_an_own_network() -> None:
-    given = given_input(
+def test_network_sysctl_needs_a_private_network_namespace() -> None:
+    inputs = spec_input(
         HostConfig(Sysctls={"net.core.somaxconn": "9"}), namespaces=Namespaces(network="host")
     )
     with pytest.raises(InvalidArgument, match="not allowed in host network namespace"):
-        build_spec(given)
+        build_spec(inputs)
 
 
-def test_host_namespaces_are_left_out_and_others_joined() -> None:
-    spec = build_spec(given_input(namespaces=Namespaces(pid="host", network="/run/netns/a")))
+def test_host_namespaces_are_omitted_and_others_joined() -> None:
+    spec = build_spec(spec_input(namespaces=Namespaces(pid="host", network="/run/netns/a")))
 
-    spaces = spec["linux"]["namespaces"]
-    assert {"type": "network", "path": "/run/netns/a"} in spaces
-    assert "pid" not in {space["type"] for space in spaces}
+    namespaces = spec["linux"]["namespaces"]
+    assert {"type": "network", "path": "/run/netns/a"} in namespaces
+    assert "pid" not in {namespace["type"] for namespace in namespaces}
 
 
-def test_variables_of_the_configuration_replace_ours_in_place() -> None:
+def test_merge_env_replaces_variables_in_place() -> None:
     assert merge_env(["A=1", "B=2"], ["A=3", "C=4", "B"]) == ["A=3", "C=4"]
 
 
-def test_exec_has_the_containers_rights_and_its_own_directory() -> None:
-    container = given_input(HostConfig(CapDrop=["ALL"]))
+def test_exec_inherits_capabilities_and_has_its_own_cwd() -> None:
+    container = spec_input(HostConfig(CapDrop=["ALL"]))
 
     process = build_exec_process(
         container=container, command=["ls"], user=User(), cwd="/w", tty=True
@@ -231,28 +230,28 @@ def test_exec_has_the_containers_rights_and_its_own_directory() -> None:
 
 def test_privileged_exec_has_all_capabilities() -> None:
     process = build_exec_process(
-        container=given_input(), command=["ls"], user=User(), privileged=True
+        container=spec_input(), command=["ls"], user=User(), privileged=True
     )
 
     assert set(process["capabilities"]["bounding"]) == set(capabilities.ALL)
 
 
 @pytest.mark.parametrize(
-    ("option", "words"),
+    ("option", "message"),
     [("nonsense", "invalid --security-opt 1"), ("a=b", "invalid --security-opt 2")],
 )
-def test_unknown_security_option_is_refused(option: str, words: str) -> None:
-    with pytest.raises(InvalidArgument, match=words):
-        build_spec(given_input(HostConfig(SecurityOpt=[option])))
+def test_unknown_security_option_is_refused(option: str, message: str) -> None:
+    with pytest.raises(InvalidArgument, match=message):
+        build_spec(spec_input(HostConfig(SecurityOpt=[option])))
 
 
-def test_seccomp_profile_of_the_user_takes_effect() -> None:
+def test_custom_seccomp_profile_takes_effect() -> None:
     profile = (
         'seccomp={"defaultAction":"SCMP_ACT_ALLOW","syscalls":[{"names":["mkdir"],'
         '"action":"SCMP_ACT_ERRNO"},{"name":"chroot","action":"SCMP_ACT_ERRNO",'
         '"excludes":{"caps":["CAP_CHOWN"]}}]}'
     )
-    spec = build_spec(given_input(replace(HostConfig(), SecurityOpt=[profile])))
+    spec = build_spec(spec_input(replace(HostConfig(), SecurityOpt=[profile])))
 
     assert spec["linux"]["seccomp"]["syscalls"] == [
         {"names": ["mkdir"], "action": "SCMP_ACT_ERRNO"}
@@ -261,10 +260,10 @@ def test_seccomp_profile_of_the_user_takes_effect() -> None:
 
 def test_malformed_seccomp_profile_is_refused() -> None:
     with pytest.raises(InvalidArgument, match="Decoding seccomp profile failed"):
-        build_spec(given_input(HostConfig(SecurityOpt=["seccomp=/no/json"])))
+        build_spec(spec_input(HostConfig(SecurityOpt=["seccomp=/no/json"])))
 
 
-def test_cgroup_is_ours_unless_asked_and_never_above_the_root() -> None:
+def test_cgroup_parent_defaults_to_skep_and_cannot_escape_the_root() -> None:
     assert cgroups_path("", "c1", systemd=False) == "/skep/c1"
     assert cgroups_path("../../x", "c1", systemd=False) == "/x/c1"
     with pytest.raises(InvalidArgument, match="valid slice"):
@@ -275,11 +274,11 @@ def test_cgroup_is_ours_unless_asked_and_never_above_the_root() -> None:
 def test_apparmor_profile_is_set_where_the_kernel_has_it(
     has_apparmor: bool, profile: str | None
 ) -> None:
-    """As the reference: a kernel without it ignores profiles."""
+    """As in Docker, profiles are ignored if the kernel lacks AppArmor."""
     host = HostConfig(SecurityOpt=["apparmor=mine"])
 
     spec = build_spec(
-        given_input(host, features=dataclasses.replace(FEATURES, has_apparmor=has_apparmor))
+        spec_input(host, features=dataclasses.replace(FEATURES, has_apparmor=has_apparmor))
     )
 
     assert spec["process"].get("apparmorProfile") == profile

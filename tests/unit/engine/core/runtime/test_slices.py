@@ -1,4 +1,4 @@
-"""Where systemd has its slices."""
+"""The cgroup paths of systemd slices."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from engine.core.runtime.slices import slice_path
         ("-.slice", "/"),
     ],
 )
-def test_a_slice_lies_in_those_that_its_name_begins_with(name: str, path: str) -> None:
+def test_slice_is_nested_by_the_dashes_in_its_name(name: str, path: str) -> None:
     """systemd.slice(5)."""
     assert path == slice_path(name)
     assert f"{path.rstrip('/')}/c1" == cgroups_path(name, "c1", systemd=False)
@@ -30,5 +30,5 @@ def test_an_empty_part_is_refused(name: str) -> None:
         slice_path(name)
 
 
-def test_a_path_is_taken_as_it_is() -> None:
+def test_cgroup_parent_path_is_used_unchanged() -> None:
     assert "/x/a-b.slice/c1" == cgroups_path("/x/a-b.slice", "c1", systemd=False)

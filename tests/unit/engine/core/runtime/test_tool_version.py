@@ -1,4 +1,4 @@
-"""What programs print for --version."""
+"""Parse the `--version` output of runtimes, monitors and init binaries."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who a process runs as."""
+"""Resolve the user and groups of a container's process."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_name_and_number_are_looked_up(spec: str, expected: User) -> None:
     assert expected == resolve_user(spec, PASSWD, GROUP)
 
 
-def test_number_is_never_taken_for_a_name() -> None:
+def test_numeric_user_is_never_treated_as_a_name() -> None:
     """CVE-2026-46680: the image has an account named 1000 that is root."""
     assert resolve_user("1000", PASSWD, GROUP).uid == 1000
 
@@ -41,7 +41,7 @@ def test_id_beyond_31_bits_is_refused(spec: str) -> None:
         resolve_user(spec, PASSWD, GROUP)
 
 
-def test_unknown_names_are_told_in_the_references_words() -> None:
+def test_unknown_user_or_group_is_refused_with_dockers_message() -> None:
     with pytest.raises(NoSuchUser, match="unable to find user x: no matching entries in passwd"):
         resolve_user("x", PASSWD, GROUP)
     with pytest.raises(NoSuchGroup, match="unable to find group y: no matching entries in group"):
@@ -55,7 +55,7 @@ def test_added_groups_come_last_and_once() -> None:
 
 
 @given(st.text(max_size=40), st.binary(max_size=200), st.binary(max_size=200))
-def test_whatever_the_image_holds_the_identity_is_in_range_or_refused(
+def test_ids_are_in_range_or_refused_for_any_passwd_file(
     spec: str, passwd: bytes, group: bytes
 ) -> None:
     try:
@@ -63,4 +63,4 @@ def test_whatever_the_image_holds_the_identity_is_in_range_or_refused(
     except InvalidArgument:
         return
 
-    assert all(0 <= each < 2**31 for each in (user.uid, user.gid, *user.groups))
+    assert all(0 <= number < 2**31 for number in (user.uid, user.gid, *user.groups))
