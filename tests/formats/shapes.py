@@ -68,6 +68,7 @@ RENAMED: Mapping[str, str] = {
     "MovedContainer": "Member",
     "SavedNodeState": "NodeState",
     "Switchover": "Switch",
+    "WrappedKey": "Wrapped",
 }
 
 Shape = dict[str, str]
