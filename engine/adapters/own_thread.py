@@ -15,7 +15,7 @@ T = TypeVar("T")
 async def in_own_thread(work: Callable[[], T]) -> T:
     """Run work in a new thread and return its result.
 
-    The thread ends with the call, since one that has changed its namespace cannot be reused. A
+    The thread is discarded afterwards, because it may have changed its namespaces. A
     cancelled call waits for the thread, so that no work continues in the background.
     """
     loop = asyncio.get_running_loop()

@@ -1,4 +1,4 @@
-"""Delete a directory tree of any depth, following no link."""
+"""Delete a directory tree of any depth, without following symlinks."""
 
 from __future__ import annotations
 

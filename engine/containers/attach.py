@@ -105,7 +105,7 @@ async def _serve(
         )
         ending = await copy_streams(client, output, stream, streams)
         if ending is StreamEnd.OUTPUT_ENDED and query.stream and not exited.done():
-            # The client asks for the exit code as soon as the stream ends.
+            # The client requests the exit code as soon as the stream ends.
             conditions: list[Awaitable[object]] = [
                 exited,
                 client.closed(),

@@ -111,7 +111,7 @@ async def _serve(
     finally:
         stream.close()
     if ending is StreamEnd.OUTPUT_ENDED:
-        # the client asks for the exit code as soon as the stream ends
+        # The client requests the exit code as soon as the stream ends.
         await instance.ended.wait()
     elif ending is StreamEnd.DETACHED and (record := env.store.find(instance.container_id)):
         publish_exec_event(env, record, instance, "exec_detach")

@@ -32,7 +32,7 @@ def image_uses(store: ContainerStore) -> Callable[[], Sequence[ImageUse]]:
 
 
 def _image_ids(record: ContainerRecord) -> set[str]:
-    """Return the image that a container was created from, and those that it mounts."""
+    """Return the ids of a container's image and of the images that it mounts."""
     return {record.image_id, *(mount.image_id for mount in record.mounts if mount.image_id)}
 
 

@@ -60,7 +60,7 @@ async def resolve_sources(env: ContainersEnv, record: ContainerRecord) -> dict[s
 
 
 async def release_mounts(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Unmount what `resolve_sources` has mounted. Idempotent. Errors: Internal."""
+    """Undo the mounts of `resolve_sources`. Idempotent. Errors: Internal."""
     if any(mount.subpath or mount.kind == "image" for mount in record.mounts):
         await env.volumes.pins.release(record.id)
 

@@ -18,7 +18,7 @@ _SUBSCRIBER_BACKLOG = 4096
 _SECOND_NS = 1_000_000_000
 
 
-class Subscription:
+class EventSubscription:
     """One subscriber's queue of events; `EventBus.subscribe` creates it and `close` ends it."""
 
     def __init__(self, bus: EventBus, limit: int) -> None:
@@ -62,7 +62,7 @@ class EventBus:
     ) -> None:
         self._clock = clock
         self._history: deque[EventMessage] = deque(maxlen=history)
-        self._subscriptions: dict[Subscription, None] = {}
+        self._subscriptions: dict[EventSubscription, None] = {}
         self._backlog = backlog
         self._last_ns = 0
 
@@ -113,12 +113,12 @@ class EventBus:
             and (until_ns is None or message.timeNano <= until_ns)
         ]
 
-    def subscribe(self) -> Subscription:
+    def subscribe(self) -> EventSubscription:
         """Return a subscription to all events published after this call."""
-        subscription = Subscription(self, self._backlog)
+        subscription = EventSubscription(self, self._backlog)
         self._subscriptions[subscription] = None
         return subscription
 
-    def unsubscribe(self, subscription: Subscription) -> None:
+    def unsubscribe(self, subscription: EventSubscription) -> None:
         """Remove a subscription. Idempotent."""
         self._subscriptions.pop(subscription, None)

@@ -11,7 +11,7 @@ import msgspec
 from api.errors import InvalidArgument
 from api.types.events import EventMessage
 from engine.core.event_filters import EventFilters, compile_filters
-from engine.events.bus import EventBus, Subscription
+from engine.events.bus import EventBus, EventSubscription
 from process.clock import Clock
 
 _ENCODER = msgspec.json.Encoder()
@@ -88,7 +88,7 @@ def _check_range(query: EventQuery) -> None:
 
 
 async def _next_batch(
-    subscription: Subscription, clock: Clock, until_ns: int | None
+    subscription: EventSubscription, clock: Clock, until_ns: int | None
 ) -> list[EventMessage]:
     """Return the next events up to `until`; [] at the end of the stream."""
     if until_ns is None:

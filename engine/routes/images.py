@@ -139,7 +139,7 @@ async def load_lines(
         async for loaded in load(env, chunks, platform, NO_PROGRESS if quiet else feed):
             names = [f": {parse_normalized(name).familiar}" for name in loaded.references]
             for name in names or [f" ID: {loaded.image.id}"]:
-                feed.show(f"Loaded image{name}\n")
+                feed.report_output(f"Loaded image{name}\n")
 
     return await stream_progress(env.clock, run)
 

@@ -61,19 +61,19 @@ class ProgressFeed:
         self._append(line)
 
     def report_aux(self, value: object) -> None:
-        """Send a value for programs."""
+        """Send a machine-readable value in the `aux` field."""
         self._append(aux_line(value))
 
-    def give(self, value: object, item: str = "") -> None:
-        """Send a value of a build for programs, with the id of its object."""
+    def report_build_aux(self, value: object, item: str = "") -> None:
+        """Send a build's machine-readable value in the `aux` field, with an `id`."""
         self._append(value_line(value, item))
 
-    def show(self, text: str) -> None:
+    def report_output(self, text: str) -> None:
         """Send output that clients display unchanged."""
         self._append(stream_line(text))
 
     def end(self) -> None:
-        """End the stream of lines."""
+        """Mark the stream as finished."""
         self._is_finished = True
         self._wakeup.set()
 

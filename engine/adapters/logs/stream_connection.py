@@ -52,7 +52,7 @@ class StreamConnection:
             raise Unavailable(f"write {self._server}: {reason}") from error
 
     def close(self) -> None:
-        """Close the connection once the kernel has what was written."""
+        """Close the connection after flushing buffered data."""
         self._writer.close()
 
 

@@ -26,10 +26,10 @@ class ProgressWriter(Protocol):
     def report_bytes(self, status: str, item: str, current: int, total: int) -> None:
         """Send how far a layer is, in bytes."""
 
-    def show(self, text: str) -> None:
+    def report_output(self, text: str) -> None:
         """Send output that is shown as it is."""
 
-    def give(self, value: object, item: str = "") -> None:
+    def report_build_aux(self, value: object, item: str = "") -> None:
         """Send a value for programs, and what it is of."""
 
 
@@ -79,7 +79,7 @@ class _ClassicEncoder:
             if isinstance(event, VertexStatus) and event.name:  # pull progress, by layer ID
                 self._write_pull_progress(event)
         for text in self._output.feed(news):
-            self._writer.show(text)
+            self._writer.report_output(text)
 
     def _write_pull_progress(self, status: VertexStatus) -> None:
         if status.total:
@@ -89,18 +89,18 @@ class _ClassicEncoder:
 
     def fail(self) -> None:
         for text in self._output.fail():
-            self._writer.show(text)
+            self._writer.report_output(text)
 
     def succeed(self, response: Mapping[str, str]) -> None:
         for text in self._output.finish():
-            self._writer.show(text)
+            self._writer.report_output(text)
         for stage_id in filter(None, response.get(STAGE_IDS, "").split(",")):
-            self._writer.give({"ID": stage_id})
+            self._writer.report_build_aux({"ID": stage_id})
         if image_id := _get_image_id(response):
-            self._writer.give({"ID": image_id})
-            self._writer.show(f"Successfully built {image_id[_SHORT_ID]}\n")
+            self._writer.report_build_aux({"ID": image_id})
+            self._writer.report_output(f"Successfully built {image_id[_SHORT_ID]}\n")
         for name in filter(None, response.get("image.name", "").split(",")):
-            self._writer.show(f"Successfully tagged {parse_normalized(name).familiar}\n")
+            self._writer.report_output(f"Successfully tagged {parse_normalized(name).familiar}\n")
 
 
 class _QuietEncoder:
@@ -116,11 +116,11 @@ class _QuietEncoder:
 
     def fail(self) -> None:
         for text in [*self._buffer, *self._output.fail()]:
-            self._writer.show(text)
+            self._writer.report_output(text)
 
     def succeed(self, response: Mapping[str, str]) -> None:
         if image_id := _get_image_id(response):
-            self._writer.show(f"{image_id}\n")
+            self._writer.report_output(f"{image_id}\n")
 
 
 class _TraceEncoder:
@@ -132,11 +132,11 @@ class _TraceEncoder:
 
     def feed(self, news: Sequence[ProgressEvent]) -> None:
         for message in self._trace(news):
-            self._writer.give(base64.b64encode(message).decode(), _TRACE)
+            self._writer.report_build_aux(base64.b64encode(message).decode(), _TRACE)
 
     def fail(self) -> None:
         """Write nothing: the traces already contain the error."""
 
     def succeed(self, response: Mapping[str, str]) -> None:
         if image_id := _get_image_id(response):
-            self._writer.give({"ID": image_id}, _IMAGE_ID)
+            self._writer.report_build_aux({"ID": image_id}, _IMAGE_ID)

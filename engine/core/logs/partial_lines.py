@@ -33,7 +33,7 @@ class PartialLineJoiner:
         data = data[:end]
         if not self._pending and b" P " not in data:
             return data
-        # Not splitlines: a carriage return, as of a progress bar, ends no record.
+        # Not splitlines: a carriage return, as in a progress bar, does not end a record.
         records = (record + b"\n" for record in data.split(b"\n")[:-1])
         joined = [part for record in records for part in self._add_record(record)]
         return b"".join(joined)

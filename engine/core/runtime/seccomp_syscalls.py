@@ -1,4 +1,4 @@
-"""System calls of the default seccomp profile: those that every container may use, and conditions.
+"""The system calls that the default seccomp profile allows, always or conditionally.
 
 The list is that of Docker 29. It lacks io_uring, which had many security holes, and the calls that
 need a capability that containers lack. The runtime ignores names that the kernel or libseccomp does
