@@ -78,8 +78,8 @@ def platform_of(header: bytes) -> Platform | None:
     """Return a binary's platform from its header; None for scripts and unknown formats."""
     if len(header) < 20 or not header.startswith(_ELF):
         return None
-    order = "<" if header[5] == _LITTLE else ">"
-    (machine,) = struct.unpack_from(f"{order}H", header, 18)
+    byte_order = "<" if header[5] == _LITTLE else ">"
+    (machine,) = struct.unpack_from(f"{byte_order}H", header, 18)
     architecture, variants = _MACHINES.get((header[4], header[5], machine), ("", ("",)))
     if not architecture:
         return None
@@ -96,8 +96,8 @@ def emulated_platforms(handlers: Sequence[BinfmtHandler]) -> list[Platform]:
     ]
 
 
-def _header(bits: int, order: int, machine: int) -> bytes:
+def _header(bits: int, byte_order: int, machine: int) -> bytes:
     """Return the ELF header of an executable of an architecture."""
-    ident = _ELF + bytes([bits, order, 1]) + bytes(9)
-    rest = struct.pack(f"{'<' if order == _LITTLE else '>'}HHI", 2, machine, 1)
+    ident = _ELF + bytes([bits, byte_order, 1]) + bytes(9)
+    rest = struct.pack(f"{'<' if byte_order == _LITTLE else '>'}HHI", 2, machine, 1)
     return (ident + rest).ljust(HEADER_BYTES, b"\0")

@@ -34,10 +34,10 @@ class ImageFacts:
 
 
 def check_keys(
-    filters: Mapping[str, Collection[str]], known: Collection[str] = LIST_FILTERS
+    filters: Mapping[str, Collection[str]], allowed: Collection[str] = LIST_FILTERS
 ) -> None:
     """Reject unknown filters. Errors: InvalidArgument."""
-    unknown = sorted(set(filters).difference(known))
+    unknown = sorted(set(filters).difference(allowed))
     if unknown:
         raise InvalidArgument(f"invalid filter '{unknown[0]}'")
 

@@ -15,7 +15,7 @@ from engine.adapters.overlay.esp import KernelEsp
 from tests.integration.node.frame_kinds import kind_of
 from tests.integration.node.overlay_harness import in_namespace
 
-LACK = asyncio.run(KernelEsp("skep-esp").lacks(4))
+LACK = asyncio.run(KernelEsp("skep-esp").missing_support(4))
 needs_esp = pytest.mark.skipif(bool(LACK), reason=f"{LACK}; make test-vm runs it")
 needs_no_esp = pytest.mark.skipif(not LACK, reason="this kernel has IPsec ESP")
 
