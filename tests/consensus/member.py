@@ -43,7 +43,7 @@ from protos.skep.v1.membership_pb2_grpc import add_MembershipServicer_to_server
 from protos.skep.v1.raft_pb2_grpc import add_RaftServicer_to_server
 from tests.consensus.registers import Command, Registers
 from tests.fakes.cipher import OneKeyCipher
-from tests.fakes.members import FakeMembers
+from tests.fakes.members import FakeNodeLookup
 
 CLUSTER = "registers"
 _RAFT_IDS = 1 << 63
@@ -156,7 +156,7 @@ class Clients:
 async def serve_peers(consensus: Consensus, shown: Credentials, address: str) -> grpc.aio.Server:
     """Serve the other members."""
     trust = Trust((load_certificate(shown.roots),))
-    guard = AuthInterceptor(CLUSTER, FakeMembers(), trust)
+    guard = AuthInterceptor(CLUSTER, FakeNodeLookup(), trust)
     server = grpc.aio.server(interceptors=[guard], options=SERVER_OPTIONS)
     add_RaftServicer_to_server(RaftService(consensus.inbound), server)
     add_MembershipServicer_to_server(MembershipService(consensus.membership, lambda: 1), server)

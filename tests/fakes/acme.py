@@ -1,4 +1,4 @@
-"""An ACME authority in memory, and a cluster whose leader orders certificates."""
+"""An in-memory ACME server, and a cluster whose leader orders certificates."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class FakeOrder:
 
 
 class FakeAcmeServer:
-    """Fulfils `AcmeAuthority`. It issues certificates for 90 days.
+    """Implements `AcmeServer`. It issues certificates for 90 days.
 
     outage: the error of every request. failing: names whose challenges fail.
     """
@@ -69,8 +69,10 @@ class FakeAcmeServer:
 
     def finalize(self, url: str, host: str, key: bytes) -> None:
         order = self._order(url)
-        made = make_certificate(host, key=load_pem_private_key(key, None), start_ns=self._now_ns())
-        order.status, order.chain = OrderStatus.VALID, made.chain
+        certificate = make_certificate(
+            host, key=load_pem_private_key(key, None), start_ns=self._now_ns()
+        )
+        order.status, order.chain = OrderStatus.VALID, certificate.chain
 
     def download(self, url: str) -> bytes:
         return self._order(url).chain
@@ -105,27 +107,27 @@ class HttpsCluster:
     def __init__(self, services: ServiceCluster) -> None:
         self.services = services
         self.env = services.cluster.env
-        self.authority = FakeAcmeServer(services.now_ns)
-        self.connect: ConnectAcme = lambda *_: self.authority
+        self.acme = FakeAcmeServer(services.now_ns)
+        self.connect: ConnectAcme = lambda *_: self.acme
         self.confirms = asyncio.Event()
         self.confirms.set()
         self._running: list[asyncio.Task[None]] = []
 
     async def elect(self) -> None:
-        """Start a new leader's loop in place of the present one."""
+        """Start a new leader's loop in place of the current one."""
         await self.stop()
         store, clock = self.services.store, self.services.clock
         loop = CertificateLoop(store, clock, store.now_ns, self.connect, self.confirms.wait)
         self._running = [asyncio.create_task(loop.run())]
 
     async def stop(self) -> None:
-        """End the loop."""
+        """Stop the loop."""
         await cancel(*self._running)
 
-    async def until(self, is_so: Callable[[], object]) -> None:
+    async def until(self, condition: Callable[[], object]) -> None:
         """Advance the clock in small steps until a condition holds."""
         async with asyncio.timeout(60):
-            while not is_so():
+            while not condition():
                 await asyncio.sleep(0.002)
                 self.services.advance(0.02)
 
@@ -136,8 +138,8 @@ class HttpsCluster:
     async def label(self, labels: dict[str, str]) -> None:
         """Add labels to the swarm."""
         [cluster] = self.services.store.view().clusters
-        wanted = replace(cluster.spec, Labels={**cluster.spec.Labels, **labels})
-        await update_swarm(self.env, cluster.meta.version_index, wanted, Rotations())
+        new_spec = replace(cluster.spec, Labels={**cluster.spec.Labels, **labels})
+        await update_swarm(self.env, cluster.meta.version_index, new_spec, Rotations())
 
     def route(self, service: str = "web") -> HttpRoute:
         """Return a service's route on the ingress network."""

@@ -13,7 +13,7 @@ _NONCE_BYTES = 12
 
 
 class OneKeyCipher:
-    """Fulfils `Cipher`."""
+    """Implements `Cipher`."""
 
     def __init__(self, key: bytes = b"k" * 32) -> None:
         self._aead = AESGCM(key)

@@ -11,7 +11,7 @@ from api.types.gateway import LATENCY_BOUNDS_MS, GatewayReport, RequestCount, Si
 from manager.core.objects.rollout import Rollout
 from manager.gateway.core.split import period_of
 
-# Multiples of the median, and the part of the remaining answers that takes so long.
+# Multiples of the median, and the fraction of the remaining responses with that latency.
 _SPREAD = ((8, 0.02), (2.5, 0.15), (1, 0.6), (0.5, 1.0))
 
 
@@ -27,15 +27,18 @@ GOOD = Version()
 BROKEN = Version(error_ratio=1.0)
 
 
-def binomial(random: Random, trials: int, chance: float) -> int:
+def binomial(random: Random, trials: int, probability: float) -> int:
     """Draw a number of hits: exactly for few, by the normal distribution for many."""
-    if chance > 0.5:
-        return trials - binomial(random, trials, 1 - chance)
-    mean = trials * chance
+    if probability > 0.5:
+        return trials - binomial(random, trials, 1 - probability)
+    mean = trials * probability
     if mean > 20:
-        return min(max(round(random.gauss(mean, sqrt(mean * (1 - chance)))), 0), trials)
+        return min(max(round(random.gauss(mean, sqrt(mean * (1 - probability)))), 0), trials)
     hits = position = 0
-    while chance and (position := position + 1 + int(log(random.random(), 1 - chance))) <= trials:
+    while (
+        probability
+        and (position := position + 1 + int(log(random.random(), 1 - probability))) <= trials
+    ):
         hits += 1
     return hits
 
@@ -72,10 +75,10 @@ class FakeGateway:
             [0] * (bisect_left(LATENCY_BOUNDS_MS, 8 * version.median_ms) + 1),
             requests,
         )
-        for factor, part in _SPREAD:
-            answers = binomial(self.random, left, part)
-            latencies[bisect_left(LATENCY_BOUNDS_MS, factor * version.median_ms)] += answers
-            left -= answers
+        for factor, fraction in _SPREAD:
+            responses = binomial(self.random, left, fraction)
+            latencies[bisect_left(LATENCY_BOUNDS_MS, factor * version.median_ms)] += responses
+            left -= responses
         errors = binomial(self.random, requests, version.error_ratio)
         key = rollout.id, period_of(rollout), side, is_chosen
         count = RequestCount(requests, errors, tuple(latencies))

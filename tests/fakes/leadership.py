@@ -1,4 +1,4 @@
-"""A cluster's leader as one manager knows it, moved by hand."""
+"""Fakes of `Leadership` and `LeaderClient`, controlled by the test."""
 
 from __future__ import annotations
 
@@ -12,45 +12,45 @@ Serve = Callable[[ApiRequest], Awaitable[ApiResponse]]
 
 
 class FakeLeadership:
-    """Leads, follows a leader at an address, or knows none."""
+    """Implements `Leadership`: is the leader, follows one at an address, or knows none."""
 
     def __init__(self, *, is_leader: bool = True, leader_address: str | None = None) -> None:
         self.is_leader = is_leader
         self.leader_address = leader_address
         self.barriers = 0
-        self._moved = asyncio.Event()
+        self._changed = asyncio.Event()
 
-    def move(self, *, is_leader: bool, leader_address: str | None) -> None:
-        """Make another one lead."""
+    def set_leader(self, *, is_leader: bool, leader_address: str | None) -> None:
+        """Change the leader."""
         self.is_leader, self.leader_address = is_leader, leader_address
-        self._moved.set()
-        self._moved = asyncio.Event()
+        self._changed.set()
+        self._changed = asyncio.Event()
 
     async def wait_leader_lost(self, address: str) -> None:
-        """Return when the leader is elsewhere."""
+        """Return once the leader is no longer at this address."""
         while self.leader_address == address:
-            await self._moved.wait()
+            await self._changed.wait()
 
     async def read_barrier(self) -> None:
-        """Count; refuse where nobody leads."""
+        """Count the call; raise NoLeader without a leader."""
         if not self.is_leader and self.leader_address is None:
             raise NoLeader
         self.barriers += 1
 
 
 class FakeLeader:
-    """Managers by address: what each does with a request."""
+    """Implements `LeaderClient`, with a request handler for each manager's address."""
 
     def __init__(self, managers: dict[str, Serve] | None = None) -> None:
         self.managers = managers or {}
-        self.asked: list[tuple[str, ApiRequest]] = []
+        self.requests: list[tuple[str, ApiRequest]] = []
 
     async def connect(self, address: str) -> None:
-        """Return at once for a manager that there is, never for another one."""
+        """Return immediately for a known address; hang for any other."""
         if address not in self.managers:
             await asyncio.Event().wait()
 
     async def forward(self, address: str, request: ApiRequest) -> ApiResponse:
-        """Let the manager serve it."""
-        self.asked.append((address, request))
+        """Record the request, and pass it to the manager's handler."""
+        self.requests.append((address, request))
         return await self.managers[address](request)

@@ -1,4 +1,4 @@
-"""The manager's application over a cluster in memory, asked without a socket."""
+"""The manager's HTTP application over an in-memory cluster, called without a socket."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _JSON = ((b"content-type", b"application/json"),)
 
 
 class ManagerApp:
-    """Asks the routes of one manager, which leads."""
+    """Sends requests to the routes of a manager that is the leader."""
 
     def __init__(self, cluster: SmallCluster) -> None:
         self.app = ManagerHttpApi(FakeLeadership(), FakeLeader(), cluster.store)
@@ -25,20 +25,22 @@ class ManagerApp:
         for routes in (secrets_and_configs, nodes, traefik, services, swarm, tasks):
             self.app.include_router(routes.router)
 
-    async def ask(
+    async def request(
         self, method: str, target: str, content: Any = None, **headers: str
     ) -> tuple[int, Any]:
         """Return status and decoded body (None where there is none)."""
         path, _, query = target.partition("?")
         body = b"" if content is None else msgspec.json.encode(content)
-        more = ((name.replace("_", "-").encode(), text.encode()) for name, text in headers.items())
-        sent = (*(_JSON if body else ()), *more)
-        request = ApiRequest(method, path, query.encode(), sent, body)
-        reply = await serve_own(self.app, request)
-        return reply.status, msgspec.json.decode(reply.body) if reply.body else None
+        extra_headers = (
+            (name.replace("_", "-").encode(), text.encode()) for name, text in headers.items()
+        )
+        all_headers = (*(_JSON if body else ()), *extra_headers)
+        request = ApiRequest(method, path, query.encode(), all_headers, body)
+        response = await serve_own(self.app, request)
+        return response.status, msgspec.json.decode(response.body) if response.body else None
 
     async def get(self, target: str) -> Any:
-        """Return what is behind a path, which must be there."""
-        status, found = await self.ask("GET", target)
-        assert status == 200, found
-        return found
+        """Return the decoded body of a GET request, which must succeed."""
+        status, result = await self.request("GET", target)
+        assert status == 200, result
+        return result

@@ -1,4 +1,4 @@
-"""What the guard asks of the cluster, as sets that a test fills."""
+"""A fake of `NodeLookup`, with sets that the test fills."""
 
 from __future__ import annotations
 
@@ -6,16 +6,16 @@ from dataclasses import dataclass, field
 
 
 @dataclass
-class FakeMembers:
-    """Nodes that were removed, and nodes that are workers by now."""
+class FakeNodeLookup:
+    """The nodes that were removed, and the nodes that were demoted to workers."""
 
     removed: set[str] = field(default_factory=set)
     workers: set[str] = field(default_factory=set)
 
     def is_removed(self, node_id: str) -> bool:
-        """Tell whether the test removed the node."""
+        """Return whether the test removed the node."""
         return node_id in self.removed
 
     def is_worker(self, node_id: str) -> bool:
-        """Tell whether the test made the node a worker."""
+        """Return whether the test made the node a worker."""
         return node_id in self.workers

@@ -1,4 +1,4 @@
-"""Members of raft as a test sets them."""
+"""A fake of `RaftMembers`, with members that the test sets."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from manager.core.member import RaftMember
 
 def member(number: int, node_id: str, **changes: object) -> RaftMember:
     """Return a reachable voter at 10.0.0.<number>:2377."""
-    usual = RaftMember(
+    default = RaftMember(
         raft_id=number, node_id=node_id, address=f"10.0.0.{number}:2377", is_reachable=True
     )
-    return replace(usual, **changes)
+    return replace(default, **changes)
 
 
 class FakeMembership:
-    """Fulfils `Members`; changes happen at once, unless `refusal` is set.
+    """Implements `RaftMembers`; changes apply immediately, unless `refusal` is set.
 
-    `on_removal` is what happens in the cluster while a member is taken out.
+    `on_removal` runs while a member is being removed.
     """
 
     def __init__(self, members: Sequence[RaftMember] = ()) -> None:
@@ -30,15 +30,15 @@ class FakeMembership:
         self.on_removal: Callable[[], Awaitable[None]] | None = None
 
     def list_local(self) -> Sequence[RaftMember]:
-        """Return what the log has: nothing of who is reachable."""
+        """Return the members without their reachability, as a follower's log has them."""
         return [replace(member, is_reachable=None) for member in self.members]
 
     async def list_from_leader(self) -> Sequence[RaftMember]:
-        """Return all of it."""
+        """Return the members with their reachability."""
         return list(self.members)
 
     async def remove(self, raft_id: int) -> None:
-        """Take a member out."""
+        """Remove a member."""
         if self.refusal is not None:
             raise self.refusal
         self.members = [member for member in self.members if member.raft_id != raft_id]
@@ -46,5 +46,5 @@ class FakeMembership:
             await self.on_removal()
 
     async def transfer_leadership(self) -> None:
-        """Count."""
+        """Count the call."""
         self.transfers += 1

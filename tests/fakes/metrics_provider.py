@@ -1,4 +1,4 @@
-"""Measurements as a test sets them."""
+"""A fake of `MetricsProvider`, with results that the test sets."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from manager.core.credentials import HttpCredentials
 
 
 class FakeMetricsProvider:
-    """Fulfils `Measurements`; `values` are by a word of the query, and None is no data."""
+    """Implements `MetricsProvider`. The keys of `values` are parts of queries; None is no data."""
 
     def __init__(self, **values: float | None) -> None:
         self.values = values
-        self.asked: list[str] = []
+        self.queries: list[str] = []
         self.payloads: list[Mapping[str, object]] = []
         self.is_approving = True
-        self.is_away = False
+        self.is_down = False
         self.refusals = 0
         self.credentials: dict[str, HttpCredentials] = {}
         self.notifications: list[tuple[str, Mapping[str, object]]] = []
@@ -25,10 +25,10 @@ class FakeMetricsProvider:
         self.hanging: set[str] = set()
 
     async def query(self, server: str, query: str, credentials: HttpCredentials) -> float | None:
-        """Return the value whose word is in the query; a number is itself."""
-        self.asked.append(query)
+        """Return the value whose key is in the query; a numeric query evaluates to itself."""
+        self.queries.append(query)
         self.credentials[server] = credentials
-        if self.is_away:
+        if self.is_down:
             raise Unavailable(f"{server}: connection refused")
         for word, value in self.values.items():
             if word in query:
@@ -38,7 +38,7 @@ class FakeMetricsProvider:
     async def call_webhook(
         self, webhook: str, rollout: Mapping[str, object], credentials: HttpCredentials
     ) -> str:
-        """Record the payload, and answer as the test says."""
+        """Record the payload, and approve or reject as configured."""
         self.payloads.append(rollout)
         self.credentials[webhook] = credentials
         if self.refusals:

@@ -1,4 +1,4 @@
-"""A log of one manager: entries are applied when the test says so, or fail as it says."""
+"""A fake of `Proposer`: the test controls when entries are applied, and which ones fail."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
 
 
 class FakeProposer:
-    """Applies every entry at once, unless told otherwise.
+    """Applies every entry immediately, unless configured otherwise.
 
-    hold:     entries wait until `release`.
-    fates:    what happens to the next entries: "apply", "drop", "depose", "lose" (unknown, and
-              never applied), "surprise" (unknown, and applied afterwards).
-    keep:     whether entries are kept in `entries`.
+    hold:      entries wait until `release`.
+    outcomes:  the outcomes of the next entries: "apply", "drop", "depose", "lose" (unknown, and
+               never applied), "surprise" (unknown, and applied afterwards).
+    keep:      whether entries are recorded in `entries`.
     """
 
     def __init__(self, apply: Callable[[int, bytes], None], index: int = 0) -> None:
         self._apply = apply
         self.index = index
         self.entries: list[tuple[int, bytes]] = []
-        self.fates: deque[str] = deque()
+        self.outcomes: deque[str] = deque()
         self.is_leader = True
         self.keep = True
         self._gate = asyncio.Event()
@@ -30,12 +30,12 @@ class FakeProposer:
         self.arrived = asyncio.Event()
 
     def hold(self) -> None:
-        """Let entries wait."""
+        """Block proposals and read barriers."""
         self._gate.clear()
         self.arrived.clear()
 
     def release(self) -> None:
-        """Let them go on."""
+        """Unblock them."""
         self._gate.set()
 
     def commit(self, data: bytes) -> int:
@@ -47,13 +47,13 @@ class FakeProposer:
         return self.index
 
     async def propose(self, data: bytes) -> int:
-        """As the port says."""
+        """Apply the entry, or fail with the next of `outcomes`."""
         self.arrived.set()
         await self._gate.wait()
         await asyncio.sleep(0)
         if not self.is_leader:
             raise NotLeader
-        match self.fates.popleft() if self.fates else "apply":
+        match self.outcomes.popleft() if self.outcomes else "apply":
             case "drop":
                 raise NotDone("dropped")
             case "depose":
@@ -66,6 +66,6 @@ class FakeProposer:
         return self.commit(data)
 
     async def read_barrier(self) -> None:
-        """As the port says."""
+        """Return, unless the log is held."""
         self.arrived.set()
         await self._gate.wait()

@@ -1,4 +1,4 @@
-"""Members of a consensus in one process, joined by a network that a test can cut."""
+"""Raft members in one process, connected by a network that a test can partition."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from tests.fakes.raft_log import FakeLog
 
 
 class FakeTransport:
-    """Fulfils `Peers`: hands messages to the other members of an exchange."""
+    """Implements `RaftTransport`: delivers messages to the other members of a `RaftNetwork`."""
 
-    def __init__(self, exchange: RaftNetwork, raft_id: int) -> None:
-        self._exchange = exchange
+    def __init__(self, network: RaftNetwork, raft_id: int) -> None:
+        self._network = network
         self._raft_id = raft_id
         self._events: TransportEvents | None = None
 
@@ -33,10 +33,10 @@ class FakeTransport:
         pass
 
     def send(self, message: Message) -> None:
-        asyncio.get_running_loop().call_soon(self._carry, message)
+        asyncio.get_running_loop().call_soon(self._deliver, message)
 
     async def send_snapshot(self, message: Message, pieces: AsyncIterator[bytes]) -> None:
-        to = self._exchange.reached(self._raft_id, message.to)
+        to = self._network.route(self._raft_id, message.to)
         if to is None:
             raise SnapshotNotSent("cut off")
         await to.inbound.receive_snapshot(self._raft_id, message, pieces)
@@ -45,9 +45,9 @@ class FakeTransport:
         self._events = events
         await asyncio.Event().wait()
 
-    def _carry(self, message: Message) -> None:
-        self._exchange.sent.append(message)
-        to = self._exchange.reached(self._raft_id, message.to)
+    def _deliver(self, message: Message) -> None:
+        self._network.sent.append(message)
+        to = self._network.route(self._raft_id, message.to)
         if to is not None:
             try:
                 to.inbound.receive(self._raft_id, [message])
@@ -59,7 +59,7 @@ class FakeTransport:
 
 
 class RaftNetwork:
-    """The members by raft id: their logs, their registers, and who is cut off."""
+    """The members, logs and state machines by Raft id, and the members that are isolated."""
 
     def __init__(self, settings: ConsensusSettings | None = None) -> None:
         self.settings = settings or ConsensusSettings()
@@ -67,7 +67,7 @@ class RaftNetwork:
         self.logs: dict[int, FakeLog] = {}
         self.members: dict[int, Consensus] = {}
         self.registers: dict[int, Registers] = {}
-        self.cut: set[int] = set()
+        self.isolated: set[int] = set()
         self.sent: list[Message] = []
         self._running: dict[int, asyncio.Task[None]] = {}
 
@@ -90,7 +90,7 @@ class RaftNetwork:
         return member
 
     async def stop(self, raft_id: int) -> None:
-        """End a member as a crash does."""
+        """Stop a member as a crash does."""
         self.members.pop(raft_id)
         task = self._running.pop(raft_id)
         task.cancel()
@@ -98,23 +98,23 @@ class RaftNetwork:
             await task
 
     def failure(self, raft_id: int) -> BaseException | None:
-        """Return why a member has ended, None while it runs."""
+        """Return the error that stopped a member; None while it runs."""
         task = self._running[raft_id]
         return task.exception() if task.done() else None
 
-    def reached(self, sender: int, to: int) -> Consensus | None:
-        """Return the member that a message gets to."""
-        return None if {sender, to} & self.cut else self.members.get(to)
+    def route(self, sender: int, to: int) -> Consensus | None:
+        """Return the receiver of a message; None if it is stopped, or either side is isolated."""
+        return None if {sender, to} & self.isolated else self.members.get(to)
 
-    async def until(self, condition: Callable[[], bool], what: str) -> None:
-        """Let time pass, tick by tick, until a condition holds."""
+    async def until(self, condition: Callable[[], bool], description: str) -> None:
+        """Advance the clock tick by tick until a condition holds."""
         for _ in range(400):
             for _ in range(30):
                 if condition():
                     return
                 await asyncio.sleep(0)
             self.clock.advance(self.settings.tick_s)
-        raise AssertionError(f"waited in vain for {what}")
+        raise AssertionError(f"timed out waiting for {description}")
 
     async def leader(self, *among: int) -> Consensus:
         """Return the member that leads, once one does."""
@@ -131,7 +131,7 @@ class RaftNetwork:
 
 
 def member_address(raft_id: int) -> MemberAddress:
-    """Return where a member sits."""
+    """Return a member's node id and address."""
     return MemberAddress(f"node{raft_id}", f"host{raft_id}:2377")
 
 
@@ -139,28 +139,28 @@ def member_address(raft_id: int) -> MemberAddress:
 async def raft_network(
     count: int, settings: ConsensusSettings | None = None
 ) -> AsyncIterator[RaftNetwork]:
-    """Lend so many voters, numbered from 1; 1 leads at first."""
-    made = RaftNetwork(settings)
+    """Yield a network of `count` voters, numbered from 1; 1 is the first leader."""
+    network = RaftNetwork(settings)
     try:
-        made.logs[1] = FakeLog(1)
-        await bootstrap_cluster(made.logs[1], made.logs[1].stored(), member_address(1))
-        first = await made.start(1)
-        await made.leader()
+        network.logs[1] = FakeLog(1)
+        await bootstrap_cluster(network.logs[1], network.logs[1].stored(), member_address(1))
+        first = await network.start(1)
+        await network.leader()
         for raft_id in range(2, count + 1):
-            await made.start(raft_id)
+            await network.start(raft_id)
             adding = asyncio.create_task(first.membership.add(raft_id, member_address(raft_id)))
-            await made.until(adding.done, "a member to be added")
+            await network.until(adding.done, "a member to be added")
             await adding
-        await made.until(
+        await network.until(
             lambda: all(
                 member.status().raft_id in member.status().raft.conf.voters
                 and len(member.membership.list_local()) == count
-                for member in made.members.values()
+                for member in network.members.values()
             ),
             "all to vote",
         )
-        yield made
+        yield network
     finally:
-        for raft_id in list(made.members):
+        for raft_id in list(network.members):
             with suppress(Exception):
-                await made.stop(raft_id)
+                await network.stop(raft_id)

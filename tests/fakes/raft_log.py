@@ -1,4 +1,4 @@
-"""A log in memory whose writes a test can hold back, or let fail."""
+"""An in-memory `RaftStorage` whose writes a test can block or fail."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from manager.ports.log import LogFailed, StoredLog, StoredSnapshot, WriteBatch
 
 
 class FakeLog:
-    """Fulfils `Log`. What was written survives `reopened`."""
+    """Implements `RaftStorage`. Completed writes survive a restart of the member."""
 
     def __init__(self, raft_id: int = 1) -> None:
         self.raft_id = raft_id
@@ -25,21 +25,21 @@ class FakeLog:
         self._open.set()
 
     def hold(self) -> None:
-        """Let no write end until `release`."""
+        """Block all writes until `release`."""
         self._open.clear()
 
     def release(self) -> None:
-        """Let writes end."""
+        """Unblock writes."""
         self._open.set()
 
     def stored(self) -> StoredLog:
-        """Return what a start finds."""
+        """Return the content that a start would read."""
         return StoredLog(
             self.raft_id, self.hard_state, self.start, list(self.entries), self.snapshot
         )
 
     async def write(self, batch: WriteBatch) -> None:
-        await self._written()
+        await self._wait_for_disk()
         self.batches.append(batch)
         if batch.snapshot is not None:
             self.snapshot = batch.snapshot
@@ -55,28 +55,28 @@ class FakeLog:
         return self._handles
 
     async def write_piece(self, handle: int, number: int, piece: bytes) -> None:
-        await self._written()
+        await self._wait_for_disk()
         self.pieces[handle, number] = piece
 
     async def drop(self, handle: int) -> None:
-        await self._written()
+        await self._wait_for_disk()
         self.pieces = {key: piece for key, piece in self.pieces.items() if key[0] != handle}
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
-        await self._written()
+        await self._wait_for_disk()
         if snapshot.meta.index < self.start.index:
             return False
         self.snapshot = snapshot
         return True
 
     async def compact(self, start: EntryId) -> None:
-        await self._written()
+        await self._wait_for_disk()
         if start.index > self.start.index:
             del self.entries[: start.index - self.start.index]
             self.start = start
 
     async def reseal(self) -> None:
-        await self._written()
+        await self._wait_for_disk()
 
     async def read_piece(self, handle: int, number: int) -> bytes:
         if (handle, number) not in self.pieces:
@@ -86,7 +86,7 @@ class FakeLog:
     async def close(self) -> None:
         pass
 
-    async def _written(self) -> None:
+    async def _wait_for_disk(self) -> None:
         await asyncio.sleep(0)
         await self._open.wait()
         if self.fails:

@@ -1,4 +1,4 @@
-"""A cluster in memory that runs services: the leader's loops, and agents that only pretend."""
+"""An in-memory cluster that runs services: the leader's loops, and simulated agents."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ S = TaskState
 
 
 class SimulatedAgent:
-    """A node whose tasks do as the test says: `outcome` tells where a task that is to run ends."""
+    """A node that runs no containers. `outcome` returns the state that a started task reaches."""
 
     def __init__(self, cluster: ServiceCluster, node_id: str) -> None:
         self.cluster = cluster
@@ -69,18 +69,18 @@ class SimulatedAgent:
         self._running = asyncio.create_task(self._listen(self.session_id))
 
     async def disconnect(self) -> None:
-        """Fall silent."""
+        """Stop receiving assignments, without notifying the leader."""
         if self._running is not None:
             self._running.cancel()
             with suppress(asyncio.CancelledError):
                 await self._running
 
     def tasks(self) -> list[AssignedTask]:
-        """Return the tasks that the node was told of."""
-        return [each for each in self.assigned.values() if isinstance(each, AssignedTask)]
+        """Return the tasks that are assigned to the node."""
+        return [item for item in self.assigned.values() if isinstance(item, AssignedTask)]
 
     async def report(self, task_id: str, state: TaskState, message: str = "") -> None:
-        """Report a task."""
+        """Report a task's state."""
         self.states[task_id] = state
         status = TaskStatus(
             Timestamp=to_api_time(self.cluster.now_ns()), State=state, Message=message
@@ -88,7 +88,7 @@ class SimulatedAgent:
         await self.cluster.dispatch.report(self.node_id, self.session_id, [(task_id, status)])
 
     async def work(self) -> None:
-        """Do what is due for each task."""
+        """Move each task to its next state, and report it."""
         for task in self.tasks():
             state = self.states.get(task.ID, S.ASSIGNED)
             if state > S.RUNNING:
@@ -117,9 +117,9 @@ class SimulatedAgent:
 
 
 class ServiceCluster:
-    """What a test looks at and turns; time passes when `advance` is called.
+    """The cluster under test. Its clock moves only in `advance`.
 
-    `behind_s` is how far the leader's time of day is behind that of the agents.
+    `behind_s` is how far the leader's wall clock is behind that of the agents.
     """
 
     def __init__(self, cluster: SmallCluster) -> None:
@@ -135,18 +135,18 @@ class ServiceCluster:
         self._running: list[asyncio.Task[None]] = []
 
     def now_ns(self) -> int:
-        """Return the time of day."""
+        """Return the wall-clock time."""
         return self.clock.now_ns()
 
-    async def begin(self, nodes: Iterable[str]) -> None:
-        """Lead, and let the nodes connect."""
+    async def start(self, nodes: Iterable[str]) -> None:
+        """Start the leader's loops, and connect the agents."""
         self.lead()
         for node_id in nodes:
             self.agents[node_id] = SimulatedAgent(self, node_id)
             await self.agents[node_id].connect()
 
     def lead(self) -> None:
-        """Begin the leader's loops."""
+        """Start the leader's loops."""
         store, clock = self.store, self.clock
         self.reports = GatewayReports()
         monitor = RolloutMonitor(self.reports, self.sessions.connections, self.board)
@@ -174,7 +174,7 @@ class ServiceCluster:
         self._running = [asyncio.create_task(loop()) for loop in loops]
 
     async def depose(self) -> None:
-        """End the loops."""
+        """Stop the leader's loops."""
         running, self._running = self._running, []
         for task in running:
             task.cancel()
@@ -182,49 +182,49 @@ class ServiceCluster:
             with suppress(asyncio.CancelledError):
                 await task
 
-    async def end(self) -> None:
-        """End all of it; a loop that failed is told of."""
+    async def stop(self) -> None:
+        """Stop agents and loops; raise the error of a loop that failed."""
         for agent in self.agents.values():
             await agent.disconnect()
         await self.depose()
 
     def advance(self, seconds: float) -> None:
-        """Let time pass."""
+        """Advance the clock."""
         self.clock.advance(seconds)
         self.cluster.now_ns = self.clock.now_ns() - int(self.behind_s * 1e9)
 
-    async def settle(self, is_so: Callable[[], bool]) -> None:
-        """Return when it is so; time passes meanwhile, a little at a time."""
+    async def settle(self, condition: Callable[[], bool]) -> None:
+        """Advance the clock in small steps until a condition holds."""
         async with asyncio.timeout(5):
-            while not is_so():
+            while not condition():
                 await asyncio.sleep(0.001)
                 self.advance(0.1)
 
-    async def settle_with_failovers(self, is_so: Callable[[], bool]) -> None:
-        """Do as `settle`, and change the leader whenever a rollout went on.
+    async def settle_with_failovers(self, condition: Callable[[], bool]) -> None:
+        """Like `settle`, with a new leader after every change of a rollout.
 
-        The time of day of every other leader is five minutes behind.
+        The wall clock of every other leader is five minutes behind.
         """
-        seen = None
+        last_progress = None
         async with asyncio.timeout(10):
-            while not is_so():
-                now = [
+            while not condition():
+                progress = [
                     (rollout.state, rollout.step, rollout.share)
                     for rollout in self.store.view().rollouts
                 ]
-                if now != seen:
-                    seen, self.behind_s = now, 300 - self.behind_s
+                if progress != last_progress:
+                    last_progress, self.behind_s = progress, 300 - self.behind_s
                     await self.depose()
                     self.lead()
                 await asyncio.sleep(0.001)
                 self.advance(0.1)
 
     async def create(self, spec: ServiceSpec) -> str:
-        """Make a service and return its id."""
+        """Create a service and return its id."""
         return (await create_service(self.cluster.env, spec)).ID
 
     async def change(self, service_id: str, spec: ServiceSpec) -> None:
-        """Change a service as users do."""
+        """Update a service as a client does."""
         version = self.service(service_id).meta.version_index
         await update_service(self.cluster.env, service_id, version, spec)
 
@@ -237,7 +237,7 @@ class ServiceCluster:
         return self.store.view().tasks.by(service=service_id)
 
     def running(self, service_id: str) -> list[Task]:
-        """Return the tasks that run and are to run."""
+        """Return the tasks whose current and desired states are both running."""
         return [
             task
             for task in self.tasks(service_id)
@@ -247,13 +247,13 @@ class ServiceCluster:
 
 @asynccontextmanager
 async def service_cluster(workers: int = 2) -> AsyncIterator[ServiceCluster]:
-    """Lend a cluster of workers `w1`, `w2`, ... that runs services while the block runs."""
+    """Yield a cluster of workers `w1`, `w2`, ... that runs services while the block runs."""
     async with AsyncExitStack() as stack:
         small = await stack.enter_async_context(small_cluster(workers=workers))
         await small.change_node("m1", _drained)
         cluster = ServiceCluster(small)
-        stack.push_async_callback(cluster.end)
-        await cluster.begin(f"w{number}" for number in range(1, workers + 1))
+        stack.push_async_callback(cluster.stop)
+        await cluster.start(f"w{number}" for number in range(1, workers + 1))
         yield cluster
 
 

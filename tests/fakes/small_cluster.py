@@ -1,4 +1,4 @@
-"""A cluster in memory: the real store over a log that commits at once, members by hand."""
+"""An in-memory cluster: the real store over a fake log, and fake Raft members."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def _no_channel(address: str) -> grpc.aio.Channel:
 
 
 class SmallCluster:
-    """What a test looks at and turns."""
+    """A store, its log and members, and the `ClusterEnv` for operations on them."""
 
     def __init__(self) -> None:
         self.now_ns = NOW_NS
@@ -73,8 +73,8 @@ class SmallCluster:
             logs=LeaderLogs(lambda: None, lambda: None, _no_channel),
         )
 
-    async def begin(self, managers: int = 1, workers: int = 0) -> None:
-        """Make the cluster and its nodes; the first manager leads."""
+    async def populate(self, managers: int = 1, workers: int = 0) -> None:
+        """Create the cluster object and the nodes; the first manager is the leader."""
         cluster = new_cluster("c1", SwarmInitRequest(), self.issuer)
 
         def change(tx: Transaction) -> None:
@@ -94,18 +94,18 @@ class SmallCluster:
         """Return a node as it is now."""
         return self.store.view().nodes.need(node_id)
 
-    async def change_node(self, node_id: str, become: Callable[[Node], Node]) -> None:
-        """Rewrite a node."""
-        await self.store.update(lambda tx: tx.nodes.update(become(tx.nodes.need(node_id))))
+    async def change_node(self, node_id: str, update: Callable[[Node], Node]) -> None:
+        """Replace a node by the result of `update`."""
+        await self.store.update(lambda tx: tx.nodes.update(update(tx.nodes.need(node_id))))
 
 
 @asynccontextmanager
 async def small_cluster(managers: int = 1, workers: int = 0) -> AsyncIterator[SmallCluster]:
-    """Lend a cluster whose store commits while the block runs."""
+    """Yield a cluster whose store commits while the block runs."""
     cluster = SmallCluster()
     running = asyncio.create_task(cluster.store.run(cluster.log))
     try:
-        await cluster.begin(managers, workers)
+        await cluster.populate(managers, workers)
         yield cluster
     finally:
         running.cancel()
@@ -113,8 +113,8 @@ async def small_cluster(managers: int = 1, workers: int = 0) -> AsyncIterator[Sm
             await running
 
 
-async def until(is_so: Callable[[], bool]) -> None:
-    """Return when it is so; tasks that are ready run meanwhile."""
+async def until(condition: Callable[[], bool]) -> None:
+    """Wait until a condition holds, while other tasks run."""
     async with asyncio.timeout(5):
-        while not is_so():  # noqa: ASYNC110 - what is looked at tells nobody
+        while not condition():  # noqa: ASYNC110 - there is no event to wait for
             await asyncio.sleep(0.001)

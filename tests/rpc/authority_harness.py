@@ -154,7 +154,7 @@ async def managers(directory: Path, number: int = 1) -> AsyncIterator[Managers]:
             lent.servers.append(server)
         lent.leader = lent.servers[0].address
         for server in lent.servers[1:]:
-            server.leadership.move(is_leader=False, leader_address=lent.leader)
+            server.leadership.set_leader(is_leader=False, leader_address=lent.leader)
         loops = [
             asyncio.create_task(RootRotationLoop(lent.env.store, lent.env.issuer).run()),
             asyncio.create_task(_follow(lent)),

@@ -21,7 +21,7 @@ from pki.tokens import JoinToken, new_join_token
 from pki.trust import Trust
 from protos.errors import translate_rpc_errors
 from tests.authority import Authority
-from tests.fakes.members import FakeMembers
+from tests.fakes.members import FakeNodeLookup
 
 CLUSTER = "cluster1"
 MANAGER = Identity("manager1", CertificateRole.MANAGER, CLUSTER)
@@ -67,7 +67,7 @@ class Door:
     token: JoinToken
     credentials: Credentials
     trust: Trust
-    members: FakeMembers
+    members: FakeNodeLookup
     guard: AuthInterceptor
     tls: ServerTLS
     address: str = ""
@@ -111,7 +111,7 @@ async def opened(root: Authority | None = None) -> AsyncIterator[Door]:
     token = new_join_token(to_der(root.certificate))
     credentials = root.issue(MANAGER).credentials(root.certificate)
     trust = Trust((root.certificate,), (derive_join_ca(token),))
-    members = FakeMembers()
+    members = FakeNodeLookup()
     guard = AuthInterceptor(CLUSTER, members, trust, METHODS, lambda: door.now or datetime.now(UTC))
     tls = ServerTLS(credentials, trust)
     door = Door(root, token, credentials, trust, members, guard, tls)

@@ -51,7 +51,7 @@ from protos.skep.v1.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
 from protos.skep.v1.logs_pb2_grpc import add_LogsServicer_to_server
 from protos.skep.v1.overlay_pb2_grpc import add_OverlayServicer_to_server
 from tests.authority import Authority
-from tests.fakes.members import FakeMembers
+from tests.fakes.members import FakeNodeLookup
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 
 SECRET_DATA = b"correct horse battery staple"
@@ -64,7 +64,7 @@ class Bed:
     """A cluster whose node w1 keeps a secret, and what whoever stole w2's certificate can call."""
 
     cluster: ServiceCluster
-    members: FakeMembers
+    members: FakeNodeLookup
     broker: LogBroker
     task: Task
     thief: DispatcherClient
@@ -90,7 +90,7 @@ async def bed() -> AsyncIterator[Bed]:
         cluster = await stack.enter_async_context(service_cluster(workers=2))
         service_id = await _serve_secret(cluster)
         await cluster.settle(lambda: len(cluster.running(service_id)) == 1)
-        authority, members = Authority(), FakeMembers()
+        authority, members = Authority(), FakeNodeLookup()
         root = authority.certificate
         broker = LogBroker(cluster.store, cluster.clock, cluster.sessions)
         guard = AuthInterceptor(CLUSTER, members, Trust((root,)))

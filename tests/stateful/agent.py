@@ -93,7 +93,7 @@ class Agent:
             if update.is_complete:
                 self.overlays = NodeView()
             for network in update.networks:
-                self.overlays.hear(network)
+                self.overlays.apply(network)
 
     async def _take_assignments(self, leader: Leader, session_id: str) -> None:
         async for change, is_complete in leader.dispatch.assignments(self.node_id, session_id):

@@ -1,4 +1,4 @@
-"""Backups: whole and by their key, or refused."""
+"""Backup files: restored completely with the right key, or rejected."""
 
 from __future__ import annotations
 
@@ -29,26 +29,26 @@ def _read_header(path: Path) -> BackupHeader:
     return msgspec.json.decode(first_line.removeprefix(b"skep-backup 1 "), type=BackupHeader)
 
 
-def _written(path: Path, key: bytes, pieces: list[bytes]) -> Path:
+def _write_backup(path: Path, key: bytes, pieces: list[bytes]) -> Path:
     path.write_bytes(b"".join(seal(ABOUT, pieces, key)))
     return path
 
 
-def test_backup_gives_back_its_pieces(tmp_path: Path) -> None:
+def test_backup_round_trips_its_pieces(tmp_path: Path) -> None:
     key = new_key()
-    path = _written(tmp_path / "b", key, PIECES)
+    path = _write_backup(tmp_path / "b", key, PIECES)
 
     assert PIECES == list(unseal(path, parse_key(format_key(key))))
     assert ("c", 7) == (_read_header(path).ClusterID, _read_header(path).Index)
 
 
-def test_backup_shows_nothing_of_the_state(tmp_path: Path) -> None:
-    path = _written(tmp_path / "b", new_key(), [b"the CA's private key"])
+def test_backup_contains_no_plaintext(tmp_path: Path) -> None:
+    path = _write_backup(tmp_path / "b", new_key(), [b"the CA's private key"])
 
     assert b"private" not in path.read_bytes()
 
 
-def test_two_backups_are_opened_by_one_key(tmp_path: Path) -> None:
+def test_one_key_opens_two_backups(tmp_path: Path) -> None:
     """A job that backs up every night keeps one key, and each file differs from the others."""
     files = BackupFiles()
     key, first = files.seal(ABOUT, PIECES)
@@ -63,8 +63,8 @@ def test_two_backups_are_opened_by_one_key(tmp_path: Path) -> None:
     assert _read_header(tmp_path / "mon").NoncePrefix != _read_header(tmp_path / "tue").NoncePrefix
 
 
-def test_other_key_opens_nothing(tmp_path: Path) -> None:
-    path = _written(tmp_path / "b", new_key(), PIECES)
+def test_wrong_key_is_rejected(tmp_path: Path) -> None:
+    path = _write_backup(tmp_path / "b", new_key(), PIECES)
 
     with pytest.raises(BadBackup, match="not its key"):
         list(unseal(path, new_key()))
@@ -87,9 +87,9 @@ def _cut_piece(raw: bytes) -> bytes:
     ids=["cut", "last piece gone", "bit", "first line", "only first line", "doubled"],
 )
 def test_damaged_backup_is_refused(tmp_path: Path, damage: Callable[[bytes], bytes]) -> None:
-    """A state with its end missing would look like one in which things were deleted."""
+    """A truncated state would look as if objects had been deleted."""
     key = new_key()
-    path = _written(tmp_path / "b", key, PIECES)
+    path = _write_backup(tmp_path / "b", key, PIECES)
     path.write_bytes(damage(path.read_bytes()))
 
     with pytest.raises(BadBackup):
@@ -97,7 +97,7 @@ def test_damaged_backup_is_refused(tmp_path: Path, damage: Callable[[bytes], byt
 
 
 @pytest.mark.parametrize("raw", [b"", b"\0" * 100, b"skep-backup 1 {}\n", b"x" * 9000])
-def test_file_of_another_kind_is_no_backup(tmp_path: Path, raw: bytes) -> None:
+def test_file_of_another_format_is_rejected(tmp_path: Path, raw: bytes) -> None:
     path = tmp_path / "b"
     path.write_bytes(raw)
 
@@ -113,7 +113,7 @@ def test_malformed_key_is_refused(text: str) -> None:
         parse_key(text)
 
 
-def test_empty_state_has_a_backup(tmp_path: Path) -> None:
+def test_empty_state_can_be_backed_up(tmp_path: Path) -> None:
     key = new_key()
 
-    assert [b""] == list(unseal(_written(tmp_path / "b", key, []), key))
+    assert [b""] == list(unseal(_write_backup(tmp_path / "b", key, []), key))

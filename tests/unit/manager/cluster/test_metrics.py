@@ -1,4 +1,4 @@
-"""What is measured of services: enough for an alarm that one has fewer tasks than it wants."""
+"""Service metrics: enough to alert when a service has fewer tasks than desired."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import replicas, spec
 
 
-def measured(cluster: ServiceCluster) -> dict[str, float]:
-    """Return the values of the one service by what they are of."""
+def gauge_values(cluster: ServiceCluster) -> dict[str, float]:
+    """Return the gauges of the service `web`, by the end of their names."""
     return {
         gauge.name.removeprefix("skep_service_"): value
         for gauge in service_gauges(cluster.store.view())
@@ -20,10 +20,10 @@ def measured(cluster: ServiceCluster) -> dict[str, float]:
     }
 
 
-async def test_tasks_are_counted_as_they_are_wanted_run_fail_and_are_restarted() -> None:
+async def test_desired_running_failed_and_restarted_tasks_are_counted() -> None:
     async with service_cluster() as cluster:
-        wanted = spec(replicas(2), restart=RestartPolicy(Delay=0))
-        service_id = await cluster.create(wanted)
+        service_spec = spec(replicas(2), restart=RestartPolicy(Delay=0))
+        service_id = await cluster.create(service_spec)
         await cluster.settle(lambda: len(cluster.running(service_id)) == 2)
         lost = cluster.running(service_id)[0]
         await cluster.agents[lost.node_id].report(lost.id, TaskState.FAILED)
@@ -31,10 +31,10 @@ async def test_tasks_are_counted_as_they_are_wanted_run_fail_and_are_restarted()
 
         assert {
             "tasks_wanted": 2, "tasks_running": 2, "tasks_failed": 1, "restarts": 1
-        } == measured(cluster)  # fmt: skip
+        } == gauge_values(cluster)  # fmt: skip
 
 
-async def test_what_is_left_on_a_node_that_is_down_does_not_count_as_running() -> None:
+async def test_task_on_a_down_node_does_not_count_as_running() -> None:
     async with service_cluster(workers=1) as cluster:
         service_id = await cluster.create(spec(replicas(1)))
         await cluster.settle(lambda: len(cluster.running(service_id)) == 1)
@@ -44,4 +44,7 @@ async def test_what_is_left_on_a_node_that_is_down_does_not_count_as_running() -
             "w1", lambda n: replace(n, status=replace(n.status, State="down"))
         )
 
-        assert (1, 0) == (measured(cluster)["tasks_wanted"], measured(cluster)["tasks_running"])
+        assert (1, 0) == (
+            gauge_values(cluster)["tasks_wanted"],
+            gauge_values(cluster)["tasks_running"],
+        )

@@ -1,4 +1,4 @@
-"""Secrets rotate like code: under one name, through every service, and back."""
+"""Secret rotation: a new version under the same name reaches every service, and rolls back."""
 
 from __future__ import annotations
 
@@ -45,14 +45,16 @@ from tests.unit.manager.core.orchestrator.world import job, replicas, spec
 
 
 def with_secret(secret_id: str) -> ServiceSpec:
-    wanted = spec(replicas(1))
+    service_spec = spec(replicas(1))
     reference = SecretReference(SecretID=secret_id, SecretName="key", File=FileTarget(Name="key"))
-    container = replace(wanted.TaskTemplate.ContainerSpec, Secrets=[reference])
-    return replace(wanted, TaskTemplate=replace(wanted.TaskTemplate, ContainerSpec=container))
+    container = replace(service_spec.TaskTemplate.ContainerSpec, Secrets=[reference])
+    return replace(
+        service_spec, TaskTemplate=replace(service_spec.TaskTemplate, ContainerSpec=container)
+    )
 
 
-def used(cluster: ServiceCluster, service_id: str) -> list[bytes]:
-    """Return what the secrets of the running tasks hold."""
+def secret_values(cluster: ServiceCluster, service_id: str) -> list[bytes]:
+    """Return the secret values of the running tasks."""
     secrets = cluster.store.view().secrets
     return [
         secrets.need(reference.SecretID).spec.Data
@@ -61,31 +63,31 @@ def used(cluster: ServiceCluster, service_id: str) -> list[bytes]:
     ]
 
 
-async def test_a_new_version_reaches_every_service_and_there_is_a_way_back() -> None:
+async def test_new_version_reaches_every_service_and_can_be_rolled_back() -> None:
     async with service_cluster() as cluster:
         env = cluster.cluster.env
-        made = await create_contents(env, SECRET, SecretSpec(Name="key", Data=b"old"))
-        service_id = await cluster.create(with_secret(made.ID))
-        await cluster.settle(lambda: used(cluster, service_id) == [b"old"])
+        secret = await create_contents(env, SECRET, SecretSpec(Name="key", Data=b"old"))
+        service_id = await cluster.create(with_secret(secret.ID))
+        await cluster.settle(lambda: secret_values(cluster, service_id) == [b"old"])
 
         rotated = await rotate_contents(env, SECRET, "key", b"new", "ann@host")
 
         assert ["web"] == rotated.Services
-        await cluster.settle(lambda: used(cluster, service_id) == [b"new"])
+        await cluster.settle(lambda: secret_values(cluster, service_id) == [b"new"])
         await return_to_revision(env, "web", 1, "ann@host")
-        await cluster.settle(lambda: used(cluster, service_id) == [b"old"])
+        await cluster.settle(lambda: secret_values(cluster, service_id) == [b"old"])
 
 
-async def test_the_same_contents_are_no_new_version() -> None:
-    """So that a stack that is deployed again restarts nothing."""
+async def test_unchanged_content_creates_no_version() -> None:
+    """So redeploying a stack restarts nothing."""
     async with service_cluster() as cluster:
         env = cluster.cluster.env
-        made = await create_contents(env, SECRET, SecretSpec(Name="key", Data=b"old"))
+        secret = await create_contents(env, SECRET, SecretSpec(Name="key", Data=b"old"))
 
         again = await rotate_contents(env, SECRET, "key", b"old", "", {"a": "b"})
 
-        assert (made.ID, []) == (again.ID, again.Services)
-        assert {"a": "b"} == cluster.store.view().secrets.need(made.ID).spec.Labels
+        assert (secret.ID, []) == (again.ID, again.Services)
+        assert {"a": "b"} == cluster.store.view().secrets.need(secret.ID).spec.Labels
 
 
 CANARY = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "0:pause,100"}
@@ -93,9 +95,9 @@ CANARY = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "0:pause,100"
 
 async def start(cluster: ServiceCluster, **changes: object) -> str:
     """Run the service `web` with the secret `key`, whose value is `one`."""
-    made = await create_contents(cluster.cluster.env, SECRET, SecretSpec(Name="key", Data=b"one"))
-    service_id = await cluster.create(replace(with_secret(made.ID), **changes))
-    await cluster.settle(lambda: set(used(cluster, service_id)) == {b"one"})
+    secret = await create_contents(cluster.cluster.env, SECRET, SecretSpec(Name="key", Data=b"one"))
+    service_id = await cluster.create(replace(with_secret(secret.ID), **changes))
+    await cluster.settle(lambda: set(secret_values(cluster, service_id)) == {b"one"})
     return service_id
 
 
@@ -104,10 +106,10 @@ async def rotate(cluster: ServiceCluster, data: bytes) -> list[str]:
 
 
 async def change_container(cluster: ServiceCluster, service_id: str, **changes: object) -> None:
-    present = cluster.service(service_id).spec
-    container = replace(present.TaskTemplate.ContainerSpec, **changes)
-    template = replace(present.TaskTemplate, ContainerSpec=container)
-    await cluster.change(service_id, replace(present, TaskTemplate=template))
+    current = cluster.service(service_id).spec
+    container = replace(current.TaskTemplate.ContainerSpec, **changes)
+    template = replace(current.TaskTemplate, ContainerSpec=container)
+    await cluster.change(service_id, replace(current, TaskTemplate=template))
 
 
 async def roll_back(cluster: ServiceCluster, service_id: str) -> list[str] | None:
@@ -128,14 +130,14 @@ async def wait_for_tasks(
 
     def count() -> Counter[tuple[str, bytes]]:
         images = [task.spec.ContainerSpec.Image for task in cluster.running(service_id)]
-        return Counter(zip(images, used(cluster, service_id), strict=True))
+        return Counter(zip(images, secret_values(cluster, service_id), strict=True))
 
     await cluster.settle(lambda: count() == expected)
 
 
 @pytest.mark.parametrize("labels", [{}, CANARY], ids=["rollback", "abort"])
 @pytest.mark.parametrize("value", [b"two", b"three"])
-async def test_rotation_reaches_a_service_that_went_back(
+async def test_rotation_reaches_a_service_that_was_rolled_back(
     labels: dict[str, str], value: bytes
 ) -> None:
     async with service_cluster() as cluster:
@@ -145,7 +147,7 @@ async def test_rotation_reaches_a_service_that_went_back(
 
         assert warnings == ["the service uses an older version of secret key"]
         assert await rotate(cluster, value) == ["web"]
-        await cluster.settle(lambda: value in used(cluster, service_id))
+        await cluster.settle(lambda: value in secret_values(cluster, service_id))
 
 
 async def test_newest_version_stays_while_an_older_one_is_in_use() -> None:
@@ -227,8 +229,8 @@ async def test_rotation_does_not_run_a_completed_job_again() -> None:
         env = cluster.cluster.env
         for agent in cluster.agents.values():
             agent.outcome = lambda _: TaskState.COMPLETE
-        made = await create_contents(env, SECRET, SecretSpec(Name="key", Data=b"one"))
-        service_id = await cluster.create(replace(with_secret(made.ID), Mode=job(1)))
+        secret = await create_contents(env, SECRET, SecretSpec(Name="key", Data=b"one"))
+        service_id = await cluster.create(replace(with_secret(secret.ID), Mode=job(1)))
         run = cluster.service(service_id).job
 
         rotated = await rotate_contents(env, SECRET, "key", b"two", "")
@@ -256,15 +258,15 @@ async def test_change_of_status_does_not_make_a_version_stale() -> None:
     async with service_cluster() as cluster:
         service_id = await start(cluster)
         await rotate(cluster, b"two")
-        seen = cluster.service(service_id)
-        version = seen.meta.version_index
+        stale = cluster.service(service_id)
+        version = stale.meta.version_index
         await cluster.settle(lambda: cluster.service(service_id).meta.version_index > version)
-        scaled = replace(seen.spec, Mode=replicas(2))
+        scaled = replace(stale.spec, Mode=replicas(2))
 
         await update_service(cluster.cluster.env, service_id, version, scaled)
 
         with pytest.raises(StaleVersion):
-            await update_service(cluster.cluster.env, service_id, version, seen.spec)
+            await update_service(cluster.cluster.env, service_id, version, stale.spec)
 
 
 async def test_stable_side_keeps_its_secret_network_and_port() -> None:
@@ -274,9 +276,9 @@ async def test_stable_side_keeps_its_secret_network_and_port() -> None:
         for network in (ingress_network(), Network(id="net", spec=overlay)):
             await cluster.store.update(lambda tx, network=network: add_network(tx, network))
         port = EndpointSpec(Ports=[PortConfig(TargetPort=80, PublishedPort=8080)])
-        made = await create_contents(env, SECRET, SecretSpec(Name="key", Data=b"one"))
+        secret = await create_contents(env, SECRET, SecretSpec(Name="key", Data=b"one"))
         template = replace(
-            with_secret(made.ID).TaskTemplate, Networks=[NetworkAttachmentConfig(Target="net")]
+            with_secret(secret.ID).TaskTemplate, Networks=[NetworkAttachmentConfig(Target="net")]
         )
         bare = replace(spec(replicas(0)), Labels=CANARY)
         service_id = await cluster.create(replace(bare, TaskTemplate=template, EndpointSpec=port))
@@ -326,7 +328,7 @@ async def test_new_stable_task_does_not_join_the_network_that_the_canary_adds() 
         assert [task.spec.ContainerSpec.Image for task in joined] == ["b"]
 
 
-async def test_retry_cannot_take_a_network_from_the_stable_side() -> None:
+async def test_retry_cannot_remove_a_network_from_the_stable_side() -> None:
     async with service_cluster() as cluster:
         overlay = NetworkSpec(Name="net", DriverConfiguration=Driver(Name="overlay"))
         await cluster.store.update(lambda tx: add_network(tx, Network(id="net", spec=overlay)))
@@ -343,8 +345,10 @@ async def test_retry_cannot_take_a_network_from_the_stable_side() -> None:
 
 async def test_job_that_waits_for_a_dependency_starts_with_the_rotated_value() -> None:
     async with service_cluster() as cluster:
-        made = await create_contents(cluster.cluster.env, SECRET, SecretSpec(Name="key", Data=b"1"))
-        waiting = replace(with_secret(made.ID), Mode=job(1), Labels={"skep.depends_on": "db"})
+        secret = await create_contents(
+            cluster.cluster.env, SECRET, SecretSpec(Name="key", Data=b"1")
+        )
+        waiting = replace(with_secret(secret.ID), Mode=job(1), Labels={"skep.depends_on": "db"})
         service_id = await cluster.create(waiting)
         await cluster.settle(lambda: bool(cluster.tasks(service_id)))
 
@@ -367,8 +371,8 @@ async def test_new_stable_task_gets_the_registry_credentials_of_its_revision() -
         ).ID
         for number in (1, 2):
             version = cluster.service(service_id).meta.version_index
-            wanted = replace(spec(replicas(number), "b"), Labels=CANARY)
-            await update_service(env, service_id, version, wanted, "new")
+            service_spec = replace(spec(replicas(number), "b"), Labels=CANARY)
+            await update_service(env, service_id, version, service_spec, "new")
 
         await cluster.settle(lambda: len(cluster.running(service_id)) == 3)
 

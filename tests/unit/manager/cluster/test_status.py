@@ -1,4 +1,4 @@
-"""How operators see the managers."""
+"""The status of the managers, as `skep cluster status` shows it."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ def _status(number: int, commit: int = 50, applied: int = 50) -> LocalStatus:
     )
 
 
-class Statuses:
-    """Managers by address; who is not there does not answer."""
+class FakeStatusSource:
+    """Statuses by address; other addresses are unreachable."""
 
     def __init__(self, others: dict[str, LocalStatus], own: LocalStatus) -> None:
         self._others = others
@@ -44,7 +44,7 @@ class Statuses:
         return self._others[address]
 
 
-async def _shown(cluster: SmallCluster, statuses: Statuses) -> ClusterStatus:
+async def _get_status(cluster: SmallCluster, statuses: FakeStatusSource) -> ClusterStatus:
     env = ManagerEnv(
         leadership=FakeLeadership(),
         members=cluster.members,
@@ -61,37 +61,41 @@ async def test_lag_is_counted_from_the_most_advanced_manager() -> None:
     async with small_cluster(managers=3) as cluster:
         others = {"10.0.0.2:2377": _status(2, applied=45), "10.0.0.3:2377": _status(3)}
 
-        shown = await _shown(cluster, Statuses(others, _status(1)))
+        status = await _get_status(cluster, FakeStatusSource(others, _status(1)))
 
-        assert ("m1", True, "c1") == (shown.LeaderID, shown.HasQuorum, shown.ClusterID)
-        assert [0, 5, 0] == [member.Lag for member in shown.Members]
-        assert ["host-m1", "host-m2", "host-m3"] == [member.Hostname for member in shown.Members]
+        assert ("m1", True, "c1") == (status.LeaderID, status.HasQuorum, status.ClusterID)
+        assert [0, 5, 0] == [member.Lag for member in status.Members]
+        assert ["host-m1", "host-m2", "host-m3"] == [member.Hostname for member in status.Members]
 
 
-async def test_silent_manager_is_shown_with_the_reason() -> None:
+async def test_unreachable_manager_is_shown_with_the_reason() -> None:
     async with small_cluster(managers=3) as cluster:
         others = {"10.0.0.2:2377": _status(2)}
 
-        shown = await _shown(cluster, Statuses(others, _status(1)))
+        status = await _get_status(cluster, FakeStatusSource(others, _status(1)))
 
-        silent = shown.Members[2]
-        assert shown.HasQuorum
-        assert (False, 0, True) == (silent.IsReachable, silent.Term, "cannot be" in silent.Error)
+        unreachable = status.Members[2]
+        assert status.HasQuorum
+        assert (False, 0, True) == (
+            unreachable.IsReachable,
+            unreachable.Term,
+            "cannot be" in unreachable.Error,
+        )
 
 
-async def test_quorum_needs_a_majority_that_answers_and_a_leader() -> None:
+async def test_quorum_needs_a_reachable_majority_and_a_leader() -> None:
     async with small_cluster(managers=3) as cluster:
-        assert not (await _shown(cluster, Statuses({}, _status(1)))).HasQuorum
+        assert not (await _get_status(cluster, FakeStatusSource({}, _status(1)))).HasQuorum
         others = {"10.0.0.2:2377": _status(2)}
         leaderless = replace(_status(1), leader=0)
-        assert not (await _shown(cluster, Statuses(others, leaderless))).HasQuorum
+        assert not (await _get_status(cluster, FakeStatusSource(others, leaderless))).HasQuorum
 
 
-async def test_learners_count_for_no_quorum() -> None:
+async def test_learners_do_not_count_towards_the_quorum() -> None:
     async with small_cluster(managers=2) as cluster:
         cluster.members.members[1] = replace(cluster.members.members[1], is_learner=True)
 
-        shown = await _shown(cluster, Statuses({}, _status(1)))
+        status = await _get_status(cluster, FakeStatusSource({}, _status(1)))
 
-        assert shown.HasQuorum
-        assert [True, False] == [member.IsVoter for member in shown.Members]
+        assert status.HasQuorum
+        assert [True, False] == [member.IsVoter for member in status.Members]

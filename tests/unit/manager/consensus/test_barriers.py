@@ -1,4 +1,4 @@
-"""Linearizable reads: shared rounds, no stale answers, an end without a leader."""
+"""Linearizable reads: shared ReadIndex rounds, no stale responses, failure without a leader."""
 
 from __future__ import annotations
 
@@ -13,51 +13,53 @@ from manager.core.raft.errors import ProposalDropped
 from manager.core.raft.ready import ReadState
 
 
-class Leader:
-    """Notes what it is asked; refuses while there is none."""
+class ReadIndexStub:
+    """Records ReadIndex requests; drops them while there is no leader."""
 
     def __init__(self) -> None:
-        self.asked: list[bytes] = []
-        self.is_there = True
-        self.barriers = ReadBarriers(self.ask, prefix=b"mark", retry_s=1, timeout_s=0.2)
+        self.requests: list[bytes] = []
+        self.has_leader = True
+        self.barriers = ReadBarriers(
+            self.request_read_index, prefix=b"mark", retry_s=1, timeout_s=0.2
+        )
 
-    def ask(self, context: bytes) -> None:
-        if not self.is_there:
+    def request_read_index(self, context: bytes) -> None:
+        if not self.has_leader:
             raise ProposalDropped("no leader is known")
-        self.asked.append(context)
+        self.requests.append(context)
 
-    def answer(self, index: int, which: int = -1) -> None:
-        self.barriers.on_read_states([ReadState(index=index, context=self.asked[which])], 0)
+    def respond(self, index: int, position: int = -1) -> None:
+        self.barriers.on_read_states([ReadState(index=index, context=self.requests[position])], 0)
 
     async def readers(self, count: int) -> Sequence[asyncio.Task[None]]:
-        """Return readers that wait."""
+        """Start readers, and return them once they wait."""
         tasks = [asyncio.create_task(self.barriers.wait(0)) for _ in range(count)]
         await asyncio.sleep(0)
         return tasks
 
 
 @pytest.fixture
-async def leader() -> Leader:
-    """Lend a leader to ask."""
-    return Leader()
+async def leader() -> ReadIndexStub:
+    """Return a stub of the leader."""
+    return ReadIndexStub()
 
 
-async def test_readers_share_a_round_but_none_joins_one_on_its_way(leader: Leader) -> None:
+async def test_readers_share_a_round_but_never_join_one_in_flight(leader: ReadIndexStub) -> None:
     (first,) = await leader.readers(1)
     later = await leader.readers(5)
-    assert 1 == len(leader.asked)
+    assert 1 == len(leader.requests)
 
-    leader.answer(0)
+    leader.respond(0)
     await first
-    assert 2 == len(leader.asked)
+    assert 2 == len(leader.requests)
     assert not any(reader.done() for reader in later)
-    leader.answer(0)
+    leader.respond(0)
     await asyncio.gather(*later)
 
 
-async def test_reader_waits_until_the_index_is_applied(leader: Leader) -> None:
+async def test_reader_waits_until_the_index_is_applied(leader: ReadIndexStub) -> None:
     (reader,) = await leader.readers(1)
-    leader.answer(7)
+    leader.respond(7)
     leader.barriers.on_applied(6)
     await asyncio.sleep(0)
     assert not reader.done()
@@ -66,42 +68,42 @@ async def test_reader_waits_until_the_index_is_applied(leader: Leader) -> None:
     await reader
 
 
-async def test_answers_to_other_questions_are_ignored(leader: Leader) -> None:
-    """An answer to the process before this one, or to a question that was asked again."""
+async def test_responses_to_other_requests_are_ignored(leader: ReadIndexStub) -> None:
+    """Such as a response to an earlier process, or to a request that was retried."""
     (reader,) = await leader.readers(1)
     leader.barriers.on_read_states([ReadState(index=0, context=b"other")], 0)
     leader.barriers.tick(2)
-    leader.answer(0, which=0)
+    leader.respond(0, position=0)
     await asyncio.sleep(0)
     assert not reader.done()
 
-    leader.answer(0)
+    leader.respond(0)
     await reader
 
 
-async def test_it_is_asked_again_once_there_is_a_leader(leader: Leader) -> None:
-    leader.is_there = False
+async def test_request_is_retried_once_there_is_a_leader(leader: ReadIndexStub) -> None:
+    leader.has_leader = False
     (reader,) = await leader.readers(1)
-    leader.is_there = True
+    leader.has_leader = True
 
     leader.barriers.tick(2)
-    leader.answer(0)
+    leader.respond(0)
     await reader
 
 
-async def test_without_a_leader_the_read_fails(leader: Leader) -> None:
-    leader.is_there = False
+async def test_read_fails_without_a_leader(leader: ReadIndexStub) -> None:
+    leader.has_leader = False
 
     with pytest.raises(NoLeader):
         await leader.barriers.wait(0)
 
 
-async def test_reader_that_gave_up_holds_nobody_up(leader: Leader) -> None:
+async def test_cancelled_reader_does_not_block_others(leader: ReadIndexStub) -> None:
     first, second = await leader.readers(2)
     first.cancel()
     await asyncio.sleep(0)
-    leader.answer(0)
+    leader.respond(0)
     await asyncio.sleep(0)
 
-    leader.answer(0)
+    leader.respond(0)
     await second

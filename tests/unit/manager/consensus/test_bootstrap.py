@@ -1,4 +1,4 @@
-"""How logs begin: a first member, a dump, and a survivor that goes on alone."""
+"""Bootstrap a log: as the first member, from a snapshot, or by forcing a new cluster."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.fakes.raft_exchange import member_address, raft_network
 from tests.fakes.raft_log import FakeLog
 
 
-async def test_first_member_votes_for_itself_alone() -> None:
+async def test_first_member_is_the_only_voter() -> None:
     log = FakeLog(7)
 
     await bootstrap_cluster(log, log.stored(), member_address(7))
@@ -27,7 +27,7 @@ async def test_first_member_votes_for_itself_alone() -> None:
     assert 1 == log.hard_state.commit
 
 
-async def test_dump_is_begun_with_at_its_index() -> None:
+async def test_bootstrap_from_a_snapshot_continues_at_its_index() -> None:
     log = FakeLog(7)
 
     await bootstrap_from_snapshot(log, log.stored(), member_address(7), [b"one", b"two"], index=500)
@@ -37,7 +37,7 @@ async def test_dump_is_begun_with_at_its_index() -> None:
     assert 500 == log.hard_state.commit == log.start.index
 
 
-async def test_used_log_is_not_begun_again() -> None:
+async def test_non_empty_log_cannot_be_bootstrapped() -> None:
     log = FakeLog(7)
     await bootstrap_cluster(log, log.stored(), member_address(7))
 
@@ -47,26 +47,26 @@ async def test_used_log_is_not_begun_again() -> None:
         await bootstrap_from_snapshot(log, log.stored(), member_address(7), [], index=5)
 
 
-async def test_survivor_keeps_its_whole_log_and_takes_the_others_out() -> None:
-    """Also what it does not know to be committed: it may have been acknowledged."""
-    async with raft_network(3) as made:
-        await made.stop(1)
-        await made.stop(2)
-        await made.stop(3)
-        log = made.logs[3]
+async def test_force_new_cluster_keeps_the_whole_log_and_removes_the_others() -> None:
+    """Entries that are not known to be committed stay too: they may have been acknowledged."""
+    async with raft_network(3) as network:
+        await network.stop(1)
+        await network.stop(2)
+        await network.stop(3)
+        log = network.logs[3]
         log.hard_state = HardState(term=log.hard_state.term, vote=log.hard_state.vote, commit=2)
         before = list(log.entries)
 
         await force_new_cluster(log, log.stored(), member_address(3))
-        survivor = await made.start(3)
-        await made.leader(3)
+        survivor = await network.start(3)
+        await network.leader(3)
 
         assert before == log.entries[: len(before)]
         assert [3] == [member.raft_id for member in survivor.membership.list_local()]
         assert {1, 2} == survivor.membership.removed
 
 
-async def test_there_is_nothing_to_force_without_a_cluster() -> None:
+async def test_force_new_cluster_refuses_an_empty_log() -> None:
     log = FakeLog(7)
 
     with pytest.raises(Conflict, match="never part of a cluster"):

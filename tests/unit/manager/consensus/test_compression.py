@@ -9,12 +9,12 @@ from manager.core.raft.messages import Entry
 
 
 def entry(index: int, term: int = 1, size: int = 8000) -> Entry:
-    """Return an entry with data of its own."""
+    """Return an entry with unique data."""
     seed = f"{term}.{index} "
     return Entry(term=term, index=index, data=(seed * size)[:size].encode(), key=b"k%d" % index)
 
 
-def test_pack_gives_the_entry_back_and_leaves_small_ones_alone() -> None:
+def test_compression_round_trips_and_skips_small_entries() -> None:
     large, small = entry(1), entry(2, size=100)
 
     assert (large, len(large.data)) == (decompress(compress(large)), data_bytes(compress(large)))
@@ -23,7 +23,7 @@ def test_pack_gives_the_entry_back_and_leaves_small_ones_alone() -> None:
     assert compress(compress(large)) == compress(large)
 
 
-def test_data_that_does_not_compress_comes_back_whole() -> None:
+def test_incompressible_data_round_trips() -> None:
     noise = Entry(term=1, index=1, data=os.urandom(9000))
 
     assert noise == decompress(compress(noise))

@@ -1,4 +1,4 @@
-"""Who the members are by name, as changes and snapshots carry it."""
+"""The roster of members, in membership changes and snapshots."""
 
 from __future__ import annotations
 
@@ -12,32 +12,34 @@ from manager.consensus.roster import (
 )
 from manager.core.raft.messages import ChangeKind, ConfChange, ConfChangeSingle
 
-BIG = 2**63 + 5
-HERE, THERE = MemberAddress("n1", "a:1"), MemberAddress("n1", "b:1")
+LARGE_ID = 2**63 + 5
+OLD_ADDRESS, NEW_ADDRESS = MemberAddress("n1", "a:1"), MemberAddress("n1", "b:1")
 
 
-def change(kind: ChangeKind, raft_id: int, seat: MemberAddress | None = None) -> ConfChange:
-    context = encode_members({raft_id: seat}) if seat else b""
+def change(kind: ChangeKind, raft_id: int, member: MemberAddress | None = None) -> ConfChange:
+    context = encode_members({raft_id: member}) if member else b""
     return ConfChange((ConfChangeSingle(kind, raft_id),), context=context)
 
 
 def test_member_is_added_promoted_moved_and_removed() -> None:
-    added = Roster().after(change(ChangeKind.ADD_LEARNER, BIG, HERE))
-    promoted = added.after(change(ChangeKind.ADD_VOTER, BIG))
-    moved = promoted.after(change(ChangeKind.UPDATE, BIG, THERE))
-    removed = moved.after(change(ChangeKind.REMOVE, BIG))
+    added = Roster().after(change(ChangeKind.ADD_LEARNER, LARGE_ID, OLD_ADDRESS))
+    promoted = added.after(change(ChangeKind.ADD_VOTER, LARGE_ID))
+    moved = promoted.after(change(ChangeKind.UPDATE, LARGE_ID, NEW_ADDRESS))
+    removed = moved.after(change(ChangeKind.REMOVE, LARGE_ID))
 
-    assert {BIG: HERE} == added.members == promoted.members
-    assert "b:1" == moved.address(BIG)
-    assert BIG == moved.of_node("n1")
-    assert Roster(removed=frozenset({BIG})) == removed
-    assert removed.address(BIG) is None
+    assert {LARGE_ID: OLD_ADDRESS} == added.members == promoted.members
+    assert "b:1" == moved.address(LARGE_ID)
+    assert LARGE_ID == moved.of_node("n1")
+    assert Roster(removed=frozenset({LARGE_ID})) == removed
+    assert removed.address(LARGE_ID) is None
 
 
-def test_roster_and_seats_survive_encoding() -> None:
-    roster = Roster(members={BIG: HERE, 1: THERE}, removed=frozenset({3, BIG - 1}))
+def test_roster_and_members_round_trip() -> None:
+    roster = Roster(
+        members={LARGE_ID: OLD_ADDRESS, 1: NEW_ADDRESS}, removed=frozenset({3, LARGE_ID - 1})
+    )
 
     assert roster == decode_roster(encode_roster(roster))
     assert Roster() == decode_roster(b"")
-    assert {BIG: HERE} == decode_members(encode_members({BIG: HERE}))
+    assert {LARGE_ID: OLD_ADDRESS} == decode_members(encode_members({LARGE_ID: OLD_ADDRESS}))
     assert {} == decode_members(b"")

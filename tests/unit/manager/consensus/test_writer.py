@@ -1,4 +1,4 @@
-"""The storage worker: what it writes together, what it does not write at all, what it says when."""
+"""The log writer: batching, skipped writes, and the order of responses."""
 
 from __future__ import annotations
 
@@ -26,12 +26,14 @@ def entry(index: int, term: int = 1) -> Entry:
     return Entry(term=term, index=index)
 
 
-NOTHING = HardState()
+EMPTY_STATE = HardState()
 
 
-def work(*entries: Entry, state: HardState = NOTHING, says: int = 0) -> Message:
-    """Return storage work that is answered by a message of index `says`."""
-    reply = Message(kind=MessageKind.APPEND_REPLY, to=2, index=says)
+def storage_append(
+    *entries: Entry, state: HardState = EMPTY_STATE, reply_index: int = 0
+) -> Message:
+    """Return a STORAGE_APPEND message whose response has the index `reply_index`."""
+    reply = Message(kind=MessageKind.APPEND_REPLY, to=2, index=reply_index)
     return Message(
         kind=MessageKind.STORAGE_APPEND,
         to=LOCAL_APPEND,
@@ -39,17 +41,17 @@ def work(*entries: Entry, state: HardState = NOTHING, says: int = 0) -> Message:
         vote=state.vote,
         commit=state.commit,
         entries=entries,
-        responses=(reply,) if says else (),
+        responses=(reply,) if reply_index else (),
     )
 
 
-class Bench:
-    """A writer, its log, and what it said."""
+class WriterHarness:
+    """A writer, its log, and the indexes of its responses."""
 
     def __init__(self) -> None:
         self.log = FakeLog()
         self.log.hard_state = HardState(term=1, vote=1)
-        self.said: list[int] = []
+        self.replies: list[int] = []
         self.restored: list[StoredSnapshot] = []
         self.cache = LogCache(self.log.stored())
         self.writer = LogWriter(
@@ -57,7 +59,7 @@ class Bench:
             self.cache,
             self.log.hard_state,
             lambda meta: StoredSnapshot(meta=meta, pieces=1, handle=9),
-            lambda message: self.said.append(message.index),
+            lambda message: self.replies.append(message.index),
             self._restore,
             lambda: None,
         )
@@ -66,84 +68,86 @@ class Bench:
         self.restored.append(snapshot)
 
     async def settle(self) -> None:
-        """Let everything run that can."""
+        """Run the event loop until the writer is idle."""
         for _ in range(20):
             await asyncio.sleep(0)
 
 
 @pytest_asyncio.fixture
-async def bench() -> AsyncIterator[Bench]:
-    """Lend a running writer."""
-    made = Bench()
-    running = asyncio.create_task(made.writer.run())
-    yield made
+async def harness() -> AsyncIterator[WriterHarness]:
+    """Yield a running writer."""
+    instance = WriterHarness()
+    running = asyncio.create_task(instance.writer.run())
+    yield instance
     running.cancel()
 
 
-async def test_answers_wait_for_the_disk(bench: Bench) -> None:
-    bench.log.hold()
-    bench.writer.put(work(entry(1), says=1))
-    await bench.settle()
-    assert [] == bench.said
+async def test_responses_wait_for_the_disk(harness: WriterHarness) -> None:
+    harness.log.hold()
+    harness.writer.put(storage_append(entry(1), reply_index=1))
+    await harness.settle()
+    assert [] == harness.replies
 
-    bench.log.release()
-    await bench.settle()
-    assert [1] == bench.said
-    assert 1 == bench.cache.last_index()
+    harness.log.release()
+    await harness.settle()
+    assert [1] == harness.replies
+    assert 1 == harness.cache.last_index()
 
 
-async def test_what_comes_during_a_write_is_written_together(bench: Bench) -> None:
-    bench.log.hold()
+async def test_appends_during_a_write_share_one_batch(harness: WriterHarness) -> None:
+    harness.log.hold()
     for index in range(1, 6):
-        bench.writer.put(work(entry(index), says=index))
-        await bench.settle()
-    bench.log.release()
-    await bench.settle()
+        harness.writer.put(storage_append(entry(index), reply_index=index))
+        await harness.settle()
+    harness.log.release()
+    await harness.settle()
 
-    assert [1, 4] == [len(batch.entries) for batch in bench.log.batches]
-    assert [1, 2, 3, 4, 5] == bench.said
-
-
-async def test_commit_index_alone_is_not_written_but_goes_along(bench: Bench) -> None:
-    """Who acknowledges what follows a change of membership will know that it is in force."""
-    bench.writer.put(work(entry(1)))
-    await bench.settle()
-    bench.writer.put(work(state=HardState(term=1, vote=1, commit=1), says=7))
-    assert [7] == bench.said
-    assert 1 == len(bench.log.batches)
-
-    bench.writer.put(work(entry(2)))
-    await bench.settle()
-    assert 1 == bench.log.hard_state.commit
+    assert [1, 4] == [len(batch.entries) for batch in harness.log.batches]
+    assert [1, 2, 3, 4, 5] == harness.replies
 
 
-async def test_answer_that_needs_no_write_keeps_its_place_behind_one_that_does(
-    bench: Bench,
+async def test_commit_index_is_written_only_with_the_next_batch(harness: WriterHarness) -> None:
+    """A member that acknowledges entries after a membership change must remember that change."""
+    harness.writer.put(storage_append(entry(1)))
+    await harness.settle()
+    harness.writer.put(storage_append(state=HardState(term=1, vote=1, commit=1), reply_index=7))
+    assert [7] == harness.replies
+    assert 1 == len(harness.log.batches)
+
+    harness.writer.put(storage_append(entry(2)))
+    await harness.settle()
+    assert 1 == harness.log.hard_state.commit
+
+
+async def test_response_without_a_write_waits_for_earlier_writes(
+    harness: WriterHarness,
 ) -> None:
-    bench.log.hold()
-    bench.writer.put(work(entry(1), says=1))
-    await bench.settle()
-    bench.writer.put(work(says=2))
-    await bench.settle()
-    assert [] == bench.said
+    harness.log.hold()
+    harness.writer.put(storage_append(entry(1), reply_index=1))
+    await harness.settle()
+    harness.writer.put(storage_append(reply_index=2))
+    await harness.settle()
+    assert [] == harness.replies
 
-    bench.log.release()
-    await bench.settle()
-    assert [1, 2] == bench.said
-
-
-async def test_vote_is_written_before_it_is_given(bench: Bench) -> None:
-    bench.log.hold()
-    bench.writer.put(work(state=HardState(term=2, vote=3), says=1))
-    await bench.settle()
-    assert [] == bench.said
-
-    bench.log.release()
-    await bench.settle()
-    assert HardState(term=2, vote=3) == bench.log.hard_state
+    harness.log.release()
+    await harness.settle()
+    assert [1, 2] == harness.replies
 
 
-async def test_received_snapshot_is_restored_before_it_is_acknowledged(bench: Bench) -> None:
+async def test_vote_is_written_before_it_is_sent(harness: WriterHarness) -> None:
+    harness.log.hold()
+    harness.writer.put(storage_append(state=HardState(term=2, vote=3), reply_index=1))
+    await harness.settle()
+    assert [] == harness.replies
+
+    harness.log.release()
+    await harness.settle()
+    assert HardState(term=2, vote=3) == harness.log.hard_state
+
+
+async def test_received_snapshot_is_restored_before_it_is_acknowledged(
+    harness: WriterHarness,
+) -> None:
     snapshot = Snapshot(meta=SnapshotMeta(index=40, term=1))
     message = Message(
         kind=MessageKind.STORAGE_APPEND,
@@ -151,18 +155,18 @@ async def test_received_snapshot_is_restored_before_it_is_acknowledged(bench: Be
         responses=(Message(kind=MessageKind.APPEND_REPLY, to=2, index=40),),
     )
 
-    bench.writer.put(message)
-    await bench.settle()
+    harness.writer.put(message)
+    await harness.settle()
 
-    assert [snapshot.meta] == [each.meta for each in bench.restored]
-    assert [40] == bench.said
-    assert 40 == bench.cache.last_index()
+    assert [snapshot.meta] == [stored.meta for stored in harness.restored]
+    assert [40] == harness.replies
+    assert 40 == harness.cache.last_index()
 
 
 def test_merged_entries_replace_from_their_first_index_on() -> None:
-    first = work(entry(5), entry(6), entry(7))
-    second = work(entry(6, term=2))
-    third = work(entry(4, term=3))
+    first = storage_append(entry(5), entry(6), entry(7))
+    second = storage_append(entry(6, term=2))
+    third = storage_append(entry(4, term=3))
 
     assert (None, [entry(5), entry(6, term=2)]) == merge([first, second])
     assert (None, [entry(4, term=3)]) == merge([first, second, third])
@@ -172,6 +176,6 @@ def test_merged_snapshot_drops_the_entries_before_it() -> None:
     snapshot = Snapshot(meta=SnapshotMeta(index=9, term=2))
     received = Message(kind=MessageKind.STORAGE_APPEND, snapshot=snapshot)
 
-    merged = merge([work(entry(5)), received, work(entry(10, term=2))])
+    merged = merge([storage_append(entry(5)), received, storage_append(entry(10, term=2))])
 
     assert (snapshot, [entry(10, term=2)]) == merged

@@ -1,4 +1,4 @@
-"""The checks are checked: a storage worker with one rule broken is found out."""
+"""Mutation tests: the durability checks detect a log writer that breaks one rule."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.consensus.registers import Command
 from tests.fakes.raft_exchange import RaftNetwork, raft_network
 
 
-class AnswersFirst(LogWriter):
+class RespondsBeforeWrite(LogWriter):
     """Acknowledges before anything is written."""
 
     def put(self, message: Message) -> None:
@@ -30,7 +30,7 @@ class AnswersFirst(LogWriter):
 
 
 class ForgetsTheVote(LogWriter):
-    """Takes a vote for something that needs no write."""
+    """Does not write a vote."""
 
     def _needs_write(self, message: Message) -> bool:
         return bool(message.entries or message.snapshot)
@@ -41,65 +41,67 @@ class ForgetsTheVote(LogWriter):
 
 
 class ForgetsTheCommitIndex(LogWriter):
-    """Leaves out of later writes what was not worth a write of its own."""
+    """Omits from later writes a commit index that caused no write of its own."""
 
     async def _write(self, messages: Sequence[Message]) -> None:
-        told = [message for message in messages if message.term]
-        commit = told[-1].commit if told else self._written.commit
+        with_state = [message for message in messages if message.term]
+        commit = with_state[-1].commit if with_state else self._written.commit
         self._latest = HardState(term=self._latest.term, vote=self._latest.vote, commit=commit)
         await super()._write(messages)
 
 
-async def acknowledged_writes_survive_a_crash(made: RaftNetwork) -> bool:
-    """Tell whether what was acknowledged is there after all lose what was not on disk."""
-    for log in made.logs.values():
+async def acknowledged_writes_survive_a_crash(network: RaftNetwork) -> bool:
+    """Return whether an acknowledged write survives a crash of all members."""
+    for log in network.logs.values():
         log.hold()
-    writing = asyncio.create_task(made.members[1].propose(msgspec.msgpack.encode(Command("a", 7))))
+    writing = asyncio.create_task(
+        network.members[1].propose(msgspec.msgpack.encode(Command("a", 7)))
+    )
     for _ in range(300):
         await asyncio.sleep(0)
     was_acknowledged = writing.done()
     for raft_id in (1, 2, 3):
-        await made.stop(raft_id)
-        made.logs[raft_id].release()
+        await network.stop(raft_id)
+        network.logs[raft_id].release()
     await asyncio.gather(writing, return_exceptions=True)
     for raft_id in (1, 2, 3):
-        await made.start(raft_id)
-    await made.leader()
-    return not was_acknowledged or made.registers[1].values.get("a") == 7
+        await network.start(raft_id)
+    await network.leader()
+    return not was_acknowledged or network.registers[1].values.get("a") == 7
 
 
-async def votes_survive_a_crash(made: RaftNetwork) -> bool:
-    """Tell whether a voter still knows whom it voted for after a restart."""
-    made.cut = {1}
-    leader = await made.leader(2, 3)
-    term, voter = leader.status().term, 3 if leader is made.members[2] else 2
-    await made.stop(voter)
-    stored = made.logs[voter].hard_state
+async def votes_survive_a_crash(network: RaftNetwork) -> bool:
+    """Return whether a voter still knows whom it voted for after a restart."""
+    network.isolated = {1}
+    leader = await network.leader(2, 3)
+    term, voter = leader.status().term, 3 if leader is network.members[2] else 2
+    await network.stop(voter)
+    stored = network.logs[voter].hard_state
     return stored.term == term and stored.vote == leader.status().raft_id
 
 
-async def memberships_survive_a_crash(made: RaftNetwork) -> bool:
-    """Tell whether a first member that comes back waits for the others' votes."""
-    await made.stop(1)
-    restarted = await made.start(1)
+async def memberships_survive_a_crash(network: RaftNetwork) -> bool:
+    """Return whether the first member, after a restart, still needs the others' votes."""
+    await network.stop(1)
+    restarted = await network.start(1)
     for _ in range(300):
         await asyncio.sleep(0)
     return not restarted.is_leader
 
 
 CHECKS: dict[type[LogWriter], Callable[[RaftNetwork], Any]] = {
-    AnswersFirst: acknowledged_writes_survive_a_crash,
+    RespondsBeforeWrite: acknowledged_writes_survive_a_crash,
     ForgetsTheVote: votes_survive_a_crash,
     ForgetsTheCommitIndex: memberships_survive_a_crash,
 }
 
 
 @pytest.mark.parametrize("writer", [LogWriter, *CHECKS])
-async def test_broken_writer_is_found_out_and_the_real_one_is_not(
+async def test_checks_fail_for_broken_writers_and_pass_for_the_real_one(
     writer: type[LogWriter], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(assembly, "LogWriter", writer)
     checks = CHECKS.values() if writer is LogWriter else [CHECKS[writer]]
     for check in checks:
-        async with raft_network(3) as made:
-            assert (writer is LogWriter) == await check(made), check.__name__
+        async with raft_network(3) as network:
+            assert (writer is LogWriter) == await check(network), check.__name__

@@ -1,4 +1,4 @@
-"""The certificate loop with the real client: against pebble, and against canned answers."""
+"""The certificate loop with the real client: against pebble, and against canned responses."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ from tests.fakes.web_certificates import make_certificate
 from tests.integration.cluster.pebble import needs_pebble, pebble_on_loopback
 
 HOST = "shop.example.com"
-Answer = tuple[int, dict[str, str], str]
+CannedResponse = tuple[int, dict[str, str], str]
 
 
 @contextmanager
-def serving(answer: Callable[[str], Answer]) -> Iterator[int]:
-    """Answer requests on the loopback by their path; yield the port."""
+def serve_on_loopback(respond: Callable[[str], CannedResponse]) -> Iterator[int]:
+    """Serve responses on the loopback interface, chosen by path; yield the port."""
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
             self.rfile.read(int(self.headers.get("Content-Length", 0)))
-            status, headers, body = answer(self.path)
+            status, headers, body = respond(self.path)
             self.send_response(status)
             for name, value in headers.items():
                 self.send_header(name, value)
@@ -54,14 +54,14 @@ def serving(answer: Callable[[str], Answer]) -> Iterator[int]:
 
 
 @pytest.fixture
-async def world():
+async def pebble_cluster():
     """Yield a cluster and its pebble. Challenges for HOST are answered as a gateway does."""
     async with https_cluster() as cluster:
 
-        def answer(path: str) -> Answer:
+        def respond(path: str) -> CannedResponse:
             return 200, {}, f"{path.rpartition('/')[2]}.{cluster.route().acme_thumbprint}"
 
-        with serving(answer) as port, pebble_on_loopback(port) as pebble:
+        with serve_on_loopback(respond) as port, pebble_on_loopback(port) as pebble:
             pebble.resolve(HOST, "127.0.0.1")
             cluster.services.advance(time.time() - cluster.services.now_ns() / 1e9)
             await cluster.add_secret("ca", pebble.directory_ca.read_bytes())
@@ -73,8 +73,8 @@ async def world():
 
 
 @needs_pebble
-async def test_pebble_issues_for_a_new_leader_and_names_the_reason_of_a_failure(world):
-    cluster, pebble = world
+async def test_pebble_issues_for_a_new_leader_and_names_the_reason_of_a_failure(pebble_cluster):
+    cluster, pebble = pebble_cluster
     cluster.confirms.clear()
     await cluster.services.create(https_spec(HOST, "acme"))
     await cluster.until(lambda: cluster.stored(HOST))
@@ -96,8 +96,8 @@ async def test_pebble_issues_for_a_new_leader_and_names_the_reason_of_a_failure(
 
 
 @needs_pebble
-async def test_renewal_succeeds_once_pebble_is_back(world):
-    cluster, pebble = world
+async def test_renewal_succeeds_once_pebble_is_back(pebble_cluster):
+    cluster, pebble = pebble_cluster
     await cluster.services.create(https_spec(HOST, "acme"))
     await cluster.until(cluster.served)
     first = cluster.served()
@@ -123,16 +123,16 @@ def test_directory_with_an_unknown_ca_is_refused():
 
 
 @contextmanager
-def client_of(answer: Answer) -> Iterator[AcmeClient]:
-    """Yield the client of an authority that gives this answer, except for directory and nonces."""
+def client_of(answer: CannedResponse) -> Iterator[AcmeClient]:
+    """Yield a client whose server gives this response, except for the directory and nonces."""
 
-    def route(path: str) -> Answer:
+    def route(path: str) -> CannedResponse:
         names = ("newNonce", "newAccount", "newOrder", "renewalInfo")
         if path == "/dir":
             return 200, {}, json.dumps({name: f"{base}/{name}" for name in names})
         return (200, {"Replay-Nonce": "AAAA"}, "") if path == "/newNonce" else answer
 
-    with serving(route) as port:
+    with serve_on_loopback(route) as port:
         base = f"http://127.0.0.1:{port}"
         yield AcmeClient(AcmeSettings(directory=f"{base}/dir"), new_account().key)
 
@@ -159,7 +159,7 @@ def test_rate_limit_gives_its_reason_and_retry_after(is_date):
 
 
 @pytest.mark.parametrize("answer", [(503, {}, "<html>"), (200, {}, "[]"), (200, {}, "")])
-def test_other_answers_count_as_an_outage(answer):
+def test_other_responses_count_as_an_outage(answer):
     with client_of(answer) as client, pytest.raises(AcmeError, match="no ACME answer") as failure:
         client.place_order(HOST)
 

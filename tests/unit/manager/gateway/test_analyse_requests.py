@@ -1,4 +1,4 @@
-"""Requests end a rollout or let it go on, with all loops of the leader."""
+"""Request analysis aborts a rollout or lets it continue, with all loops of the leader."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ async def traffic(
 
 
 @pytest.mark.parametrize("labels", [{}, {"strategy": "blue-green", "steps": "100", "bake": "0"}])
-async def test_a_broken_version_is_aborted(labels: dict[str, str]) -> None:
+async def test_broken_version_is_aborted(labels: dict[str, str]) -> None:
     async with service_cluster() as cluster, traffic(cluster, BROKEN):
         service_id = await start_http_rollout(cluster, **labels)
 
@@ -67,7 +67,7 @@ async def test_a_broken_version_is_aborted(labels: dict[str, str]) -> None:
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
 
 
-async def test_a_good_version_completes_across_changes_of_the_leader() -> None:
+async def test_good_version_completes_across_changes_of_the_leader() -> None:
     async with service_cluster() as cluster, traffic(cluster):
         service_id = await start_http_rollout(cluster)
 
@@ -75,7 +75,7 @@ async def test_a_good_version_completes_across_changes_of_the_leader() -> None:
 
 
 @pytest.mark.parametrize("steps", ["25:5s,100", "25:0,100", "100"])
-async def test_a_step_waits_for_requests_and_goes_on_when_they_arrive(steps: str) -> None:
+async def test_step_waits_for_requests_and_continues_when_they_arrive(steps: str) -> None:
     async with service_cluster() as cluster:
         service_id = await start_http_rollout(cluster, steps=steps)
 
@@ -87,7 +87,7 @@ async def test_a_step_waits_for_requests_and_goes_on_when_they_arrive(steps: str
             await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
 
-async def test_a_step_without_requests_pauses_at_the_deadline_and_can_be_promoted() -> None:
+async def test_step_without_requests_pauses_at_the_deadline_and_can_be_promoted() -> None:
     async with service_cluster() as cluster:
         service_id = await start_http_rollout(cluster, deadline="1h")
         await cluster.settle(lambda: rollout(cluster, service_id).reason == WAITS)
@@ -100,7 +100,7 @@ async def test_a_step_without_requests_pauses_at_the_deadline_and_can_be_promote
         await cluster.settle(lambda: rollout(cluster, service_id).share == 100)
 
 
-async def test_a_rollout_that_resumes_itself_does_so_only_when_requests_arrive() -> None:
+async def test_automatic_resume_waits_for_requests() -> None:
     async with service_cluster() as cluster:
         service_id = await start_http_rollout(
             cluster, resume="auto", webhook="http://approver", interval="1s"
@@ -117,7 +117,7 @@ async def test_a_rollout_that_resumes_itself_does_so_only_when_requests_arrive()
             await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
 
-async def test_the_minimum_can_be_removed_while_a_step_waits() -> None:
+async def test_min_requests_can_be_removed_while_a_step_waits() -> None:
     async with service_cluster() as cluster:
         service_id = await start_http_rollout(cluster)
         await cluster.settle(lambda: rollout(cluster, service_id).reason == WAITS)
@@ -128,7 +128,7 @@ async def test_the_minimum_can_be_removed_while_a_step_waits() -> None:
 
 
 @pytest.mark.parametrize("on_fail", ["abort", "pause"])
-async def test_a_second_attempt_is_not_judged_by_the_first(on_fail: str) -> None:
+async def test_retry_does_not_count_requests_of_the_first_attempt(on_fail: str) -> None:
     gateway = FakeGateway()
     async with service_cluster() as cluster:
         service_id = await start_http_rollout(cluster, on_fail=on_fail)

@@ -1,4 +1,4 @@
-"""The leader orders and renews certificates, with an authority in memory."""
+"""The leader orders and renews certificates, with an in-memory ACME server."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ HOST = "shop.example.com"
 
 @pytest.fixture
 async def cluster():
-    async with https_cluster() as made:
-        await made.elect()
-        yield made
+    async with https_cluster() as instance:
+        await instance.elect()
+        yield instance
 
 
 async def issue(cluster):
@@ -42,7 +42,7 @@ async def test_challenge_waits_for_the_nodes_and_a_new_leader_continues_the_orde
     await run_for(cluster, 1)
 
     assert cluster.route().acme_thumbprint != ""
-    assert cluster.authority.orders[0].status == OrderStatus.CHALLENGED
+    assert cluster.acme.orders[0].status == OrderStatus.CHALLENGED
     assert cluster.problems() == [
         f"{HOST} has no certificate from the authority yet: its order is in progress"
     ]
@@ -51,10 +51,10 @@ async def test_challenge_waits_for_the_nodes_and_a_new_leader_continues_the_orde
     cluster.confirms.set()
     await cluster.until(cluster.served)
 
-    assert (len(cluster.authority.orders), cluster.problems()) == (1, [])
+    assert (len(cluster.acme.orders), cluster.problems()) == (1, [])
 
 
-async def test_node_that_never_confirms_delays_a_certificate_only(cluster):
+async def test_node_that_never_confirms_only_delays_a_certificate(cluster):
     cluster.confirms.clear()
     await cluster.services.create(https_spec(HOST, "acme"))
 
@@ -62,41 +62,41 @@ async def test_node_that_never_confirms_delays_a_certificate_only(cluster):
 
 
 async def test_failing_name_does_not_block_the_others(cluster):
-    cluster.authority.failing.add("bad.test")
+    cluster.acme.failing.add("bad.test")
     preview = {"skep.http.preview-host": "next.test"}
     await cluster.services.create(https_spec(f"bad.test,{HOST}", "acme", **preview))
 
     await cluster.until(lambda: len(cluster.served()) == 2 and "no such" in str(cluster.problems()))
     await run_for(cluster, 1)
 
-    assert sorted(o.host for o in cluster.authority.orders) == ["bad.test", "next.test", HOST]
-    cluster.authority.failing.clear()
+    assert sorted(o.host for o in cluster.acme.orders) == ["bad.test", "next.test", HOST]
+    cluster.acme.failing.clear()
     cluster.services.advance(60)
     await cluster.until(lambda: len(cluster.served()) == 3)
 
 
-async def test_old_certificate_serves_on_while_the_authority_is_down(cluster):
+async def test_old_certificate_is_served_while_the_acme_server_is_down(cluster):
     first = await issue(cluster)
     cluster.services.advance(59 * DAY_S)
     await run_for(cluster, 1)
-    assert len(cluster.authority.orders) == 1
+    assert len(cluster.acme.orders) == 1
 
-    cluster.authority.outage = AcmeError("cannot reach it")
+    cluster.acme.outage = AcmeError("cannot reach it")
     cluster.services.advance(2 * DAY_S)
     await cluster.until(cluster.problems)
 
     assert cluster.served() == first
     assert "and its renewal failed: cannot reach it; the next attempt" in cluster.problems()[0]
-    cluster.authority.outage = None
+    cluster.acme.outage = None
     cluster.services.advance(60)
     await cluster.until(lambda: cluster.served() != first)
     assert cluster.problems() == []
 
 
-async def test_advice_of_the_authority_brings_a_renewal_forward(cluster):
+async def test_renewal_information_brings_a_renewal_forward(cluster):
     first = await issue(cluster)
 
-    cluster.authority.advice = RenewalInfo(cluster.services.now_ns())
+    cluster.acme.advice = RenewalInfo(cluster.services.now_ns())
     cluster.services.advance(DAY_S)
 
     await cluster.until(lambda: cluster.served() != first)
@@ -112,7 +112,7 @@ async def test_certificate_outlives_its_service_until_it_expires(cluster):
     await remove_service(cluster.env, "web")
     cluster.services.advance(91 * DAY_S)
     await cluster.until(lambda: cluster.stored(HOST) is None)
-    assert len(cluster.authority.orders) == 1
+    assert len(cluster.acme.orders) == 1
 
 
 async def test_previous_secret_serves_until_the_first_order_is_done(cluster):

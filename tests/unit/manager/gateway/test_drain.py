@@ -1,4 +1,4 @@
-"""A task that is told to stop lives until all gateways have finished their requests to it."""
+"""A stopping task keeps running until all gateways have finished their requests to it."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -14,82 +14,82 @@ NEVER = float("inf")
 
 @asynccontextmanager
 async def stopping_task(labels, replicas=0):
-    """Lend a cluster, and a task that is scaled away and still runs."""
-    async with overlay_harness() as it:
-        service_id = await it.cluster.create(replace(on_net(1), Labels=labels))
-        await it.cluster.settle(lambda: it.cluster.running(service_id))
-        (task,) = it.cluster.running(service_id)
-        it.cluster.agents[task.node_id].holds_stops = True
-        await it.cluster.change(service_id, replace(on_net(replicas), Labels=labels))
-        await it.cluster.settle(lambda: len(it.cluster.running(service_id)) == replicas)
-        yield it, task.id
+    """Yield a cluster, and a task that is scaled away and still runs."""
+    async with overlay_harness() as harness:
+        service_id = await harness.cluster.create(replace(on_net(1), Labels=labels))
+        await harness.cluster.settle(lambda: harness.cluster.running(service_id))
+        (task,) = harness.cluster.running(service_id)
+        harness.cluster.agents[task.node_id].holds_stops = True
+        await harness.cluster.change(service_id, replace(on_net(replicas), Labels=labels))
+        await harness.cluster.settle(lambda: len(harness.cluster.running(service_id)) == replicas)
+        yield harness, task.id
 
 
-def confirm(it, node_id, *draining):
-    session_id = it.cluster.agents[node_id].session_id
-    it.loop.confirm(node_id, session_id, it.ears[node_id].sequence, draining)
+def confirm(harness, node_id, *draining):
+    session_id = harness.cluster.agents[node_id].session_id
+    harness.loop.confirm(node_id, session_id, harness.views[node_id].sequence, draining)
 
 
-async def wait_for_drain(it, task_id, *, for_s=NEVER, is_settled=True):
-    """Return whether the task still drains, and the whole seconds that the answer took."""
-    began_s = it.cluster.clock.now_s()
-    asked = it.loop.drains.is_draining(task_id, began_s + for_s, is_settled=is_settled)
-    answer = asyncio.ensure_future(asked)
-    await it.cluster.settle(answer.done)
-    return answer.result(), int(it.cluster.clock.now_s() - began_s)
+async def wait_for_drain(harness, task_id, *, for_s=NEVER, is_settled=True):
+    """Return whether the task still drains, and the whole seconds that the call took."""
+    started_s = harness.cluster.clock.now_s()
+    query = harness.loop.drains.is_draining(task_id, started_s + for_s, is_settled=is_settled)
+    result = asyncio.ensure_future(query)
+    await harness.cluster.settle(result.done)
+    return result.result(), int(harness.cluster.clock.now_s() - started_s)
 
 
 async def test_task_drains_until_the_last_gateway_has_finished():
-    async with stopping_task(PORT) as (it, task_id):
-        confirm(it, "w1", task_id)
-        confirm(it, "w2", task_id)
-        assert await wait_for_drain(it, task_id, for_s=1) == (True, 1)
+    async with stopping_task(PORT) as (harness, task_id):
+        confirm(harness, "w1", task_id)
+        confirm(harness, "w2", task_id)
+        assert await wait_for_drain(harness, task_id, for_s=1) == (True, 1)
 
-        confirm(it, "w1")
-        assert await wait_for_drain(it, task_id, for_s=1) == (True, 1)
+        confirm(harness, "w1")
+        assert await wait_for_drain(harness, task_id, for_s=1) == (True, 1)
 
-        confirm(it, "w2", "another")
-        assert await wait_for_drain(it, task_id) == (False, 0)
+        confirm(harness, "w2", "another")
+        assert await wait_for_drain(harness, task_id) == (False, 0)
 
 
-async def test_limit_counts_from_the_first_question():
-    async with stopping_task({**PORT, "skep.http.drain": "3.5s"}) as (it, task_id):
-        confirm(it, "w1", task_id)
+async def test_drain_timeout_counts_from_the_first_call():
+    async with stopping_task({**PORT, "skep.http.drain": "3.5s"}) as (harness, task_id):
+        confirm(harness, "w1", task_id)
 
-        assert await wait_for_drain(it, task_id, for_s=2) == (True, 2)
-        assert await wait_for_drain(it, task_id) == (False, 1)
+        assert await wait_for_drain(harness, task_id, for_s=2) == (True, 2)
+        assert await wait_for_drain(harness, task_id) == (False, 1)
 
 
 @pytest.mark.parametrize(("labels", "expected"), [(PORT, (True, 1)), ({}, (False, 0))])
 async def test_only_an_http_task_waits_for_a_node_that_has_not_confirmed(labels, expected):
-    async with stopping_task(labels) as (it, task_id):
-        assert await wait_for_drain(it, task_id, for_s=1, is_settled=False) == expected
+    async with stopping_task(labels) as (harness, task_id):
+        assert await wait_for_drain(harness, task_id, for_s=1, is_settled=False) == expected
 
 
 async def test_stop_delay_passes_also_without_requests():
-    async with stopping_task({"skep.stop-delay": "2s"}) as (it, task_id):
-        assert await wait_for_drain(it, task_id) == (False, 2)
+    async with stopping_task({"skep.stop-delay": "2s"}) as (harness, task_id):
+        assert await wait_for_drain(harness, task_id) == (False, 2)
 
 
 async def test_task_that_its_node_stops_as_unhealthy_does_not_drain():
-    async with stopping_task(PORT, replicas=1) as (it, task_id):
-        confirm(it, "w1", task_id)
+    async with stopping_task(PORT, replicas=1) as (harness, task_id):
+        confirm(harness, "w1", task_id)
 
-        assert await wait_for_drain(it, task_id) == (False, 0)
+        assert await wait_for_drain(harness, task_id) == (False, 0)
 
 
 @pytest.mark.parametrize(("replicas", "expected_s"), [(1, 0), (2, 2)])
 async def test_stop_first_update_is_delayed_only_while_another_task_serves(replicas, expected_s):
-    async with overlay_harness() as it:
+    async with overlay_harness() as harness:
         spec = replace(on_net(replicas), Labels={"skep.stop-delay": "2s"})
-        service_id = await it.cluster.create(spec)
-        await it.cluster.settle(lambda: len(it.cluster.running(service_id)) == replicas)
-        before = {task.id for task in it.cluster.running(service_id)}
-        for agent in it.cluster.agents.values():
+        service_id = await harness.cluster.create(spec)
+        await harness.cluster.settle(lambda: len(harness.cluster.running(service_id)) == replicas)
+        before = {task.id for task in harness.cluster.running(service_id)}
+        for agent in harness.cluster.agents.values():
             agent.holds_stops = True
         forced = replace(spec.TaskTemplate, ForceUpdate=1)
-        await it.cluster.change(service_id, replace(spec, TaskTemplate=forced))
-        await it.cluster.settle(lambda: len(it.cluster.running(service_id)) < replicas)
-        (task_id,) = before - {task.id for task in it.cluster.running(service_id)}
+        await harness.cluster.change(service_id, replace(spec, TaskTemplate=forced))
+        await harness.cluster.settle(lambda: len(harness.cluster.running(service_id)) < replicas)
+        (task_id,) = before - {task.id for task in harness.cluster.running(service_id)}
 
-        assert await wait_for_drain(it, task_id) == (False, expected_s)
+        assert await wait_for_drain(harness, task_id) == (False, expected_s)

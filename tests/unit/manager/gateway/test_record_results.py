@@ -1,4 +1,4 @@
-"""The status, the history and the metrics of rollouts have their numbers."""
+"""The statistics of rollouts appear in their status, history and metrics."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def status(cluster: ServiceCluster) -> RolloutStatus:
 
 
 def stored_results(cluster: ServiceCluster) -> list[RolloutResult]:
-    """Return the history as a manager has it that has measured nothing."""
+    """Return the history as a follower sees it, without the leader's counters."""
     return list_results(
         dataclasses.replace(cluster.cluster.env, rollout_monitor=lambda: None), "web"
     )
@@ -48,7 +48,7 @@ async def advance_to_gate(cluster: ServiceCluster, **labels: str) -> str:
     return service_id
 
 
-async def test_status_has_the_numbers_of_each_side_and_check() -> None:
+async def test_status_has_the_statistics_of_each_side_and_check() -> None:
     async with service_cluster() as cluster:
         await advance_to_gate(cluster, max_errors="1%", webhook="http://approver")
         await cluster.settle(lambda: status(cluster).Checks[-1].State == "passing")
@@ -90,7 +90,7 @@ async def test_status_measures_connections_without_an_http_port() -> None:
         )
 
 
-async def test_the_result_of_the_judge_is_stored_and_its_counts_are_released() -> None:
+async def test_analysis_result_is_stored_and_its_counters_are_released() -> None:
     async with service_cluster() as cluster, traffic(cluster, BROKEN):
         await start_http_rollout(cluster)
 
@@ -108,7 +108,7 @@ async def test_the_result_of_the_judge_is_stored_and_its_counts_are_released() -
 
 
 @pytest.mark.parametrize("end", ["abort", "rollback", "replacement"])
-async def test_a_rollout_that_a_user_ends_keeps_its_numbers(end: str) -> None:
+async def test_rollout_that_a_user_ends_keeps_its_statistics(end: str) -> None:
     async with service_cluster() as cluster:
         service_id = await advance_to_gate(cluster)
         sides = status(cluster).Sides
@@ -151,7 +151,7 @@ async def test_no_result_is_stored_while_a_manager_is_older(
         assert (cluster.store.view().schema, stored_results(cluster)) == (2, [])
 
 
-async def test_a_removed_service_leaves_no_counts() -> None:
+async def test_removed_service_leaves_no_counts() -> None:
     async with service_cluster() as cluster:
         service_id = await advance_to_gate(cluster)
 

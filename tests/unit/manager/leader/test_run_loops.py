@@ -1,4 +1,4 @@
-"""The leader's loops live as long as the leadership."""
+"""The leader's loops run for exactly one term of leadership."""
 
 from __future__ import annotations
 
@@ -12,57 +12,57 @@ from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import until
 
 
-class LeadershipTerms:
-    """Terms that a test begins and ends."""
+class FakeTerms:
+    """Terms that a test starts and ends."""
 
     def __init__(self) -> None:
         self.term = 0
-        self.is_held = False
-        self._moved = asyncio.Event()
+        self.is_leader = False
+        self._changed = asyncio.Event()
 
-    def move(self, term: int, *, is_held: bool) -> None:
-        self.term, self.is_held = term, is_held
-        self._moved.set()
-        self._moved = asyncio.Event()
+    def set_term(self, term: int, *, is_leader: bool) -> None:
+        self.term, self.is_leader = term, is_leader
+        self._changed.set()
+        self._changed = asyncio.Event()
 
     async def wait_elected(self) -> int:
-        while not self.is_held:
-            await self._moved.wait()
+        while not self.is_leader:
+            await self._changed.wait()
         return self.term
 
     async def wait_deposed(self, term: int) -> None:
-        while self.is_held and self.term == term:
-            await self._moved.wait()
+        while self.is_leader and self.term == term:
+            await self._changed.wait()
 
 
-class Bed:
-    """What ran, in order: loops by name, and "close"."""
+class LeaderHarness:
+    """Runs one loop, and records its "start" and "stop", and the term's "close"."""
 
     def __init__(self) -> None:
-        self.terms = LeadershipTerms()
+        self.terms = FakeTerms()
         self.clock = FakeClock()
-        self.ran: list[str] = []
+        self.calls: list[str] = []
         self.failures: list[Exception] = []
 
-    def begin(self) -> Term:
-        return Term({"loop": self._loop}, lambda: self.ran.append("close"))
+    def start_term(self) -> Term:
+        return Term({"loop": self._loop}, lambda: self.calls.append("close"))
 
     async def _loop(self) -> None:
-        self.ran.append("begin")
+        self.calls.append("start")
         if self.failures:
             raise self.failures.pop(0)
         try:
             await asyncio.Event().wait()
         finally:
-            self.ran.append("end")
+            self.calls.append("stop")
 
 
 @asynccontextmanager
-async def leading() -> AsyncIterator[Bed]:
-    bed = Bed()
-    task = asyncio.create_task(run_leader_loops(bed.terms, bed.begin, bed.clock))
+async def leader_harness() -> AsyncIterator[LeaderHarness]:
+    harness = LeaderHarness()
+    task = asyncio.create_task(run_leader_loops(harness.terms, harness.start_term, harness.clock))
     try:
-        yield bed
+        yield harness
     finally:
         task.cancel()
         with suppress(asyncio.CancelledError):
@@ -70,50 +70,50 @@ async def leading() -> AsyncIterator[Bed]:
 
 
 async def test_loops_run_while_this_manager_leads() -> None:
-    async with leading() as bed:
+    async with leader_harness() as harness:
         await asyncio.sleep(0)
-        assert [] == bed.ran
+        assert [] == harness.calls
 
-        bed.terms.move(1, is_held=True)
-        await until(lambda: ["begin"] == bed.ran)
-        bed.terms.move(1, is_held=False)
-        await until(lambda: ["begin", "end", "close"] == bed.ran)
+        harness.terms.set_term(1, is_leader=True)
+        await until(lambda: ["start"] == harness.calls)
+        harness.terms.set_term(1, is_leader=False)
+        await until(lambda: ["start", "stop", "close"] == harness.calls)
 
-        bed.terms.move(3, is_held=True)
-        await until(lambda: "begin" == bed.ran[-1])
+        harness.terms.set_term(3, is_leader=True)
+        await until(lambda: "start" == harness.calls[-1])
 
 
-async def test_next_term_begins_anew() -> None:
+async def test_next_term_restarts_the_loops() -> None:
     """Between two own terms another leader may have changed anything."""
-    async with leading() as bed:
-        bed.terms.move(1, is_held=True)
-        await until(lambda: ["begin"] == bed.ran)
+    async with leader_harness() as harness:
+        harness.terms.set_term(1, is_leader=True)
+        await until(lambda: ["start"] == harness.calls)
 
-        bed.terms.move(3, is_held=True)
+        harness.terms.set_term(3, is_leader=True)
 
-        await until(lambda: ["begin", "end", "close", "begin"] == bed.ran)
+        await until(lambda: ["start", "stop", "close", "start"] == harness.calls)
 
 
-async def test_loop_that_fails_is_begun_again_after_a_pause() -> None:
-    async with leading() as bed:
-        bed.failures += [ValueError("bug"), NotDone("leadership moves")]
-        bed.terms.move(1, is_held=True)
-        await until(lambda: 1 == len(bed.ran))
+async def test_failed_loop_restarts_after_a_backoff() -> None:
+    async with leader_harness() as harness:
+        harness.failures += [ValueError("bug"), NotDone("leadership moves")]
+        harness.terms.set_term(1, is_leader=True)
+        await until(lambda: 1 == len(harness.calls))
 
-        bed.clock.advance(0.1)
+        harness.clock.advance(0.1)
         await asyncio.sleep(0.01)
-        assert 1 == len(bed.ran)
-        bed.clock.advance(0.1)
-        await until(lambda: 2 == len(bed.ran))
-        bed.clock.advance(0.4)
-        await until(lambda: 3 == len(bed.ran))
+        assert 1 == len(harness.calls)
+        harness.clock.advance(0.1)
+        await until(lambda: 2 == len(harness.calls))
+        harness.clock.advance(0.4)
+        await until(lambda: 3 == len(harness.calls))
 
-        assert ["begin"] * 3 == bed.ran
+        assert ["start"] * 3 == harness.calls
 
 
-async def test_what_lives_with_the_term_is_closed_at_the_end_of_the_process() -> None:
-    async with leading() as bed:
-        bed.terms.move(1, is_held=True)
-        await until(lambda: ["begin"] == bed.ran)
+async def test_term_is_closed_when_the_process_exits() -> None:
+    async with leader_harness() as harness:
+        harness.terms.set_term(1, is_leader=True)
+        await until(lambda: ["start"] == harness.calls)
 
-    assert ["begin", "end", "close"] == bed.ran
+    assert ["start", "stop", "close"] == harness.calls

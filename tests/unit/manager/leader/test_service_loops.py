@@ -1,4 +1,4 @@
-"""Services from their spec to running tasks: all loops of the leader, and agents that pretend."""
+"""Services from their spec to running tasks: all loops of the leader, and simulated agents."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import GLOBAL, job, replicas, spec
 
 S = TaskState
-AT_ONCE = RestartPolicy(Delay=0)
+NO_DELAY = RestartPolicy(Delay=0)
 
 
-def scaled(wanted: ServiceSpec, number: int) -> ServiceSpec:
-    return replace(wanted, Mode=ServiceMode(Replicated=ReplicatedService(number)))
+def scaled(service_spec: ServiceSpec, number: int) -> ServiceSpec:
+    return replace(service_spec, Mode=ServiceMode(Replicated=ReplicatedService(number)))
 
 
 def update_state(cluster: ServiceCluster, service_id: str) -> str:
@@ -35,7 +35,7 @@ def image(task: Task) -> str:
     return task.spec.ContainerSpec.Image
 
 
-async def up(cluster: ServiceCluster, service_id: str, number: int) -> None:
+async def wait_running(cluster: ServiceCluster, service_id: str, number: int) -> None:
     await cluster.settle(lambda: len(cluster.running(service_id)) == number)
 
 
@@ -43,29 +43,29 @@ async def test_replicas_reach_running_on_all_nodes() -> None:
     async with service_cluster() as cluster:
         service_id = await cluster.create(spec(replicas(4)))
 
-        await up(cluster, service_id, 4)
+        await wait_running(cluster, service_id, 4)
 
         assert {"w1": 2, "w2": 2} == {n: len(a.tasks()) for n, a in cluster.agents.items()}
         assert [1, 2, 3, 4] == sorted(task.slot for task in cluster.running(service_id))
 
 
-async def test_scale_to_none_leaves_nothing() -> None:
+async def test_scaling_to_zero_deletes_all_tasks() -> None:
     async with service_cluster() as cluster:
-        wanted = spec(replicas(3))
-        service_id = await cluster.create(wanted)
-        await up(cluster, service_id, 3)
+        service_spec = spec(replicas(3))
+        service_id = await cluster.create(service_spec)
+        await wait_running(cluster, service_id, 3)
 
-        await cluster.change(service_id, scaled(wanted, 0))
+        await cluster.change(service_id, scaled(service_spec, 0))
 
         await cluster.settle(lambda: not cluster.tasks(service_id))
         await cluster.settle(lambda: not any(a.assigned for a in cluster.agents.values()))
 
 
-async def test_removed_service_takes_its_tasks_along() -> None:
-    """The name is free at once; the tasks end one by one, and nobody is left to own them."""
+async def test_removing_a_service_deletes_its_tasks() -> None:
+    """The name is released immediately; the tasks stop and are deleted afterwards."""
     async with service_cluster() as cluster:
         service_id = await cluster.create(spec(replicas(3)))
-        await up(cluster, service_id, 3)
+        await wait_running(cluster, service_id, 3)
 
         await remove_service(cluster.cluster.env, "web")
 
@@ -75,8 +75,8 @@ async def test_removed_service_takes_its_tasks_along() -> None:
 
 async def test_failed_task_is_replaced() -> None:
     async with service_cluster() as cluster:
-        service_id = await cluster.create(spec(replicas(1), restart=AT_ONCE))
-        await up(cluster, service_id, 1)
+        service_id = await cluster.create(spec(replicas(1), restart=NO_DELAY))
+        await wait_running(cluster, service_id, 1)
         first = cluster.running(service_id)[0]
 
         await cluster.agents[first.node_id].report(first.id, S.FAILED)
@@ -86,11 +86,11 @@ async def test_failed_task_is_replaced() -> None:
         )
 
 
-async def test_restart_delay_is_no_longer_where_the_next_leaders_clock_is_behind() -> None:
+async def test_restart_delay_is_not_extended_by_a_leader_whose_clock_is_behind() -> None:
     async with service_cluster() as cluster:
         delay = RestartPolicy(Delay=10 * 10**9)
         service_id = await cluster.create(spec(replicas(1), restart=delay))
-        await up(cluster, service_id, 1)
+        await wait_running(cluster, service_id, 1)
         first = cluster.running(service_id)[0]
         await cluster.agents[first.node_id].report(first.id, S.FAILED)
         await cluster.settle(lambda: len(cluster.tasks(service_id)) == 2)
@@ -101,15 +101,15 @@ async def test_restart_delay_is_no_longer_where_the_next_leaders_clock_is_behind
         cluster.advance(0)
         cluster.lead()
 
-        await up(cluster, service_id, 1)
+        await wait_running(cluster, service_id, 1)
         assert cluster.clock.now_s() - failed_s < 60
 
 
-async def test_update_replaces_all_and_ends() -> None:
+async def test_update_replaces_all_tasks_and_completes() -> None:
     async with service_cluster() as cluster:
         config = UpdateConfig(Parallelism=1, Monitor=10**9)
         service_id = await cluster.create(spec(replicas(3), update=config))
-        await up(cluster, service_id, 3)
+        await wait_running(cluster, service_id, 3)
 
         await cluster.change(service_id, spec(replicas(3), "b", update=config))
 
@@ -117,7 +117,7 @@ async def test_update_replaces_all_and_ends() -> None:
         assert {"b"} == {image(task) for task in cluster.running(service_id)}
 
 
-async def test_job_runs_to_its_end_once() -> None:
+async def test_job_reaches_its_total_completions() -> None:
     async with service_cluster() as cluster:
         for agent in cluster.agents.values():
             agent.outcome = lambda _: S.COMPLETE
@@ -132,25 +132,25 @@ async def test_job_runs_to_its_end_once() -> None:
 async def test_global_service_follows_nodes() -> None:
     async with service_cluster() as cluster:
         service_id = await cluster.create(spec(GLOBAL))
-        await up(cluster, service_id, 2)
+        await wait_running(cluster, service_id, 2)
 
         await cluster.cluster.change_node(
             "w1", lambda n: replace(n, spec=NodeSpec(Role="worker", Availability="drain"))
         )
 
-        await up(cluster, service_id, 1)
+        await wait_running(cluster, service_id, 1)
         await cluster.cluster.change_node(
             "w1", lambda n: replace(n, spec=NodeSpec(Role="worker", Availability="active"))
         )
-        await up(cluster, service_id, 2)
+        await wait_running(cluster, service_id, 2)
 
 
 async def test_task_that_waits_for_its_node_moves_once_another_fits() -> None:
     async with service_cluster() as cluster:
         on_first = Placement(Constraints=["node.labels.disk==ssd"])
-        await cluster.cluster.change_node("w1", labelled)
+        await cluster.cluster.change_node("w1", with_ssd_label)
         service_id = await cluster.create(spec(replicas(1), Placement=on_first))
-        await up(cluster, service_id, 1)
+        await wait_running(cluster, service_id, 1)
         (before,) = cluster.running(service_id)
         await cluster.agents["w1"].disconnect()
         await cluster.cluster.change_node(
@@ -160,20 +160,20 @@ async def test_task_that_waits_for_its_node_moves_once_another_fits() -> None:
         await cluster.settle(lambda: cluster.clock.now_s() > later_s)
         assert [before.id] == [task.id for task in cluster.tasks(service_id)]
 
-        await cluster.cluster.change_node("w2", labelled)
+        await cluster.cluster.change_node("w2", with_ssd_label)
 
         await cluster.settle(lambda: "w2" in {t.node_id for t in cluster.running(service_id)})
 
 
-def labelled(node: Node) -> Node:
-    """Return a node that has what the service needs."""
+def with_ssd_label(node: Node) -> Node:
+    """Return the node with the label that the constraint requires."""
     return replace(node, spec=replace(node.spec, Labels={"disk": "ssd"}))
 
 
-async def test_silent_node_loses_its_tasks_to_another() -> None:
+async def test_tasks_of_a_down_node_are_rescheduled() -> None:
     async with service_cluster() as cluster:
         service_id = await cluster.create(spec(replicas(2)))
-        await up(cluster, service_id, 2)
+        await wait_running(cluster, service_id, 2)
 
         await cluster.agents["w1"].disconnect()
         await cluster.cluster.change_node(
@@ -185,15 +185,15 @@ async def test_silent_node_loses_its_tasks_to_another() -> None:
         )
 
 
-async def test_node_that_no_longer_fits_is_emptied() -> None:
+async def test_tasks_leave_a_node_that_no_longer_satisfies_constraints() -> None:
     async with service_cluster() as cluster:
         for node_id in ("w1", "w2"):
             await cluster.cluster.change_node(
                 node_id, lambda n: replace(n, spec=replace(n.spec, Labels={"disk": "ssd"}))
             )
         placement = Placement(Constraints=["node.labels.disk==ssd"])
-        service_id = await cluster.create(spec(replicas(2), restart=AT_ONCE, Placement=placement))
-        await up(cluster, service_id, 2)
+        service_id = await cluster.create(spec(replicas(2), restart=NO_DELAY, Placement=placement))
+        await wait_running(cluster, service_id, 2)
 
         await cluster.cluster.change_node(
             "w1", lambda n: replace(n, spec=replace(n.spec, Labels={}))
@@ -204,7 +204,7 @@ async def test_node_that_no_longer_fits_is_emptied() -> None:
         )
 
 
-async def test_impossible_constraint_is_told_and_heals() -> None:
+async def test_unsatisfiable_constraint_is_reported_until_a_node_matches() -> None:
     async with service_cluster() as cluster:
         placement = Placement(Constraints=["node.labels.disk==ssd"])
         service_id = await cluster.create(spec(replicas(1), Placement=placement))
@@ -215,17 +215,17 @@ async def test_impossible_constraint_is_told_and_heals() -> None:
             "w1", lambda n: replace(n, spec=replace(n.spec, Labels={"disk": "ssd"}))
         )
 
-        await up(cluster, service_id, 1)
+        await wait_running(cluster, service_id, 1)
 
 
-async def test_published_ports_are_chosen_and_given_to_tasks() -> None:
-    """Not before there is the ingress network, over which they are reached."""
+async def test_published_ports_are_allocated_and_copied_to_tasks() -> None:
+    """Allocation waits until the ingress network exists."""
     async with service_cluster() as cluster:
-        wanted = replace(
+        service_spec = replace(
             spec(replicas(1)), EndpointSpec=EndpointSpec(Ports=[PortConfig(TargetPort=80)])
         )
 
-        service_id = await cluster.create(wanted)
+        service_id = await cluster.create(service_spec)
 
         await cluster.settle(
             lambda: (
@@ -234,41 +234,41 @@ async def test_published_ports_are_chosen_and_given_to_tasks() -> None:
             )
         )
         await cluster.store.update(lambda tx: add_network(tx, ingress_network()))
-        await up(cluster, service_id, 1)
+        await wait_running(cluster, service_id, 1)
         (port,) = cluster.service(service_id).endpoint.Ports
         assert 30000 <= port.PublishedPort
         assert [port] == cluster.running(service_id)[0].endpoint.Ports
 
 
-async def test_task_on_the_nodes_own_network_is_told_of_it() -> None:
+async def test_node_local_network_is_sent_with_its_task() -> None:
     async with service_cluster() as cluster:
         networks = [NetworkAttachmentConfig(Target="none")]
         service_id = await cluster.create(spec(replicas(1), Networks=networks))
 
-        await up(cluster, service_id, 1)
+        await wait_running(cluster, service_id, 1)
 
         assert [TaskNetwork(network_id="none")] == cluster.tasks(service_id)[0].networks
-        told = [item for a in cluster.agents.values() for item in a.assigned.values()]
-        assert {"none"} <= {item.ID for item in told}
+        assignments = [item for a in cluster.agents.values() for item in a.assigned.values()]
+        assert {"none"} <= {item.ID for item in assignments}
 
 
-async def test_new_leader_goes_on_where_the_old_one_stopped() -> None:
+async def test_new_leader_continues_where_the_old_one_stopped() -> None:
     async with service_cluster() as cluster:
-        wanted = spec(replicas(3))
-        service_id = await cluster.create(wanted)
-        await up(cluster, service_id, 3)
+        service_spec = spec(replicas(3))
+        service_id = await cluster.create(service_spec)
+        await wait_running(cluster, service_id, 3)
         await cluster.depose()
-        await cluster.change(service_id, scaled(wanted, 5))
+        await cluster.change(service_id, scaled(service_spec, 5))
 
         cluster.lead()
 
-        await up(cluster, service_id, 5)
+        await wait_running(cluster, service_id, 5)
 
 
-async def test_node_that_is_down_is_not_given_up_for_a_clock_that_jumped_ahead() -> None:
+async def test_clock_jump_does_not_orphan_the_tasks_of_a_down_node() -> None:
     async with service_cluster() as cluster:
         service_id = await cluster.create(spec(replicas(2)))
-        await up(cluster, service_id, 2)
+        await wait_running(cluster, service_id, 2)
         await cluster.agents["w1"].disconnect()
         await cluster.cluster.change_node(
             "w1", lambda n: replace(n, status=replace(n.status, State="down"))
@@ -285,23 +285,25 @@ async def test_node_that_is_down_is_not_given_up_for_a_clock_that_jumped_ahead()
         assert "w1" in {task.node_id for task in cluster.tasks(service_id)}
 
 
-async def test_removed_node_makes_orphans() -> None:
+async def test_tasks_of_a_removed_node_are_orphaned() -> None:
     async with service_cluster() as cluster:
         service_id = await cluster.create(spec(replicas(2)))
-        await up(cluster, service_id, 2)
+        await wait_running(cluster, service_id, 2)
         lost = [task.id for task in cluster.tasks(service_id) if task.node_id == "w1"]
         await cluster.agents["w1"].disconnect()
 
         await cluster.store.update(lambda tx: tx.nodes.remove("w1"))
 
-        await up(cluster, service_id, 2)
-        await cluster.settle(lambda: not any(each in cluster.store.view().tasks for each in lost))
+        await wait_running(cluster, service_id, 2)
+        await cluster.settle(
+            lambda: not any(task_id in cluster.store.view().tasks for task_id in lost)
+        )
 
 
-async def test_tasks_of_a_node_that_stays_down_are_given_up_after_a_day() -> None:
+async def test_tasks_of_a_node_that_stays_down_are_orphaned_after_a_day() -> None:
     async with service_cluster() as cluster:
         service_id = await cluster.create(spec(replicas(2)))
-        await up(cluster, service_id, 2)
+        await wait_running(cluster, service_id, 2)
         (lost,) = (task.id for task in cluster.tasks(service_id) if task.node_id == "w1")
         await cluster.agents["w1"].disconnect()
         await cluster.cluster.change_node(
@@ -317,17 +319,17 @@ async def test_tasks_of_a_node_that_stays_down_are_given_up_after_a_day() -> Non
         await cluster.settle(lambda: lost not in cluster.store.view().tasks)
 
 
-async def test_cluster_itself_may_ask_for_even_nodes_and_a_service_may_decline() -> None:
-    """Without a label of their own all services are evened out, from when the cluster says so."""
+async def test_swarm_label_enables_rebalancing_and_a_service_may_opt_out() -> None:
+    """The swarm's label applies to all services without their own, once it is set."""
     async with service_cluster() as cluster:
-        await drain(cluster, "w2", "drain")
+        await set_availability(cluster, "w2", "drain")
         service_ids = [
             await cluster.create(replace(spec(replicas(4)), Name=name, Labels=labels))
             for name, labels in (("moved", {}), ("kept", {"skep.rebalance": "off"}))
         ]
         for service_id in service_ids:
-            await up(cluster, service_id, 4)
-        await drain(cluster, "w2", "active")
+            await wait_running(cluster, service_id, 4)
+        await set_availability(cluster, "w2", "active")
 
         await label_swarm(cluster, {"skep.rebalance": "auto"})
 
@@ -336,7 +338,7 @@ async def test_cluster_itself_may_ask_for_even_nodes_and_a_service_may_decline()
         assert ["w1"] * 4 == nodes_of(cluster, kept)
 
 
-async def drain(cluster: ServiceCluster, node_id: str, availability: str) -> None:
+async def set_availability(cluster: ServiceCluster, node_id: str, availability: str) -> None:
     await cluster.cluster.change_node(
         node_id, lambda n: replace(n, spec=replace(n.spec, Availability=availability))
     )
@@ -344,8 +346,8 @@ async def drain(cluster: ServiceCluster, node_id: str, availability: str) -> Non
 
 async def label_swarm(cluster: ServiceCluster, labels: dict[str, str]) -> None:
     (swarm,) = cluster.store.view().clusters
-    wanted = replace(swarm.spec, Labels=labels)
-    await update_swarm(cluster.cluster.env, swarm.meta.version_index, wanted, Rotations())
+    service_spec = replace(swarm.spec, Labels=labels)
+    await update_swarm(cluster.cluster.env, swarm.meta.version_index, service_spec, Rotations())
 
 
 def nodes_of(cluster: ServiceCluster, service_id: str) -> list[str]:

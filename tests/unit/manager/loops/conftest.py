@@ -1,4 +1,4 @@
-"""What tests of the leader's loops share."""
+"""Fixtures for tests of the leader's loops."""
 
 from __future__ import annotations
 
@@ -9,6 +9,6 @@ from tests.fakes.service_cluster import ServiceCluster
 
 @pytest.fixture(params=["one leader", "a new leader in every state"])
 def leaders(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Run a story of a rollout twice; the second time leaders change all the while."""
+    """Run a test twice: with one leader, and with a failover after every change of a rollout."""
     if request.param != "one leader":
         monkeypatch.setattr(ServiceCluster, "settle", ServiceCluster.settle_with_failovers)

@@ -61,7 +61,7 @@ async def test_each_server_gets_the_newest_version_of_its_own_secret() -> None:
 
 
 @pytest.mark.parametrize(("refusals", "expected"), [(2, R.COMPLETED), (3, R.ABORTED)])
-async def test_check_may_fail_as_often_as_the_label_says(refusals: int, expected: R) -> None:
+async def test_max_failed_checks_limits_tolerated_failures(refusals: int, expected: R) -> None:
     async with service_cluster() as cluster:
         cluster.metrics_provider.refusals = refusals
 
@@ -104,7 +104,7 @@ async def test_corrected_query_applies_to_the_same_rollout_after_resume() -> Non
 
         await cluster.change(service_id, rollout_spec("new", **TIMED, **QUERY))
         await cluster.settle(lambda: results(cluster, service_id)["check.errors"][0] == "passing")
-        await cluster.settle(lambda: cluster.metrics_provider.asked.count("errors") > 2)
+        await cluster.settle(lambda: cluster.metrics_provider.queries.count("errors") > 2)
         assert rollout(cluster, service_id).state is R.PAUSED
 
         await send_command(cluster, service_id, RolloutCommand.RESUME)
@@ -113,7 +113,7 @@ async def test_corrected_query_applies_to_the_same_rollout_after_resume() -> Non
 
 
 @pytest.mark.usefixtures("leaders")
-async def test_pause_for_missing_data_ends_by_itself_if_the_label_says_so() -> None:
+async def test_pause_for_missing_data_ends_with_resume_auto() -> None:
     async with service_cluster() as cluster:
         cluster.metrics_provider.values["errors"] = None
         service_id = await start_rollout(cluster, **TIMED, **QUERY, resume="auto")

@@ -1,4 +1,4 @@
-"""Failed connections end a rollout; where there are none to count, it goes on as ever."""
+"""Failed connections abort a rollout; without connections it continues."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ STEPS = {"strategy": "canary", "steps": "25:20s,100", "bake": "20s", "interval":
 
 @asynccontextmanager
 async def traffic(cluster: ServiceCluster, *, refused_by: str = "") -> AsyncIterator[None]:
-    """Have clients connect to all tasks all the while; those of one image refuse."""
+    """Report connections to all tasks during the block; the tasks of one image refuse them."""
 
     async def connect() -> None:
         counts: dict[tuple[str, int], Count] = {}
@@ -41,7 +41,7 @@ async def traffic(cluster: ServiceCluster, *, refused_by: str = "") -> AsyncIter
         await asyncio.wait({connecting})
 
 
-async def test_new_tasks_that_run_and_refuse_connections_give_the_traffic_back() -> None:
+async def test_new_tasks_that_refuse_connections_abort_the_rollout() -> None:
     async with service_cluster() as cluster, traffic(cluster, refused_by="new"):
         service_id = await start_rollout(cluster, **STEPS)
 
@@ -53,21 +53,21 @@ async def test_new_tasks_that_run_and_refuse_connections_give_the_traffic_back()
 
 
 @pytest.mark.parametrize("label", [{}, {"max_failed_connections": "1%"}])
-async def test_new_tasks_that_answer_are_promoted(label: dict[str, str]) -> None:
+async def test_new_tasks_that_accept_connections_are_promoted(label: dict[str, str]) -> None:
     async with service_cluster() as cluster, traffic(cluster):
         service_id = await start_rollout(cluster, **STEPS, **label)
 
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
 
-async def test_without_connections_a_rollout_goes_on() -> None:
+async def test_rollout_continues_without_connections() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, **STEPS)
 
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
 
-async def test_without_connections_nothing_is_promoted_where_a_user_asked_for_the_check() -> None:
+async def test_explicit_check_pauses_the_rollout_without_connections() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, **STEPS, max_failed_connections="1%")
 
@@ -77,7 +77,7 @@ async def test_without_connections_nothing_is_promoted_where_a_user_asked_for_th
         assert {"old": 4, "new": 1} == images(cluster, service_id)
 
 
-async def test_a_check_that_is_off_aborts_nothing() -> None:
+async def test_disabled_check_never_aborts() -> None:
     async with service_cluster() as cluster, traffic(cluster, refused_by="new"):
         service_id = await start_rollout(cluster, **STEPS, max_failed_connections="off")
 

@@ -1,4 +1,4 @@
-"""How a loop follows the store."""
+"""`run_controller`: resync, events and reconciliation."""
 
 from __future__ import annotations
 
@@ -18,36 +18,38 @@ from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster, until, worker_node
 
 
-class Listener:
-    """Notes what it is told; acts when the test lets it."""
+class RecordingController:
+    """Records its calls; `reconcile` waits until the test allows it."""
 
     def __init__(self) -> None:
-        self.looks = 0
-        self.taken: list[str] = []
-        self.acts = 0
-        self.pause_s = NEVER
-        self.may_act = asyncio.Event()
-        self.may_act.set()
+        self.resyncs = 0
+        self.events: list[str] = []
+        self.reconciles = 0
+        self.delay_s = NEVER
+        self.may_reconcile = asyncio.Event()
+        self.may_reconcile.set()
 
     def resync(self, view: View) -> None:
-        self.looks += 1
+        self.resyncs += 1
 
     def on_event(self, event: StoreEvent) -> None:
-        self.taken.append(event.object.id)
+        self.events.append(event.object.id)
 
     async def reconcile(self) -> float:
-        await self.may_act.wait()
-        self.acts += 1
-        return self.pause_s
+        await self.may_reconcile.wait()
+        self.reconciles += 1
+        return self.delay_s
 
 
 @asynccontextmanager
-async def following(listener: Listener, clock: FakeClock) -> AsyncIterator[SmallCluster]:
+async def running_controller(
+    controller: RecordingController, clock: FakeClock
+) -> AsyncIterator[SmallCluster]:
     async with small_cluster() as cluster:
         loop = asyncio.create_task(
-            run_controller(listener, cluster.store, clock, WatchFilter(NODES))
+            run_controller(controller, cluster.store, clock, WatchFilter(NODES))
         )
-        await until(lambda: listener.looks == 1)
+        await until(lambda: controller.resyncs == 1)
         try:
             yield cluster
         finally:
@@ -55,7 +57,7 @@ async def following(listener: Listener, clock: FakeClock) -> AsyncIterator[Small
             await asyncio.gather(loop, return_exceptions=True)
 
 
-async def add(cluster: SmallCluster, *numbers: int) -> None:
+async def add_nodes(cluster: SmallCluster, *numbers: int) -> None:
     for number in numbers:
         await cluster.store.update(partial(_create, worker_node(number)))
 
@@ -64,52 +66,52 @@ def _create(node: Node, tx: Transaction) -> None:
     tx.nodes.create(node)
 
 
-async def test_idle_loop_acts_at_once_and_then_waits() -> None:
-    listener = Listener()
-    async with following(listener, FakeClock()) as cluster:
-        await until(lambda: listener.acts == 1)
+async def test_idle_controller_reconciles_immediately_and_then_waits() -> None:
+    controller = RecordingController()
+    async with running_controller(controller, FakeClock()) as cluster:
+        await until(lambda: controller.reconciles == 1)
 
-        await add(cluster, 1)
+        await add_nodes(cluster, 1)
 
-        await until(lambda: listener.acts == 2)
-        assert ["w1"] == listener.taken
-
-
-async def test_what_comes_while_it_acts_is_taken_together() -> None:
-    listener = Listener()
-    async with following(listener, FakeClock()) as cluster:
-        await until(lambda: listener.acts == 1)
-        listener.may_act.clear()
-        await add(cluster, 1, 2, 3)
-        await until(lambda: bool(listener.taken))
-        listener.may_act.set()
-
-        await until(lambda: len(listener.taken) == 3)
-        await until(lambda: listener.acts >= 2)
-        assert listener.acts <= 3
+        await until(lambda: controller.reconciles == 2)
+        assert ["w1"] == controller.events
 
 
-async def test_it_acts_again_when_its_pause_is_over_and_misses_nothing() -> None:
-    listener, clock = Listener(), FakeClock()
-    listener.pause_s = 5.0
-    async with following(listener, clock) as cluster:
-        await until(lambda: listener.acts == 1)
+async def test_events_during_a_reconcile_are_batched() -> None:
+    controller = RecordingController()
+    async with running_controller(controller, FakeClock()) as cluster:
+        await until(lambda: controller.reconciles == 1)
+        controller.may_reconcile.clear()
+        await add_nodes(cluster, 1, 2, 3)
+        await until(lambda: bool(controller.events))
+        controller.may_reconcile.set()
+
+        await until(lambda: len(controller.events) == 3)
+        await until(lambda: controller.reconciles >= 2)
+        assert controller.reconciles <= 3
+
+
+async def test_controller_reconciles_after_its_delay_and_misses_no_event() -> None:
+    controller, clock = RecordingController(), FakeClock()
+    controller.delay_s = 5.0
+    async with running_controller(controller, clock) as cluster:
+        await until(lambda: controller.reconciles == 1)
         await asyncio.sleep(0.01)
 
         clock.advance(5)
 
-        await until(lambda: listener.acts == 2)
-        await add(cluster, 1)
-        await until(lambda: listener.taken == ["w1"])
+        await until(lambda: controller.reconciles == 2)
+        await add_nodes(cluster, 1)
+        await until(lambda: controller.events == ["w1"])
 
 
-async def test_loop_that_fell_behind_looks_at_all_anew() -> None:
-    listener = Listener()
-    async with following(listener, FakeClock()) as cluster:
-        await until(lambda: listener.acts == 1)
+async def test_controller_that_fell_behind_resyncs() -> None:
+    controller = RecordingController()
+    async with running_controller(controller, FakeClock()) as cluster:
+        await until(lambda: controller.reconciles == 1)
 
         cluster.store.load(list(cluster.store.snapshot()))(cluster.log.index)
 
-        await until(lambda: listener.looks == 2)
-        await add(cluster, 7)
-        await until(lambda: listener.taken == ["w7"])
+        await until(lambda: controller.resyncs == 2)
+        await add_nodes(cluster, 7)
+        await until(lambda: controller.events == ["w7"])

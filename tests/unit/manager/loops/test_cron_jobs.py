@@ -1,4 +1,4 @@
-"""Jobs that run again and again, at the moments of their timetable."""
+"""Jobs that run repeatedly on a cron schedule."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ MINUTE = 60 * 10**9
 MARCH = 1_711_845_000 * 10**9
 
 
-def timed(**labels: str) -> ServiceSpec:
+def cron_spec(**labels: str) -> ServiceSpec:
     named = {
         f"skep.schedule.{key}" if key != "at" else "skep.schedule": t for key, t in labels.items()
     }
@@ -42,11 +42,11 @@ async def pass_time(cluster: ServiceCluster, minutes: int) -> None:
         await cluster.settle(lambda: True)
 
 
-async def test_a_job_waits_for_its_moment_and_runs_each_time() -> None:
+async def test_job_runs_at_each_scheduled_time() -> None:
     async with service_cluster() as cluster:
         for agent in cluster.agents.values():
             agent.outcome = lambda _: S.COMPLETE
-        service_id = await cluster.create(timed(at="*/5 * * * *"))
+        service_id = await cluster.create(cron_spec(at="*/5 * * * *"))
         await pass_time(cluster, 1)
         assert [] == runs(cluster, service_id)
 
@@ -56,9 +56,9 @@ async def test_a_job_waits_for_its_moment_and_runs_each_time() -> None:
         await cluster.settle(lambda: runs(cluster, service_id) == [1, 2])
 
 
-async def test_a_run_is_passed_over_while_the_one_before_goes_on() -> None:
+async def test_run_is_skipped_while_the_previous_one_is_active() -> None:
     async with service_cluster() as cluster:
-        service_id = await cluster.create(timed(at="* * * * *"))
+        service_id = await cluster.create(cron_spec(at="* * * * *"))
         await pass_time(cluster, 2)
         await cluster.settle(lambda: runs(cluster, service_id) == [1])
 
@@ -71,41 +71,41 @@ async def test_a_run_is_passed_over_while_the_one_before_goes_on() -> None:
         await cluster.settle(lambda: runs(cluster, service_id) == [1, 2])
 
 
-def test_moments_are_those_of_the_time_zone_whose_clocks_change() -> None:
+def test_schedule_follows_daylight_saving_time() -> None:
     """2:30 does not exist that night: the run comes when it would have been."""
-    table = schedule_of(timed(at="30 2 * * *", timezone="Europe/Berlin"))
+    schedule = schedule_of(cron_spec(at="30 2 * * *", timezone="Europe/Berlin"))
 
-    first = due_ns(table, JobRun(started_ns=MARCH), MARCH)
+    first = due_ns(schedule, JobRun(started_ns=MARCH), MARCH)
 
     assert first - MARCH <= 60 * MINUTE
 
 
-def test_a_run_that_was_missed_comes_late_or_not_at_all() -> None:
+def test_missed_run_starts_late_or_is_skipped() -> None:
     run, now_ns = JobRun(started_ns=MARCH), MARCH + 600 * MINUTE
 
-    late = due_ns(schedule_of(timed(at="0 * * * *")), run, now_ns)
-    skipped = due_ns(schedule_of(timed(at="0 * * * *", missed="skip")), run, now_ns)
+    late = due_ns(schedule_of(cron_spec(at="0 * * * *")), run, now_ns)
+    skipped = due_ns(schedule_of(cron_spec(at="0 * * * *", missed="skip")), run, now_ns)
 
     assert late <= now_ns < skipped
 
 
 @pytest.mark.parametrize(
-    ("wanted", "why"),
+    ("service_spec", "message"),
     [
-        (timed(at="every day"), "label skep.schedule: Wrong number of fields"),
-        (timed(at="0 3 * * *", timezone="Mars"), "no time zone 'Mars'"),
-        (timed(at="0 3 * * *", overlap="x"), "expected skip, wait, replace"),
-        (timed(at="@reboot"), "the macros are @yearly"),
-        (timed(at="0 0 */31 * 1#5"), "no date matches"),
-        (timed(at="9" * 5000 + " * * * *"), "the limit is 1000"),
-        (timed(at="0 3 * * *", timezone="a/" * 5000), "no time zone"),
-        (timed(timezone="UTC"), "it needs skep.schedule"),
+        (cron_spec(at="every day"), "label skep.schedule: Wrong number of fields"),
+        (cron_spec(at="0 3 * * *", timezone="Mars"), "no time zone 'Mars'"),
+        (cron_spec(at="0 3 * * *", overlap="x"), "expected skip, wait, replace"),
+        (cron_spec(at="@reboot"), "the macros are @yearly"),
+        (cron_spec(at="0 0 */31 * 1#5"), "no date matches"),
+        (cron_spec(at="9" * 5000 + " * * * *"), "the limit is 1000"),
+        (cron_spec(at="0 3 * * *", timezone="a/" * 5000), "no time zone"),
+        (cron_spec(timezone="UTC"), "it needs skep.schedule"),
         (replace(spec(replicas(1)), Labels={"skep.schedule": "0 3 * * *"}), "only jobs have one"),
     ],
 )
-def test_what_cannot_be_obeyed_is_refused(wanted: ServiceSpec, why: str) -> None:
-    with pytest.raises(InvalidSpec, match=why):
-        schedule_of(wanted)
+def test_invalid_schedule_is_refused(service_spec: ServiceSpec, message: str) -> None:
+    with pytest.raises(InvalidSpec, match=message):
+        schedule_of(service_spec)
 
 
 @pytest.mark.parametrize(
@@ -128,14 +128,16 @@ def test_what_cannot_be_obeyed_is_refused(wanted: ServiceSpec, why: str) -> None
 def test_new_spelling_is_understood_and_needs_new_managers(
     labels: dict[str, str], expected: CronSchedule
 ) -> None:
-    assert schedule_of(timed(**labels)) == expected
-    assert has_new_spelling(timed(**labels))
+    assert schedule_of(cron_spec(**labels)) == expected
+    assert has_new_spelling(cron_spec(**labels))
 
 
 def test_spelling_of_release_0_2_needs_no_new_managers() -> None:
-    wanted = timed(at=" 0  3 L * mon-fri", timezone="Europe/Berlin", missed="skip", overlap="wait")
+    service_spec = cron_spec(
+        at=" 0  3 L * mon-fri", timezone="Europe/Berlin", missed="skip", overlap="wait"
+    )
 
-    assert not has_new_spelling(wanted)
+    assert not has_new_spelling(service_spec)
 
 
 def test_time_zones_do_not_depend_on_the_host() -> None:
@@ -185,4 +187,4 @@ def test_any_schedule_is_read_or_refused(fields: list[str], position: int) -> No
     expression[position : position + len(fields)] = fields
 
     with suppress(InvalidSpec):
-        schedule_of(timed(at=" ".join(expression))).next_ns(MARCH)
+        schedule_of(cron_spec(at=" ".join(expression))).next_ns(MARCH)

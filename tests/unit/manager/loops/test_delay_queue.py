@@ -1,4 +1,4 @@
-"""What is due when."""
+"""The delaying work queue."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from manager.loops.controller import NEVER
 from manager.loops.delay_queue import DelayQueue
 
 
-def test_subject_is_due_once_at_its_earliest_moment() -> None:
+def test_key_is_due_once_at_its_earliest_time() -> None:
     queue = DelayQueue()
     queue.add("a", 5.0)
     queue.add("a", 3.0)
@@ -19,8 +19,8 @@ def test_subject_is_due_once_at_its_earliest_moment() -> None:
     assert NEVER == queue.delay_s(10.0)
 
 
-def test_what_took_long_rests_and_is_not_lost() -> None:
-    """However often a large service changes, it does not take the processor for itself."""
+def test_slow_key_cools_down_and_is_not_lost() -> None:
+    """However often a large service changes, it does not monopolise the CPU."""
     queue = DelayQueue()
     queue.cool_down("big", started_s=1.0, now_s=1.5)
     queue.add("big")
@@ -31,7 +31,7 @@ def test_what_took_long_rests_and_is_not_lost() -> None:
     assert ["big"] == queue.pop_due(3.5)
 
 
-def test_what_was_quick_does_not_rest() -> None:
+def test_fast_key_has_no_cooldown() -> None:
     queue = DelayQueue()
     queue.cool_down("a", started_s=1.0, now_s=1.0005)
     queue.add("a")

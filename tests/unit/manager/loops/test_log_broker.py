@@ -1,4 +1,4 @@
-"""Readers of logs, and the nodes that are asked for them."""
+"""The log broker: subscriptions of readers, and the nodes that publish to them."""
 
 from __future__ import annotations
 
@@ -25,17 +25,17 @@ WEB = LogSelector(service_ids=frozenset({"web"}))
 FOLLOW = LogOptions(follow=True)
 
 
-class Desk:
-    """A broker, nodes that listen, and readers."""
+class BrokerHarness:
+    """A broker, with listening nodes and readers."""
 
     def __init__(self, cluster: SmallCluster) -> None:
         self.cluster = cluster
         self.clock = FakeClock()
         self.sessions = AgentSessions("m1", cluster.store, self.clock)
         self.broker = LogBroker(cluster.store, self.clock, self.sessions)
-        self.orders: dict[str, list[SubscriptionMessage]] = {}
-        self.sessions_of: dict[str, str] = {}
-        self.parts = [asyncio.create_task(self.broker.run())]
+        self.messages: dict[str, list[SubscriptionMessage]] = {}
+        self.session_ids: dict[str, str] = {}
+        self.tasks = [asyncio.create_task(self.broker.run())]
 
     async def add_task(self, task_id: str, node_id: str, service_id: str = "web") -> None:
         status = TaskStatus(State=TaskState.RUNNING)
@@ -43,43 +43,43 @@ class Desk:
         await self.cluster.store.update(lambda tx: tx.tasks.create(task))
 
     async def connect(self, node_id: str) -> asyncio.Task[None]:
-        session_id = self.sessions_of[node_id] = await self.sessions.register(node_id, ARRIVAL)
-        heard = self.orders[node_id] = []
+        session_id = self.session_ids[node_id] = await self.sessions.register(node_id, ARRIVAL)
+        received = self.messages[node_id] = []
 
         async def listen() -> None:
             with suppress(SkepError):
-                async for order in self.broker.listen(node_id, session_id):
-                    heard.append(order)
+                async for message in self.broker.listen(node_id, session_id):
+                    received.append(message)
 
-        part = asyncio.create_task(listen())
-        self.parts.append(part)
+        listener = asyncio.create_task(listen())
+        self.tasks.append(listener)
         await asyncio.sleep(0.01)
-        return part
+        return listener
 
     async def send(self, node_id: str, reading_id: str, *data: bytes, session: str = "") -> None:
-        """Send pieces of a log to the end, as a node does; each is one line of the task t1."""
-        session = session or self.sessions_of.get(node_id, "")
+        """Publish lines of the task t1 and close the stream, as a node does."""
+        session = session or self.session_ids.get(node_id, "")
 
         async def pieces() -> AsyncIterator[PublishedLogs]:
             yield PublishedLogs(reading_id, session)
-            for number, each in enumerate(data, start=1):
+            for number, line in enumerate(data, start=1):
                 position = LogPosition(number * 1000, 1)
-                yield PublishedLogs(reading_id, session, each, task_id="t1", position=position)
+                yield PublishedLogs(reading_id, session, line, task_id="t1", position=position)
 
         await self.broker.publish(node_id, pieces())
 
-    def read(self, selection: LogSelector, options: LogOptions) -> Reader:
-        reader = Reader(self.broker, selection, options)
-        self.parts.append(reader.task)
+    def read(self, selection: LogSelector, options: LogOptions) -> LogReader:
+        reader = LogReader(self.broker, selection, options)
+        self.tasks.append(reader.task)
         return reader
 
-    async def order(self, node_id: str, number: int = 1) -> SubscriptionMessage:
-        await until(lambda: len(self.orders[node_id]) >= number)
-        return self.orders[node_id][number - 1]
+    async def wait_message(self, node_id: str, number: int = 1) -> SubscriptionMessage:
+        await until(lambda: len(self.messages[node_id]) >= number)
+        return self.messages[node_id][number - 1]
 
 
-class Reader:
-    """Reads to the end."""
+class LogReader:
+    """Collects the output of one subscription."""
 
     def __init__(self, broker: LogBroker, selection: LogSelector, options: LogOptions) -> None:
         self.text = b""
@@ -87,198 +87,198 @@ class Reader:
         self.task = asyncio.create_task(self._run(broker, selection, options))
 
     async def _run(self, broker: LogBroker, selection: LogSelector, options: LogOptions) -> None:
-        async for passage in broker.read(selection, options):
-            self.text += passage.data
-            self.positions.update(passage.positions)
+        async for chunk in broker.read(selection, options):
+            self.text += chunk.data
+            self.positions.update(chunk.positions)
 
 
 @asynccontextmanager
-async def desk() -> AsyncIterator[Desk]:
+async def broker_harness() -> AsyncIterator[BrokerHarness]:
     async with small_cluster(workers=2) as cluster:
-        made = Desk(cluster)
-        await made.add_task("t1", "w1")
-        await made.add_task("t2", "w2")
-        await made.add_task("other", "w1", "db")
+        harness = BrokerHarness(cluster)
+        await harness.add_task("t1", "w1")
+        await harness.add_task("t2", "w2")
+        await harness.add_task("other", "w1", "db")
         try:
-            yield made
+            yield harness
         finally:
-            for part in made.parts:
-                part.cancel()
-            await asyncio.gather(*made.parts, return_exceptions=True)
+            for listener in harness.tasks:
+                listener.cancel()
+            await asyncio.gather(*harness.tasks, return_exceptions=True)
 
 
-async def test_each_node_is_asked_for_its_own_tasks() -> None:
-    async with desk() as found:
-        await found.connect("w1")
-        await found.connect("w2")
+async def test_each_node_is_subscribed_to_its_own_tasks() -> None:
+    async with broker_harness() as harness:
+        await harness.connect("w1")
+        await harness.connect("w2")
 
-        found.read(WEB, LogOptions())
+        harness.read(WEB, LogOptions())
 
-        assert ("t1",) == (await found.order("w1")).task_ids
-        assert ("t2",) == (await found.order("w2")).task_ids
+        assert ("t1",) == (await harness.wait_message("w1")).task_ids
+        assert ("t2",) == (await harness.wait_message("w2")).task_ids
 
 
-async def test_reading_ends_when_all_nodes_have_sent_all() -> None:
-    async with desk() as found:
-        await found.connect("w1")
-        await found.connect("w2")
-        reader = found.read(WEB, LogOptions())
-        reading_id = (await found.order("w1")).reading_id
-        await found.order("w2")
+async def test_subscription_ends_when_all_nodes_have_finished() -> None:
+    async with broker_harness() as harness:
+        await harness.connect("w1")
+        await harness.connect("w2")
+        reader = harness.read(WEB, LogOptions())
+        reading_id = (await harness.wait_message("w1")).reading_id
+        await harness.wait_message("w2")
 
-        await found.send("w1", reading_id, b"one ")
+        await harness.send("w1", reading_id, b"one ")
         assert not reader.task.done()
-        await found.send("w2", reading_id, b"two")
+        await harness.send("w2", reading_id, b"two")
 
         await reader.task
         assert b"one two" == reader.text
 
 
-async def test_absent_node_is_told_of_at_the_end() -> None:
-    async with desk() as found:
-        await found.connect("w1")
-        reader = found.read(WEB, LogOptions())
+async def test_unavailable_node_is_reported_at_the_end() -> None:
+    async with broker_harness() as harness:
+        await harness.connect("w1")
+        reader = harness.read(WEB, LogOptions())
 
-        await found.send("w1", (await found.order("w1")).reading_id)
+        await harness.send("w1", (await harness.wait_message("w1")).reading_id)
 
         await reader.task
         assert b"node w2 is not available" in reader.text
         assert reader.text.startswith(b"\3")
 
 
-async def test_task_that_comes_is_followed_too() -> None:
-    async with desk() as found:
-        await found.connect("w1")
-        await found.connect("w2")
-        found.read(WEB, FOLLOW)
-        await found.order("w1")
+async def test_follow_includes_new_tasks() -> None:
+    async with broker_harness() as harness:
+        await harness.connect("w1")
+        await harness.connect("w2")
+        harness.read(WEB, FOLLOW)
+        await harness.wait_message("w1")
 
-        await found.add_task("t3", "w1")
+        await harness.add_task("t3", "w1")
 
-        assert ("t3",) == (await found.order("w1", 2)).task_ids
+        assert ("t3",) == (await harness.wait_message("w1", 2)).task_ids
 
 
-async def test_node_that_comes_back_goes_on_behind_what_was_read() -> None:
-    """Whichever of its streams was noticed to be gone first."""
-    async with desk() as found:
-        session = await found.connect("w1")
-        reader = found.read(WEB, FOLLOW)
-        first = await found.order("w1")
-        old_session = found.sessions_of["w1"]
-        await found.send("w1", first.reading_id, b"one ", b"two ")
+async def test_reconnected_node_resumes_at_the_last_position() -> None:
+    """Late output from its old session is refused."""
+    async with broker_harness() as harness:
+        session = await harness.connect("w1")
+        reader = harness.read(WEB, FOLLOW)
+        first = await harness.wait_message("w1")
+        old_session = harness.session_ids["w1"]
+        await harness.send("w1", first.reading_id, b"one ", b"two ")
         session.cancel()
         await asyncio.gather(session, return_exceptions=True)
 
-        await found.connect("w1")
+        await harness.connect("w1")
 
-        order = await found.order("w1")
-        assert {"t1": LogPosition(2000, 1)} == order.positions
-        assert (FOLLOW, ("t1",)) == (order.options, order.task_ids)
+        message = await harness.wait_message("w1")
+        assert {"t1": LogPosition(2000, 1)} == message.positions
+        assert (FOLLOW, ("t1",)) == (message.options, message.task_ids)
         with pytest.raises(NobodyReads):
-            await found.send("w1", first.reading_id, b"late", session=old_session)
-        await found.send("w1", order.reading_id, b"three")
+            await harness.send("w1", first.reading_id, b"late", session=old_session)
+        await harness.send("w1", message.reading_id, b"three")
         await until(lambda: reader.text == b"one two three")
 
 
-async def test_tasks_that_are_gone_are_asked_for_no_more() -> None:
-    """A service that crashes for days may be followed all the while."""
-    async with desk() as found:
-        await found.connect("w1")
-        found.read(WEB, FOLLOW)
-        await found.order("w1")
-        await found.add_task("t3", "w1")
-        await found.order("w1", 2)
-        await found.cluster.store.update(lambda tx: tx.tasks.remove("t1"))
+async def test_deleted_tasks_are_dropped_from_the_subscription() -> None:
+    """A reader may follow a crash-looping service for days."""
+    async with broker_harness() as harness:
+        await harness.connect("w1")
+        harness.read(WEB, FOLLOW)
+        await harness.wait_message("w1")
+        await harness.add_task("t3", "w1")
+        await harness.wait_message("w1", 2)
+        await harness.cluster.store.update(lambda tx: tx.tasks.remove("t1"))
         await asyncio.sleep(0.01)
 
-        await found.connect("w1")
+        await harness.connect("w1")
 
-        assert ("t3",) == (await found.order("w1")).task_ids
-
-
-async def test_node_that_is_back_before_it_was_missed_is_asked_again_too() -> None:
-    async with desk() as found:
-        await found.connect("w1")
-        found.read(WEB, FOLLOW)
-        await found.order("w1")
-
-        await found.connect("w1")
-
-        assert ("t1",) == (await found.order("w1")).task_ids
+        assert ("t3",) == (await harness.wait_message("w1")).task_ids
 
 
-async def test_what_a_node_broke_off_is_told_at_the_end() -> None:
-    async with desk() as found:
-        await found.connect("w1")
-        reader = found.read(LogSelector(task_ids=frozenset({"t1"})), LogOptions())
-        order = await found.order("w1")
+async def test_node_that_reconnects_before_its_old_stream_ends_is_resubscribed() -> None:
+    async with broker_harness() as harness:
+        await harness.connect("w1")
+        harness.read(WEB, FOLLOW)
+        await harness.wait_message("w1")
+
+        await harness.connect("w1")
+
+        assert ("t1",) == (await harness.wait_message("w1")).task_ids
+
+
+async def test_interrupted_publish_is_reported_at_the_end() -> None:
+    async with broker_harness() as harness:
+        await harness.connect("w1")
+        reader = harness.read(LogSelector(task_ids=frozenset({"t1"})), LogOptions())
+        message = await harness.wait_message("w1")
 
         async def broken() -> AsyncIterator[PublishedLogs]:
-            yield PublishedLogs(order.reading_id, found.sessions_of["w1"], b"one")
+            yield PublishedLogs(message.reading_id, harness.session_ids["w1"], b"one")
             raise Unavailable("the connection broke")
 
         with pytest.raises(Unavailable):
-            await found.broker.publish("w1", broken())
+            await harness.broker.publish("w1", broken())
 
         await reader.task
         assert b"node w1 stopped sending" in reader.text
 
 
-async def test_reader_that_leaves_ends_the_work_of_the_nodes() -> None:
-    async with desk() as found:
-        await found.connect("w1")
-        reader = found.read(WEB, FOLLOW)
-        reading_id = (await found.order("w1")).reading_id
+async def test_disconnected_reader_closes_the_subscription_on_nodes() -> None:
+    async with broker_harness() as harness:
+        await harness.connect("w1")
+        reader = harness.read(WEB, FOLLOW)
+        reading_id = (await harness.wait_message("w1")).reading_id
 
         reader.task.cancel()
 
-        assert (await found.order("w1", 2)).is_close
+        assert (await harness.wait_message("w1", 2)).is_close
         with pytest.raises(NobodyReads):
-            await found.send("w1", reading_id, b"late")
+            await harness.send("w1", reading_id, b"late")
 
 
-async def test_reader_that_stalls_is_dropped_with_a_word(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_stalled_reader_is_dropped_with_a_message(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log_broker, "STALL_TIMEOUT_S", 0.01)
-    async with desk() as found:
-        await found.connect("w1")
-        pieces = found.broker.read(WEB, FOLLOW)
+    async with broker_harness() as harness:
+        await harness.connect("w1")
+        pieces = harness.broker.read(WEB, FOLLOW)
         first = asyncio.ensure_future(anext(pieces))
-        reading_id = (await found.order("w1")).reading_id
-        await found.send("w1", reading_id, b"first")
+        reading_id = (await harness.wait_message("w1")).reading_id
+        await harness.send("w1", reading_id, b"first")
         assert b"first" == (await first).data
 
         with pytest.raises(NobodyReads):
-            await found.send("w1", reading_id, bytes(log_broker.PIPE_BYTES), b"more")
+            await harness.send("w1", reading_id, bytes(log_broker.PIPE_BYTES), b"more")
 
-        rest = b"".join([each.data async for each in pieces])
+        rest = b"".join([chunk.data async for chunk in pieces])
         assert b"did not keep up" in rest
 
 
-async def test_other_nodes_cannot_write_into_a_reading() -> None:
-    async with desk() as found:
-        await found.connect("w1")
-        found.read(LogSelector(task_ids=frozenset({"t1"})), FOLLOW)
-        reading_id = (await found.order("w1")).reading_id
+async def test_unsubscribed_node_cannot_publish() -> None:
+    async with broker_harness() as harness:
+        await harness.connect("w1")
+        harness.read(LogSelector(task_ids=frozenset({"t1"})), FOLLOW)
+        reading_id = (await harness.wait_message("w1")).reading_id
 
         with pytest.raises(NobodyReads):
-            await found.send("w2", reading_id, b"forged")
+            await harness.send("w2", reading_id, b"forged")
 
 
-async def test_reading_of_a_leader_before_goes_on_with_the_next() -> None:
-    async with desk() as found:
-        await found.connect("w1")
-        reader = found.read(WEB, FOLLOW)
-        await found.send("w1", (await found.order("w1")).reading_id, b"one", b"two")
+async def test_subscription_resumes_after_a_change_of_leader() -> None:
+    async with broker_harness() as harness:
+        await harness.connect("w1")
+        reader = harness.read(WEB, FOLLOW)
+        await harness.send("w1", (await harness.wait_message("w1")).reading_id, b"one", b"two")
         await until(lambda: reader.text == b"onetwo")
 
-        found.broker.close()
+        harness.broker.close()
 
         with pytest.raises(NotLeader):
             await reader.task
         assert {"t1": LogPosition(2000, 1)} == reader.positions
-        pieces = found.broker.read(WEB, FOLLOW, reader.positions)
-        going_on = asyncio.ensure_future(anext(pieces))
-        order = await found.order("w1", 3)
-        assert (reader.positions, ("t1",)) == (order.positions, order.task_ids)
-        going_on.cancel()
-        await asyncio.gather(going_on, return_exceptions=True)
+        pieces = harness.broker.read(WEB, FOLLOW, reader.positions)
+        resumed = asyncio.ensure_future(anext(pieces))
+        message = await harness.wait_message("w1", 3)
+        assert (reader.positions, ("t1",)) == (message.positions, message.task_ids)
+        resumed.cancel()
+        await asyncio.gather(resumed, return_exceptions=True)

@@ -1,4 +1,4 @@
-"""Keys of encrypted networks change in time, by whoever leads, and go with the last network."""
+"""Keys of encrypted networks rotate on schedule, and are deleted with the last such network."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ def clocks(cluster: ServiceCluster) -> list[int]:
 
 
 @asynccontextmanager
-async def running() -> AsyncIterator[tuple[ServiceCluster, NetworkKeyLoop]]:
-    """Lend a cluster with an encrypted network, and the loop that runs there."""
+async def running_key_loop() -> AsyncIterator[tuple[ServiceCluster, NetworkKeyLoop]]:
+    """Yield a cluster with an encrypted network, and the loop that runs there."""
     async with service_cluster(workers=0) as cluster:
         driver = Driver(Name="overlay", Options={"encrypted": ""})
         spec = NetworkSpec(Name="vault", DriverConfiguration=driver)
@@ -43,9 +43,8 @@ async def running() -> AsyncIterator[tuple[ServiceCluster, NetworkKeyLoop]]:
             await asyncio.gather(task, return_exceptions=True)
 
 
-async def test_keys_rotate_in_time() -> None:
-    """Every twelve hours, one by one."""
-    async with running() as (cluster, _):
+async def test_one_key_rotates_every_twelve_hours() -> None:
+    async with running_key_loop() as (cluster, _):
         cluster.advance(11 * HOUR_S)
         await asyncio.sleep(0)
         assert clocks(cluster) == [3, 2, 1]
@@ -55,9 +54,9 @@ async def test_keys_rotate_in_time() -> None:
         await cluster.settle(lambda: clocks(cluster) == [5, 4, 3])
 
 
-async def test_a_node_that_used_up_its_key_gets_the_next_but_not_at_any_rate() -> None:
-    """A hundred of them may ask at once, and one that was taken over all the time."""
-    async with running() as (cluster, loop):
+async def test_early_renewal_is_rate_limited() -> None:
+    """Many nodes may request it at the same time, and a compromised node may never stop."""
+    async with running_key_loop() as (cluster, loop):
         cluster.advance(61)
         for _ in range(100):
             await loop.renew()
@@ -67,8 +66,7 @@ async def test_a_node_that_used_up_its_key_gets_the_next_but_not_at_any_rate() -
         assert clocks(cluster) == [5, 4, 3]
 
 
-async def test_keys_go_with_the_last_encrypted_network() -> None:
-    """What nobody uses is kept by nobody."""
-    async with running() as (cluster, _):
+async def test_keys_are_deleted_with_the_last_encrypted_network() -> None:
+    async with running_key_loop() as (cluster, _):
         await cluster.store.update(lambda tx: tx.networks.remove("vault"))
         await cluster.settle(lambda: clocks(cluster) == [])

@@ -1,4 +1,4 @@
-"""Nodes hear of networks, of who is on them, and who may be given something to do."""
+"""Nodes receive their overlay networks: members, services, load balancer targets and keys."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ NET = NetworkAttachmentConfig(Target="net", Aliases=["alias"])
 
 
 class NodeView:
-    """What one node was told, folded together."""
+    """One node's state of its networks, built from the updates that it received."""
 
     def __init__(self) -> None:
         self.networks: dict[str, tuple[dict[str, Member], dict[str, OverlayService]]] = {}
@@ -54,8 +54,8 @@ class NodeView:
         self.sequence = 0
         self.messages: list[NetworkUpdate] = []
 
-    def hear(self, change: NetworkUpdate) -> None:
-        """Take in a change."""
+    def apply(self, change: NetworkUpdate) -> None:
+        """Apply a change."""
         if change.is_gone:
             del self.networks[change.network_id]
             return
@@ -64,10 +64,10 @@ class NodeView:
         members, services = self.networks[change.network_id]
         members.update({member.id: member for member in change.members})
         services.update({service.id: service for service in change.services})
-        for member in change.removed_members:
-            del members[member]
-        for each in change.removed_services:
-            del services[each]
+        for member_id in change.removed_members:
+            del members[member_id]
+        for service_id in change.removed_services:
+            del services[service_id]
         for part in change.targets:
             before = services[part.service_id].targets
             assert set(part.removed) <= {*before, *part.targets}
@@ -84,139 +84,149 @@ class NodeView:
 
 
 class OverlayHarness:
-    """A cluster with a network, and nodes that listen."""
+    """A cluster with a network, and nodes that receive updates."""
 
     def __init__(self, cluster: ServiceCluster, *, takes_targets: bool) -> None:
         self.cluster = cluster
         self.takes_targets = takes_targets
         self.loop = OverlayLoop(cluster.store, cluster.clock, cluster.sessions)
-        self.ears = {node_id: NodeView() for node_id in cluster.agents}
+        self.views = {node_id: NodeView() for node_id in cluster.agents}
         self._listening: dict[str, asyncio.Task[None]] = {}
 
-    def begin(self, node_id: str) -> None:
-        """Let a node hear what it is told."""
+    def connect(self, node_id: str) -> None:
+        """Start a node's stream of updates."""
         self._listening[node_id] = asyncio.create_task(self.listen(node_id))
 
-    async def hang_up(self, node_id: str) -> None:
-        """Let its connection break."""
+    async def disconnect(self, node_id: str) -> None:
+        """Break a node's stream."""
         listening = self._listening.pop(node_id)
         listening.cancel()
         await asyncio.gather(listening, return_exceptions=True)
 
     async def close(self) -> None:
-        """Let all of them break."""
-        for each in list(self._listening):
-            await self.hang_up(each)
+        """Break all streams."""
+        for node_id in list(self._listening):
+            await self.disconnect(node_id)
 
     async def listen(self, node_id: str) -> None:
-        """Hear all that a node is told."""
+        """Apply a node's updates to its view."""
         session_id = self.cluster.agents[node_id].session_id
-        ear = self.ears[node_id]
+        view = self.views[node_id]
         with suppress(SkepError):
-            told = self.loop.changes(node_id, session_id, takes_targets=self.takes_targets)
-            async for news in told:
-                if news.is_complete:
-                    ear.networks.clear()
-                    ear.keys = ()
-                ear.keys = ear.keys if news.keys is None else news.keys
-                for change in news.networks:
-                    ear.hear(change)
-                ear.sequence = news.sequence
+            updates = self.loop.changes(node_id, session_id, takes_targets=self.takes_targets)
+            async for update in updates:
+                if update.is_complete:
+                    view.networks.clear()
+                    view.keys = ()
+                view.keys = view.keys if update.keys is None else update.keys
+                for change in update.networks:
+                    view.apply(change)
+                view.sequence = update.sequence
 
 
 @asynccontextmanager
 async def overlay_harness(*, takes_targets: bool = True) -> AsyncIterator[OverlayHarness]:
-    """Lend a cluster of two workers with a network `net`."""
+    """Yield a cluster of two workers with a network `net`."""
     async with service_cluster(workers=2) as cluster:
         network = Network(id="net", spec=NetworkSpec(Name="net_name", Attachable=True))
         await cluster.store.update(lambda tx: add_network(tx, network))
-        made = OverlayHarness(cluster, takes_targets=takes_targets)
-        running = asyncio.ensure_future(made.loop.run())
-        for each in made.ears:
-            made.begin(each)
+        harness = OverlayHarness(cluster, takes_targets=takes_targets)
+        running = asyncio.ensure_future(harness.loop.run())
+        for node_id in harness.views:
+            harness.connect(node_id)
         try:
-            yield made
+            yield harness
         finally:
             running.cancel()
             await asyncio.gather(running, return_exceptions=True)
-            await made.close()
+            await harness.close()
 
 
 def on_net(number: int) -> ServiceSpec:
-    """Return a service of so many tasks on the network."""
+    """Return a service of `number` tasks on the network."""
     return spec(replicas(number), Networks=[NET])
 
 
-async def test_every_node_of_a_network_hears_of_all_its_tasks() -> None:
-    """With addresses of their own, the service's address, and its names."""
-    async with overlay_harness() as it:
-        service_id = await it.cluster.create(on_net(2))
-        await it.cluster.settle(
-            lambda: all(len(ear.targets("net", service_id)) == 2 for ear in it.ears.values())
+async def test_every_node_of_a_network_receives_all_its_tasks() -> None:
+    """Each task has its own address, and the service has a VIP and DNS names."""
+    async with overlay_harness() as harness:
+        service_id = await harness.cluster.create(on_net(2))
+        await harness.cluster.settle(
+            lambda: all(
+                len(view.targets("net", service_id)) == 2 for view in harness.views.values()
+            )
         )
 
-        members, services = it.ears["w1"].networks["net"]
-        service = it.cluster.service(service_id)
+        members, services = harness.views["w1"].networks["net"]
+        service = harness.cluster.service(service_id)
         assert services[service_id].names == (service.spec.Name, "alias")
         assert len(services[service_id].addresses) == 1
-        given = {address for member in members.values() for address in member.addresses}
-        assert len(given | set(services[service_id].addresses)) == 3
+        addresses = {address for member in members.values() for address in member.addresses}
+        assert len(addresses | set(services[service_id].addresses)) == 3
         assert {member.node_id for member in members.values()} == {"w1", "w2"}
 
 
 def with_hostname(hostname: str) -> ServiceSpec:
     """Return a service of one task with this host name."""
-    wanted = on_net(1)
+    service_spec = on_net(1)
     container = ContainerSpec(Image="a", Hostname=hostname)
-    return replace(wanted, TaskTemplate=replace(wanted.TaskTemplate, ContainerSpec=container))
+    return replace(
+        service_spec, TaskTemplate=replace(service_spec.TaskTemplate, ContainerSpec=container)
+    )
 
 
-def owners(it: OverlayHarness, name: str) -> set[str]:
+def owners(harness: OverlayHarness, name: str) -> set[str]:
     """Return the members that any node knows by a name."""
-    networks = [ear.networks["net"][0] for ear in it.ears.values() if "net" in ear.networks]
+    networks = [
+        view.networks["net"][0] for view in harness.views.values() if "net" in view.networks
+    ]
     return {id_ for members in networks for id_, member in members.items() if name in member.names}
 
 
 async def test_hostname_of_a_replaced_task_passes_to_its_successor() -> None:
     """Even while the old task has not ended, as on a node that is down."""
-    async with overlay_harness() as it:
-        wanted = with_hostname("db-{{.Task.Slot}}")
-        service_id = await it.cluster.create(wanted)
-        await it.cluster.settle(lambda: len(it.cluster.running(service_id)) == 1)
-        (old,) = it.cluster.running(service_id)
-        await it.cluster.settle(lambda: owners(it, "db-1") == {old.id})
-        it.cluster.agents[old.node_id].holds_stops = True
+    async with overlay_harness() as harness:
+        service_spec = with_hostname("db-{{.Task.Slot}}")
+        service_id = await harness.cluster.create(service_spec)
+        await harness.cluster.settle(lambda: len(harness.cluster.running(service_id)) == 1)
+        (old,) = harness.cluster.running(service_id)
+        await harness.cluster.settle(lambda: owners(harness, "db-1") == {old.id})
+        harness.cluster.agents[old.node_id].holds_stops = True
 
-        await it.cluster.cluster.change_node(
+        await harness.cluster.cluster.change_node(
             old.node_id, lambda node: replace(node, status=replace(node.status, State="down"))
         )
 
-        await it.cluster.settle(lambda: len(owners(it, "db-1") - {old.id}) == 1)
-        await it.cluster.settle(lambda: old.id not in owners(it, "db-1"))
+        await harness.cluster.settle(lambda: len(owners(harness, "db-1") - {old.id}) == 1)
+        await harness.cluster.settle(lambda: old.id not in owners(harness, "db-1"))
 
 
 @pytest.mark.parametrize("hostname", ["web", "Alias"])
 async def test_hostname_does_not_bypass_the_virtual_address(hostname: str) -> None:
-    async with overlay_harness() as it:
-        service_id = await it.cluster.create(with_hostname(hostname))
-        await it.cluster.settle(lambda: any(e.targets("net", service_id) for e in it.ears.values()))
+    async with overlay_harness() as harness:
+        service_id = await harness.cluster.create(with_hostname(hostname))
+        await harness.cluster.settle(
+            lambda: any(e.targets("net", service_id) for e in harness.views.values())
+        )
 
-        assert owners(it, hostname) == set()
+        assert owners(harness, hostname) == set()
 
 
 async def test_api_shows_one_address_on_ingress_and_counts_all() -> None:
     """Nodes still get the IPv6 addresses, for ports that are published on IPv6."""
-    async with overlay_harness() as it:
-        network, env = ingress_network(), it.cluster.cluster.env
-        await it.cluster.store.update(lambda tx: add_network(tx, network))
+    async with overlay_harness() as harness:
+        network, env = ingress_network(), harness.cluster.cluster.env
+        await harness.cluster.store.update(lambda tx: add_network(tx, network))
         endpoint = EndpointSpec(Ports=[PortConfig(Protocol="tcp", TargetPort=80)])
-        service_id = await it.cluster.create(replace(spec(replicas(1)), EndpointSpec=endpoint))
-        await it.cluster.settle(lambda: bool(it.ears["w1"].targets(network.id, service_id)))
-        (task,) = it.cluster.running(service_id)
-        members = it.ears["w1"].networks[network.id][0]
+        service_id = await harness.cluster.create(replace(spec(replicas(1)), EndpointSpec=endpoint))
+        await harness.cluster.settle(
+            lambda: bool(harness.views["w1"].targets(network.id, service_id))
+        )
+        (task,) = harness.cluster.running(service_id)
+        members = harness.views["w1"].networks[network.id][0]
 
         service = await inspect_service(env, service_id, insert_defaults=False)
-        (attachment,) = task_to_api(task, it.cluster.store.view()).NetworksAttachments
+        (attachment,) = task_to_api(task, harness.cluster.store.view()).NetworksAttachments
         status = (await inspect_network(env, "ingress", is_verbose=False)).Status
 
         assert [":" in vip.Addr for vip in service.Endpoint.VirtualIPs] == [False]
@@ -230,222 +240,251 @@ async def test_api_shows_one_address_on_ingress_and_counts_all() -> None:
         )
 
 
-async def test_a_task_is_no_target_before_it_runs_and_none_when_it_is_to_end() -> None:
-    """It is a member all the while, so that what it has goes on."""
-    async with overlay_harness() as it:
-        for agent in it.cluster.agents.values():
+async def test_task_is_not_a_target_before_it_runs_or_while_it_stops() -> None:
+    """It stays a member, so that its open connections continue."""
+    async with overlay_harness() as harness:
+        for agent in harness.cluster.agents.values():
             agent.outcome = lambda _: S.STARTING
             agent.holds_stops = True
-        service_id = await it.cluster.create(on_net(2))
-        await it.cluster.settle(
-            lambda: all(len(ear.networks.get("net", ({}, {}))[0]) == 2 for ear in it.ears.values())
+        service_id = await harness.cluster.create(on_net(2))
+        await harness.cluster.settle(
+            lambda: all(
+                len(view.networks.get("net", ({}, {}))[0]) == 2 for view in harness.views.values()
+            )
         )
-        assert it.ears["w1"].targets("net", service_id) == set()
+        assert harness.views["w1"].targets("net", service_id) == set()
 
-        for agent in it.cluster.agents.values():
+        for agent in harness.cluster.agents.values():
             agent.outcome = lambda _: S.RUNNING
             await agent.work()
-        await it.cluster.settle(lambda: len(it.ears["w1"].targets("net", service_id)) == 2)
-        await it.cluster.change(service_id, replace(on_net(1), Name=it_name(it, service_id)))
-        await it.cluster.settle(lambda: len(it.ears["w1"].targets("net", service_id)) == 1)
-        assert len(it.ears["w1"].networks["net"][0]) == 2
+        await harness.cluster.settle(
+            lambda: len(harness.views["w1"].targets("net", service_id)) == 2
+        )
+        await harness.cluster.change(
+            service_id, replace(on_net(1), Name=service_name(harness, service_id))
+        )
+        await harness.cluster.settle(
+            lambda: len(harness.views["w1"].targets("net", service_id)) == 1
+        )
+        assert len(harness.views["w1"].networks["net"][0]) == 2
 
 
-async def test_a_task_is_no_target_while_its_node_is_down() -> None:
-    """A global service keeps it there; others must not be led to a machine that is silent."""
-    async with overlay_harness() as it:
+async def test_task_is_not_a_target_while_its_node_is_down() -> None:
+    """A global service keeps the task, but traffic must not go to a dead machine."""
+    async with overlay_harness() as harness:
         everywhere = spec(GLOBAL, Networks=[NET])
-        service_id = await it.cluster.create(everywhere)
-        await it.cluster.settle(lambda: len(it.ears["w1"].targets("net", service_id)) == 2)
-        tasks = {task.id for task in it.cluster.running(service_id)}
+        service_id = await harness.cluster.create(everywhere)
+        await harness.cluster.settle(
+            lambda: len(harness.views["w1"].targets("net", service_id)) == 2
+        )
+        tasks = {task.id for task in harness.cluster.running(service_id)}
 
-        async def become(state: str) -> None:
-            await it.cluster.cluster.change_node(
+        async def set_state(state: str) -> None:
+            await harness.cluster.cluster.change_node(
                 "w2", lambda n: replace(n, status=replace(n.status, State=state))
             )
 
-        await become("down")
-        await it.cluster.settle(lambda: len(it.ears["w1"].targets("net", service_id)) == 1)
-        await become("ready")
-        await it.cluster.settle(lambda: it.ears["w1"].targets("net", service_id) == tasks)
-
-
-def it_name(it: OverlayHarness, service_id: str) -> str:
-    """Return the service's name."""
-    return it.cluster.service(service_id).spec.Name
-
-
-async def test_a_node_without_tasks_on_a_network_hears_nothing_of_it() -> None:
-    """And of its end, when the last task there is gone."""
-    async with overlay_harness() as it:
-        service_id = await it.cluster.create(on_net(1))
-        await it.cluster.settle(
-            lambda: any(ear.targets("net", service_id) for ear in it.ears.values())
+        await set_state("down")
+        await harness.cluster.settle(
+            lambda: len(harness.views["w1"].targets("net", service_id)) == 1
+        )
+        await set_state("ready")
+        await harness.cluster.settle(
+            lambda: harness.views["w1"].targets("net", service_id) == tasks
         )
 
-        (has,) = [ear for ear in it.ears.values() if "net" in ear.networks]
-        await it.cluster.change(service_id, replace(on_net(0), Name=it_name(it, service_id)))
-        await it.cluster.settle(lambda: "net" not in has.networks)
+
+def service_name(harness: OverlayHarness, service_id: str) -> str:
+    """Return the service's name."""
+    return harness.cluster.service(service_id).spec.Name
 
 
-async def test_all_nodes_are_on_the_ingress_network_and_hear_of_published_ports() -> None:
-    """With addresses that no task has."""
-    async with overlay_harness() as it:
+async def test_network_is_withdrawn_from_a_node_with_its_last_task() -> None:
+    async with overlay_harness() as harness:
+        service_id = await harness.cluster.create(on_net(1))
+        await harness.cluster.settle(
+            lambda: any(view.targets("net", service_id) for view in harness.views.values())
+        )
+
+        (attached_view,) = [view for view in harness.views.values() if "net" in view.networks]
+        await harness.cluster.change(
+            service_id, replace(on_net(0), Name=service_name(harness, service_id))
+        )
+        await harness.cluster.settle(lambda: "net" not in attached_view.networks)
+
+
+async def test_all_nodes_join_the_ingress_network_and_receive_published_ports() -> None:
+    """Nodes and tasks have distinct addresses."""
+    async with overlay_harness() as harness:
         network = ingress_network()
-        await it.cluster.store.update(lambda tx: add_network(tx, network))
+        await harness.cluster.store.update(lambda tx: add_network(tx, network))
         endpoint = EndpointSpec(Ports=[PortConfig(Protocol="tcp", TargetPort=80)])
-        service_id = await it.cluster.create(
+        service_id = await harness.cluster.create(
             replace(spec(replicas(1)), EndpointSpec=endpoint, Name="web")
         )
-        await it.cluster.settle(
-            lambda: all(ear.targets(network.id, service_id) for ear in it.ears.values())
+        await harness.cluster.settle(
+            lambda: all(view.targets(network.id, service_id) for view in harness.views.values())
         )
 
-        members, services = it.ears["w1"].networks[network.id]
+        members, services = harness.views["w1"].networks[network.id]
         assert {"w1", "w2"} < set(members)
         assert services[service_id].ports[0].PublishedPort == 30000
         assert len({member.addresses for member in members.values()}) == len(members)
 
 
-def test_a_task_that_is_found_unhealthy_is_no_target_while_it_ends() -> None:
-    """Its node stops it only then."""
-    well = Task(
+def test_unhealthy_task_is_not_a_target() -> None:
+    """Its node stops it only after it has left the load balancers."""
+    healthy = Task(
         id="t",
         node_id="n",
         desired_state=S.RUNNING,
-        status=TaskStatus(State=S.RUNNING, Err="what was wrong before it ran"),
+        status=TaskStatus(State=S.RUNNING, Err="an error from before it ran"),
     )
 
-    assert is_target(well)
-    assert not is_target(replace(well, status=replace(well.status, Err=UNHEALTHY)))
+    assert is_target(healthy)
+    assert not is_target(replace(healthy, status=replace(healthy.status, Err=UNHEALTHY)))
 
 
-async def test_a_node_that_is_removed_is_on_the_ingress_network_no_more() -> None:
-    """No table keeps an entry for it, and no tunnel takes in what it sends."""
-    async with overlay_harness() as it:
+async def test_removed_node_leaves_the_ingress_network() -> None:
+    """So no table keeps an entry for it, and no tunnel accepts its packets."""
+    async with overlay_harness() as harness:
         network = ingress_network()
-        await it.cluster.store.update(lambda tx: add_network(tx, network))
-        ear = it.ears["w1"]
-        await it.cluster.settle(
-            lambda: {"w1", "w2"} <= set(ear.networks.get(network.id, ({}, {}))[0])
+        await harness.cluster.store.update(lambda tx: add_network(tx, network))
+        view = harness.views["w1"]
+        await harness.cluster.settle(
+            lambda: {"w1", "w2"} <= set(view.networks.get(network.id, ({}, {}))[0])
         )
 
-        await it.cluster.store.update(lambda tx: tx.nodes.remove("w2"))
+        await harness.cluster.store.update(lambda tx: tx.nodes.remove("w2"))
 
-        await it.cluster.settle(lambda: "w2" not in ear.networks[network.id][0])
-
-
-def once() -> Callable[[], bool]:
-    """Return a condition that is met at the second look."""
-    looks = iter((False, True))
-    return lambda: next(looks)
+        await harness.cluster.settle(lambda: "w2" not in view.networks[network.id][0])
 
 
-async def test_settled_waits_for_every_node_and_not_for_ever() -> None:
-    """A task is stopped when all know, or after a while."""
-    async with overlay_harness() as it:
-        service_id = await it.cluster.create(on_net(2))
-        await it.cluster.settle(
-            lambda: all(len(ear.targets("net", service_id)) == 2 for ear in it.ears.values())
+def true_on_second_call() -> Callable[[], bool]:
+    """Return a condition that holds from its second call."""
+    results = iter((False, True))
+    return lambda: next(results)
+
+
+async def test_wait_settled_waits_for_every_node_until_its_timeout() -> None:
+    """A task is stopped once all nodes have confirmed, or after the timeout."""
+    async with overlay_harness() as harness:
+        service_id = await harness.cluster.create(on_net(2))
+        await harness.cluster.settle(
+            lambda: all(
+                len(view.targets("net", service_id)) == 2 for view in harness.views.values()
+            )
         )
-        sessions = {each: agent.session_id for each, agent in it.cluster.agents.items()}
+        sessions = {node_id: agent.session_id for node_id, agent in harness.cluster.agents.items()}
 
-        waiting = asyncio.ensure_future(it.loop.wait_settled("w1", sessions["w1"], 1000.0))
-        it.loop.confirm("w1", sessions["w1"], it.ears["w1"].sequence)
-        await it.cluster.settle(once())
+        waiting = asyncio.ensure_future(harness.loop.wait_settled("w1", sessions["w1"], 1000.0))
+        harness.loop.confirm("w1", sessions["w1"], harness.views["w1"].sequence)
+        await harness.cluster.settle(true_on_second_call())
         assert not waiting.done()
-        it.loop.confirm("w2", sessions["w2"], it.ears["w2"].sequence)
-        await it.cluster.settle(waiting.done)
+        harness.loop.confirm("w2", sessions["w2"], harness.views["w2"].sequence)
+        await harness.cluster.settle(waiting.done)
         assert waiting.result()
 
-        await it.cluster.change(service_id, replace(on_net(3), Name=it_name(it, service_id)))
-        await it.cluster.settle(lambda: len(it.ears["w1"].targets("net", service_id)) == 3)
-        late = asyncio.ensure_future(it.loop.wait_settled("w1", sessions["w1"], 1.0))
-        await it.cluster.settle(late.done)
+        await harness.cluster.change(
+            service_id, replace(on_net(3), Name=service_name(harness, service_id))
+        )
+        await harness.cluster.settle(
+            lambda: len(harness.views["w1"].targets("net", service_id)) == 3
+        )
+        late = asyncio.ensure_future(harness.loop.wait_settled("w1", sessions["w1"], 1.0))
+        await harness.cluster.settle(late.done)
         assert not late.result()
 
 
-async def test_settled_waits_for_nodes_that_have_not_come_to_a_new_leader_yet() -> None:
-    """They may still lead to a task that others have come to end."""
-    async with overlay_harness() as it:
-        sessions = {each: agent.session_id for each, agent in it.cluster.agents.items()}
-        await it.cluster.settle(lambda: all(ear.sequence for ear in it.ears.values()))
-        for each, session_id in sessions.items():
-            it.loop.confirm(each, session_id, it.ears[each].sequence)
-        before = it.cluster.store.view().nodes.need("w2")
-        await it.cluster.cluster.change_node("w2", mark_unknown)
+async def test_wait_settled_waits_for_nodes_that_have_not_registered_with_a_new_leader() -> None:
+    """They may still send traffic to a task that is about to stop."""
+    async with overlay_harness() as harness:
+        sessions = {node_id: agent.session_id for node_id, agent in harness.cluster.agents.items()}
+        await harness.cluster.settle(lambda: all(view.sequence for view in harness.views.values()))
+        for node_id, session_id in sessions.items():
+            harness.loop.confirm(node_id, session_id, harness.views[node_id].sequence)
+        before = harness.cluster.store.view().nodes.need("w2")
+        await harness.cluster.cluster.change_node("w2", mark_unknown)
 
-        waiting = asyncio.ensure_future(it.loop.wait_settled("w1", sessions["w1"], 1000.0))
+        waiting = asyncio.ensure_future(harness.loop.wait_settled("w1", sessions["w1"], 1000.0))
         for _ in range(20):
-            await it.cluster.settle(once())
-        while_it_is_away = waiting.done()
-        await it.cluster.cluster.change_node("w2", lambda node: replace(node, status=before.status))
-        await it.cluster.settle(waiting.done)
+            await harness.cluster.settle(true_on_second_call())
+        done_while_away = waiting.done()
+        await harness.cluster.cluster.change_node(
+            "w2", lambda node: replace(node, status=before.status)
+        )
+        await harness.cluster.settle(waiting.done)
 
-        assert not while_it_is_away
+        assert not done_while_away
         assert waiting.result()
 
 
-async def test_settled_waits_for_a_node_whose_connection_broke() -> None:
-    """It leads to the task until it is back and has heard, or is known to be down."""
-    async with overlay_harness() as it:
-        sessions = {each: agent.session_id for each, agent in it.cluster.agents.items()}
-        await it.cluster.settle(lambda: all(ear.sequence for ear in it.ears.values()))
-        it.loop.confirm("w1", sessions["w1"], it.ears["w1"].sequence)
-        await it.hang_up("w2")
+async def test_wait_settled_waits_for_a_node_whose_connection_broke() -> None:
+    """It sends traffic to the task until it reconnects and confirms, or is marked down."""
+    async with overlay_harness() as harness:
+        sessions = {node_id: agent.session_id for node_id, agent in harness.cluster.agents.items()}
+        await harness.cluster.settle(lambda: all(view.sequence for view in harness.views.values()))
+        harness.loop.confirm("w1", sessions["w1"], harness.views["w1"].sequence)
+        await harness.disconnect("w2")
 
-        waiting = asyncio.ensure_future(it.loop.wait_settled("w1", sessions["w1"], 1000.0))
+        waiting = asyncio.ensure_future(harness.loop.wait_settled("w1", sessions["w1"], 1000.0))
         for _ in range(20):
-            await it.cluster.settle(once())
-        while_it_is_away = waiting.done()
-        it.ears["w2"].sequence = 0
-        it.begin("w2")
-        await it.cluster.settle(lambda: it.ears["w2"].sequence > 0)
-        before_it_confirmed = waiting.done()
-        it.loop.confirm("w2", sessions["w2"], it.ears["w2"].sequence)
-        await it.cluster.settle(waiting.done)
+            await harness.cluster.settle(true_on_second_call())
+        done_while_away = waiting.done()
+        harness.views["w2"].sequence = 0
+        harness.connect("w2")
+        await harness.cluster.settle(lambda: harness.views["w2"].sequence > 0)
+        done_before_confirmation = waiting.done()
+        harness.loop.confirm("w2", sessions["w2"], harness.views["w2"].sequence)
+        await harness.cluster.settle(waiting.done)
 
-        assert (while_it_is_away, before_it_confirmed) == (False, False)
+        assert (done_while_away, done_before_confirmation) == (False, False)
         assert waiting.result()
 
 
-async def test_a_task_more_costs_a_node_one_target_however_many_there_are() -> None:
-    """Services are told whole once; after that who comes, and who goes."""
-    async with overlay_harness() as it:
-        service_id = await it.cluster.create(on_net(8))
-        ear = it.ears["w1"]
-        await it.cluster.settle(lambda: len(ear.targets("net", service_id)) == 8)
-        ear.messages.clear()
+async def test_scaling_sends_only_the_changed_targets() -> None:
+    """A service is sent whole once; after that, only added and removed targets."""
+    async with overlay_harness() as harness:
+        service_id = await harness.cluster.create(on_net(8))
+        view = harness.views["w1"]
+        await harness.cluster.settle(lambda: len(view.targets("net", service_id)) == 8)
+        view.messages.clear()
 
-        await it.cluster.change(service_id, replace(on_net(9), Name=it_name(it, service_id)))
-        await it.cluster.settle(lambda: len(ear.targets("net", service_id)) == 9)
-        more = [part for message in ear.messages for part in message.targets]
-        ear.messages.clear()
-        await it.cluster.change(service_id, replace(on_net(3), Name=it_name(it, service_id)))
-        await it.cluster.settle(lambda: len(ear.targets("net", service_id)) == 3)
+        await harness.cluster.change(
+            service_id, replace(on_net(9), Name=service_name(harness, service_id))
+        )
+        await harness.cluster.settle(lambda: len(view.targets("net", service_id)) == 9)
+        added = [part for message in view.messages for part in message.targets]
+        view.messages.clear()
+        await harness.cluster.change(
+            service_id, replace(on_net(3), Name=service_name(harness, service_id))
+        )
+        await harness.cluster.settle(lambda: len(view.targets("net", service_id)) == 3)
 
-        assert [1] == [len(each.targets) for each in more]
-        parts = [part for message in ear.messages for part in message.targets]
-        assert 6 == sum(len(each.removed) for each in parts)
-        assert not any(each.targets for each in parts)
-
-
-async def test_an_older_node_is_told_services_whole() -> None:
-    """It knows no changes of targets alone, and would miss them."""
-    async with overlay_harness(takes_targets=False) as it:
-        service_id = await it.cluster.create(on_net(2))
-        ear = it.ears["w1"]
-        await it.cluster.settle(lambda: len(ear.targets("net", service_id)) == 2)
-        await it.cluster.change(service_id, replace(on_net(3), Name=it_name(it, service_id)))
-        await it.cluster.settle(lambda: len(ear.targets("net", service_id)) == 3)
-
-        assert not any(message.targets for message in ear.messages)
+        assert [1] == [len(change.targets) for change in added]
+        parts = [part for message in view.messages for part in message.targets]
+        assert 6 == sum(len(change.removed) for change in parts)
+        assert not any(change.targets for change in parts)
 
 
-async def test_a_container_gets_a_place_and_gives_it_up() -> None:
-    """The same one when it asks again; others have others."""
-    async with overlay_harness() as it:
-        store, clock = it.cluster.store, it.cluster.clock
+async def test_older_node_receives_whole_services() -> None:
+    """It cannot read changes of single targets, and would miss them."""
+    async with overlay_harness(takes_targets=False) as harness:
+        service_id = await harness.cluster.create(on_net(2))
+        view = harness.views["w1"]
+        await harness.cluster.settle(lambda: len(view.targets("net", service_id)) == 2)
+        await harness.cluster.change(
+            service_id, replace(on_net(3), Name=service_name(harness, service_id))
+        )
+        await harness.cluster.settle(lambda: len(view.targets("net", service_id)) == 3)
+
+        assert not any(message.targets for message in view.messages)
+
+
+async def test_container_is_attached_and_released() -> None:
+    """A repeated request gets the same address; another container gets another."""
+    async with overlay_harness() as harness:
+        store, clock = harness.cluster.store, harness.cluster.clock
 
         network, first = await attach(
             store, clock, "w1", "c1", AttachmentRequest("net_name", ["db"])
@@ -455,38 +494,41 @@ async def test_a_container_gets_a_place_and_gives_it_up() -> None:
 
         assert network.id == "net"
         assert first == again != other
-        await it.cluster.settle(
+        await harness.cluster.settle(
             lambda: (
                 {("db",), ("web",)}
-                == {each.names for each in it.ears["w1"].networks.get("net", ({}, {}))[0].values()}
+                == {
+                    member.names
+                    for member in harness.views["w1"].networks.get("net", ({}, {}))[0].values()
+                }
             )
         )
         await prune_attachments(store, "w1", [])
-        await it.cluster.settle(lambda: "net" not in it.ears["w1"].networks)
-        assert len(it.ears["w2"].networks["net"][0]) == 1
+        await harness.cluster.settle(lambda: "net" not in harness.views["w1"].networks)
+        assert len(harness.views["w2"].networks["net"][0]) == 1
 
 
-async def test_a_container_gets_the_address_that_it_asks_for() -> None:
-    """Another one instead of the one that it had; nobody else's, and none from elsewhere."""
-    async with overlay_harness() as it:
-        store, clock = it.cluster.store, it.cluster.clock
+async def test_container_gets_the_requested_address() -> None:
+    """It replaces the old address; one in use or outside the subnet is refused."""
+    async with overlay_harness() as harness:
+        store, clock = harness.cluster.store, harness.cluster.clock
         _, chosen = await attach(store, clock, "w1", "c1", AttachmentRequest("net", []))
-        wish = chosen[0].partition("/")[0].rpartition(".")[0] + ".77"
+        address = chosen[0].partition("/")[0].rpartition(".")[0] + ".77"
 
-        _, first = await attach(store, clock, "w1", "c1", AttachmentRequest("net", [], [wish]))
+        _, first = await attach(store, clock, "w1", "c1", AttachmentRequest("net", [], [address]))
         with pytest.raises(FailedPrecondition, match="Address already in use"):
-            await attach(store, clock, "w2", "c2", AttachmentRequest("net", [], [wish]))
+            await attach(store, clock, "w2", "c2", AttachmentRequest("net", [], [address]))
         with pytest.raises(AddressOutside, match=r"192\.0\.2\.9: it does not belong"):
             await attach(store, clock, "w2", "c2", AttachmentRequest("net", [], ["192.0.2.9"]))
 
-        assert [f"{wish}/24"] == first
+        assert [f"{address}/24"] == first
         assert not store.view().tasks.by(node="w2")
 
 
-async def test_who_gets_no_place_hears_why() -> None:
-    """And nothing is left of the attempt."""
-    async with overlay_harness() as it:
-        store, clock = it.cluster.store, it.cluster.clock
+async def test_non_attachable_network_is_refused() -> None:
+    """The attempt leaves no task."""
+    async with overlay_harness() as harness:
+        store, clock = harness.cluster.store, harness.cluster.clock
         closed = Network(id="closed", spec=NetworkSpec(Name="closed"))
         await store.update(lambda tx: add_network(tx, closed))
 
@@ -495,22 +537,26 @@ async def test_who_gets_no_place_hears_why() -> None:
         assert not store.view().tasks.by(node="w1")
 
 
-async def test_keys_go_to_the_nodes_of_encrypted_networks_alone() -> None:
-    """Who has no part in a network cannot read it; who has none any more is told to forget."""
-    async with overlay_harness() as it:
-        store = it.cluster.store
+async def test_only_nodes_of_encrypted_networks_receive_keys() -> None:
+    """A node that leaves its last encrypted network is told to drop the keys."""
+    async with overlay_harness() as harness:
+        store = harness.cluster.store
         driver = Driver(Name="overlay", Options={"encrypted": ""})
         secret = Network(id="secret", spec=NetworkSpec(Name="secret", DriverConfiguration=driver))
         await store.update(lambda tx: add_network(tx, secret))
-        keys = NetworkKeyLoop(store, it.cluster.clock, lambda: 0, partial(token_bytes, 32))
+        keys = NetworkKeyLoop(store, harness.cluster.clock, lambda: 0, partial(token_bytes, 32))
         running = asyncio.ensure_future(keys.run())
         attached = NetworkAttachmentConfig(Target="secret")
-        service_id = await it.cluster.create(spec(replicas(1), Networks=[attached]))
-        await it.cluster.settle(lambda: any(len(ear.keys) == 3 for ear in it.ears.values()))
+        service_id = await harness.cluster.create(spec(replicas(1), Networks=[attached]))
+        await harness.cluster.settle(
+            lambda: any(len(view.keys) == 3 for view in harness.views.values())
+        )
 
-        (has,) = [ear for ear in it.ears.values() if "secret" in ear.networks]
-        assert [ear.keys for ear in it.ears.values() if ear is not has] == [()]
-        gone = replace(spec(replicas(0), Networks=[attached]), Name=it_name(it, service_id))
-        await it.cluster.change(service_id, gone)
-        await it.cluster.settle(lambda: has.keys == ())
+        (attached_view,) = [view for view in harness.views.values() if "secret" in view.networks]
+        assert [view.keys for view in harness.views.values() if view is not attached_view] == [()]
+        gone = replace(
+            spec(replicas(0), Networks=[attached]), Name=service_name(harness, service_id)
+        )
+        await harness.cluster.change(service_id, gone)
+        await harness.cluster.settle(lambda: attached_view.keys == ())
         running.cancel()

@@ -17,18 +17,18 @@ from tests.fakes.membership import FakeMembership, member
 from tests.fakes.proposer import FakeProposer
 
 
-class Versions:
-    """Managers by address, each with the schema that it reads; None does not answer."""
+class FakeSchemas:
+    """Managers by address, each with the schema that it reads; None is unreachable."""
 
     def __init__(self, **schemas: int | None) -> None:
         self.schemas = schemas
-        self.asked = asyncio.Event()
+        self.queried = asyncio.Event()
 
     def local_status(self) -> LocalStatus:
         return self._status(1, 2)
 
     async def remote_status(self, address: str) -> LocalStatus:
-        self.asked.set()
+        self.queried.set()
         schema = self.schemas[address]
         if schema is None:
             raise Unavailable("away")
@@ -43,29 +43,29 @@ class Versions:
 
 
 @pytest.mark.parametrize("behind", [1, None])
-async def test_it_waits_for_the_last_manager(
+async def test_schema_is_raised_only_after_the_last_manager_is_upgraded(
     behind: int | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A manager that does not answer may be an old one."""
+    """An unreachable manager may run an old release."""
     monkeypatch.setattr(command, "SCHEMA", 2)
     store, clock = ReplicatedStore(lambda: 1), FakeClock()
-    versions = Versions(b=2, c=behind)
+    schemas_by_manager = FakeSchemas(b=2, c=behind)
     members = FakeMembership([member(n, f"m{n}", address=a) for n, a in enumerate("abc", 1)])
     running = [
         asyncio.create_task(store.run(FakeProposer(store.apply))),
-        asyncio.create_task(SchemaLoop(store, members, versions, clock, newest=2).run()),
+        asyncio.create_task(SchemaLoop(store, members, schemas_by_manager, clock, newest=2).run()),
     ]
-    await versions.asked.wait()
+    await schemas_by_manager.queried.wait()
     await asyncio.sleep(0)
     before = store.view().schema
 
-    versions.schemas["c"] = 2
+    schemas_by_manager.schemas["c"] = 2
     while store.view().schema == 1:
         clock.advance(2)
         await asyncio.sleep(0)
 
     assert (1, 2) == (before, store.view().schema)
-    for each in running:
-        each.cancel()
+    for task in running:
+        task.cancel()
         with suppress(asyncio.CancelledError):
-            await each
+            await task

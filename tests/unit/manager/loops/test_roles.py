@@ -1,4 +1,4 @@
-"""Promotion and demotion, carried out."""
+"""The role loop promotes and demotes nodes."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ def _loop(cluster: SmallCluster) -> RoleLoop:
     return RoleLoop("m1", cluster.store, cluster.members)
 
 
-async def _want(cluster: SmallCluster, node_id: str, role: str) -> None:
-    def become(node: Node) -> Node:
+async def _set_desired_role(cluster: SmallCluster, node_id: str, role: str) -> None:
+    def update(node: Node) -> Node:
         return replace(node, spec=replace(node.spec, Role=role))
 
-    await cluster.change_node(node_id, become)
+    await cluster.change_node(node_id, update)
 
 
 async def test_demoted_manager_becomes_a_worker() -> None:
     async with small_cluster(managers=3) as cluster:
-        await _want(cluster, "m3", "worker")
+        await _set_desired_role(cluster, "m3", "worker")
 
         await _loop(cluster).reconcile()
         await _loop(cluster).reconcile()
@@ -38,10 +38,10 @@ async def test_demoted_manager_becomes_a_worker() -> None:
         assert (NodeRole.WORKER, None) == (node.role, node.manager)
 
 
-async def test_node_is_a_worker_for_a_moment_also_if_it_is_promoted_meanwhile() -> None:
+async def test_demotion_finishes_even_if_the_node_is_promoted_meanwhile() -> None:
     async with small_cluster(managers=3) as cluster:
-        await _want(cluster, "m3", "worker")
-        cluster.members.on_removal = lambda: _want(cluster, "m3", "manager")
+        await _set_desired_role(cluster, "m3", "worker")
+        cluster.members.on_removal = lambda: _set_desired_role(cluster, "m3", "manager")
 
         await _loop(cluster).reconcile()
 
@@ -51,7 +51,7 @@ async def test_node_is_a_worker_for_a_moment_also_if_it_is_promoted_meanwhile() 
 
 async def test_role_stays_while_the_member_cannot_be_removed() -> None:
     async with small_cluster(managers=3) as cluster:
-        await _want(cluster, "m3", "worker")
+        await _set_desired_role(cluster, "m3", "worker")
         cluster.members.refusal = Conflict("another change is under way")
 
         await _loop(cluster).reconcile()
@@ -63,7 +63,7 @@ async def test_promotion_and_joining_show_on_the_node() -> None:
     async with small_cluster(managers=1, workers=1) as cluster:
         running = asyncio.create_task(_loop(cluster).run())
         try:
-            await _want(cluster, "w1", "manager")
+            await _set_desired_role(cluster, "w1", "manager")
             await until(lambda: cluster.node("w1").role is NodeRole.MANAGER)
             cluster.members.members.append(member(7, "w1"))
             await until(lambda: cluster.node("w1").manager is not None)
@@ -73,9 +73,9 @@ async def test_promotion_and_joining_show_on_the_node() -> None:
                 await running
 
 
-async def test_leader_that_is_demoted_hands_over() -> None:
+async def test_demoted_leader_transfers_leadership() -> None:
     async with small_cluster(managers=3) as cluster:
-        await _want(cluster, "m1", "worker")
+        await _set_desired_role(cluster, "m1", "worker")
 
         await _loop(cluster).reconcile()
 

@@ -1,4 +1,4 @@
-"""Canaries and blue-green switches, with all loops of the leader and agents that pretend."""
+"""Canaries and blue-green switches, with all loops of the leader and simulated agents."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from tests.unit.manager.core.orchestrator.world import replicas, spec
 
 pytestmark = pytest.mark.usefixtures("leaders")
 S = TaskState
-AT_ONCE = RestartPolicy(Delay=0)
+NO_DELAY = RestartPolicy(Delay=0)
 
 
 def rollout_spec(image: str, number: int = 4, **labels: str) -> ServiceSpec:
     """Return a service's spec with labels for its rollout."""
     named = {f"skep.rollout.{key.replace('_', '-')}": text for key, text in labels.items()}
-    return replace(spec(replicas(number), image=image, restart=AT_ONCE), Labels=named)
+    return replace(spec(replicas(number), image=image, restart=NO_DELAY), Labels=named)
 
 
 def images(cluster: ServiceCluster, service_id: str) -> Counter[str]:
@@ -36,21 +36,23 @@ def rollout(cluster: ServiceCluster, service_id: str) -> Rollout:
 
 
 async def start_rollout(cluster: ServiceCluster, **labels: str) -> str:
-    """Run the old image, then ask for the new one."""
+    """Run the old image, then update to the new one."""
     service_id = await cluster.create(rollout_spec("old", **labels))
     await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
     await cluster.change(service_id, rollout_spec("new", **labels))
     return service_id
 
 
-async def test_a_canary_goes_from_step_to_step_beside_the_old_tasks() -> None:
+async def test_canary_advances_through_its_steps_beside_the_old_tasks() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(
             cluster, strategy="canary", steps="25:10s,50:10s,100", bake="10s"
         )
 
         for share, new in ((25, 1), (50, 2), (100, 4)):
-            await cluster.settle(lambda wanted=share: rollout(cluster, service_id).share == wanted)
+            await cluster.settle(
+                lambda expected=share: rollout(cluster, service_id).share == expected
+            )
             assert {"old": 4, "new": new} == images(cluster, service_id)
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
@@ -58,7 +60,7 @@ async def test_a_canary_goes_from_step_to_step_beside_the_old_tasks() -> None:
         assert cluster.service(service_id).update_status.State == "completed"
 
 
-async def test_a_failing_canary_gives_the_traffic_back_and_touches_no_old_task() -> None:
+async def test_failing_canary_aborts_and_keeps_the_old_tasks() -> None:
     async with service_cluster() as cluster:
         for agent in cluster.agents.values():
             agent.outcome = lambda task: (
@@ -78,7 +80,7 @@ async def test_a_failing_canary_gives_the_traffic_back_and_touches_no_old_task()
         assert "web.1." in service.update_status.Message
 
 
-async def test_a_stable_task_that_dies_in_a_canary_comes_back_as_stable() -> None:
+async def test_failed_stable_task_is_replaced_by_a_stable_task() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, strategy="canary", steps="25:pause")
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
@@ -95,7 +97,7 @@ async def test_a_stable_task_that_dies_in_a_canary_comes_back_as_stable() -> Non
         assert rollout(cluster, service_id).state is RolloutState.PAUSED
 
 
-async def test_blue_green_starts_a_whole_set_and_switches_at_once() -> None:
+async def test_blue_green_starts_a_full_set_and_switches_all_traffic() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, strategy="blue-green", bake="30s")
         shares = set()
@@ -110,7 +112,7 @@ async def test_blue_green_starts_a_whole_set_and_switches_at_once() -> None:
         assert {"old": 4, "new": 4} == images(cluster, service_id)
 
 
-async def test_an_aborted_rollout_is_tried_again_from_its_first_step() -> None:
+async def test_retry_restarts_an_aborted_rollout_at_its_first_step() -> None:
     async with service_cluster() as cluster:
         env = cluster.cluster.env
         service_id = await start_rollout(cluster, strategy="canary", steps="25:pause,50:pause,100")
@@ -139,7 +141,7 @@ async def test_docker_service_rollback_aborts() -> None:
         assert rollout(cluster, service_id).state is RolloutState.ABORTED
 
 
-async def test_another_update_takes_the_canarys_place_and_leaves_the_stable_side() -> None:
+async def test_new_update_replaces_the_canary_and_keeps_the_stable_side() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, strategy="canary", steps="25:pause")
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
@@ -177,17 +179,17 @@ ANALYSED = {
 }  # fmt: skip
 
 
-async def test_checks_that_hold_let_a_rollout_go_on() -> None:
+async def test_passing_checks_let_a_rollout_continue() -> None:
     async with service_cluster() as cluster:
         cluster.metrics_provider.values["errors"] = 1.0
 
         service_id = await start_rollout(cluster, **ANALYSED)
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
-        assert "web[.]1[.]" in cluster.metrics_provider.asked[0]
+        assert "web[.]1[.]" in cluster.metrics_provider.queries[0]
 
 
-async def test_a_check_that_fails_gives_the_traffic_back() -> None:
+async def test_failing_check_aborts_the_rollout() -> None:
     async with service_cluster() as cluster:
         cluster.metrics_provider.values["errors"] = 7.0
 
@@ -198,11 +200,11 @@ async def test_a_check_that_fails_gives_the_traffic_back() -> None:
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
 
 
-@pytest.mark.parametrize("is_away", [True, False])
-async def test_without_data_nothing_is_promoted(is_away: bool) -> None:
+@pytest.mark.parametrize("is_down", [True, False])
+async def test_without_data_nothing_is_promoted(is_down: bool) -> None:
     async with service_cluster() as cluster:
         cluster.metrics_provider.values["errors"] = None
-        cluster.metrics_provider.is_away = is_away
+        cluster.metrics_provider.is_down = is_down
 
         service_id = await start_rollout(cluster, **ANALYSED)
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
@@ -211,11 +213,11 @@ async def test_without_data_nothing_is_promoted(is_away: bool) -> None:
         assert {"old": 4, "new": 1} == images(cluster, service_id)
 
 
-async def test_new_tasks_that_have_nothing_to_show_at_first_are_given_the_steps_time() -> None:
+async def test_missing_data_is_tolerated_until_the_step_ends() -> None:
     async with service_cluster() as cluster:
         cluster.metrics_provider.values["errors"] = None
         service_id = await start_rollout(cluster, **ANALYSED)
-        await cluster.settle(lambda: len(cluster.metrics_provider.asked) > 2)
+        await cluster.settle(lambda: len(cluster.metrics_provider.queries) > 2)
         assert rollout(cluster, service_id).state is RolloutState.HOLDING
 
         cluster.metrics_provider.values["errors"] = 1.0

@@ -1,4 +1,4 @@
-"""What `docker events` shows of a rollout."""
+"""The events of a rollout in `docker events`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.loops.test_rollouts import rollout, start_rollout
 
 
-async def test_every_state_and_step_is_told_once() -> None:
+async def test_every_state_and_step_publishes_one_event() -> None:
     async with service_cluster() as cluster:
         with cluster.store.watch(WatchFilter(ROLLOUTS)) as changes:
             service_id = await start_rollout(
@@ -19,11 +19,15 @@ async def test_every_state_and_step_is_told_once() -> None:
             await cluster.settle(
                 lambda: rollout(cluster, service_id).state is RolloutState.COMPLETED
             )
-            seen = [*await anext(changes)]
+            store_events = [*await anext(changes)]
             while more := changes.poll():
-                seen += more
+                store_events += more
             view = cluster.store.view()
-            told = [event for each in seen if (event := to_rollout_event(view, each)) is not None]
+            events = [
+                event
+                for change in store_events
+                if (event := to_rollout_event(view, change)) is not None
+            ]
 
     assert [
         ("rollout_starting", "1/2", "0"),
@@ -31,7 +35,9 @@ async def test_every_state_and_step_is_told_once() -> None:
         ("rollout_starting", "2/2", "25"),
         ("rollout_baking", "2/2", "100"),
         ("rollout_completed", "2/2", None),
-    ] == [(event.Action, event.Attributes["step"], event.Attributes.get("share")) for event in told]
+    ] == [
+        (event.Action, event.Attributes["step"], event.Attributes.get("share")) for event in events
+    ]
     assert {("service", service_id, "web")} == {
-        (event.Type, event.ID, event.Attributes["name"]) for event in told
+        (event.Type, event.ID, event.Attributes["name"]) for event in events
     }

@@ -1,4 +1,4 @@
-"""What goes wrong in a rollout, or is done to it, costs no old task and promotes nothing."""
+"""Faults and interventions during a rollout never stop an old task or promote a new one."""
 
 from __future__ import annotations
 
@@ -45,12 +45,12 @@ async def send_command(
 
 
 def task_ids_of(cluster: ServiceCluster, service_id: str, image: str) -> set[str]:
-    found = cluster.running(service_id)
-    return {task.id for task in found if task.spec.ContainerSpec.Image == image}
+    tasks = cluster.running(service_id)
+    return {task.id for task in tasks if task.spec.ContainerSpec.Image == image}
 
 
 def fail_new(cluster: ServiceCluster, state: TaskState = S.FAILED) -> None:
-    """Have new tasks fail from now on."""
+    """Make new tasks end up in this state from now on."""
     for agent in cluster.agents.values():
         agent.outcome = lambda task: state if task.Spec.ContainerSpec.Image == "new" else S.RUNNING
 
@@ -64,7 +64,7 @@ def fail_new(cluster: ServiceCluster, state: TaskState = S.FAILED) -> None:
         (R.BAKING, {"strategy": "blue-green"}),
     ],
 )
-async def test_docker_service_rollback_in_any_state_leaves_the_old_tasks_as_they_were(
+async def test_docker_service_rollback_in_any_state_keeps_the_old_tasks(
     state: RolloutState, labels: dict[str, str]
 ) -> None:
     async with service_cluster() as cluster:
@@ -82,7 +82,7 @@ async def test_docker_service_rollback_in_any_state_leaves_the_old_tasks_as_they
         assert R.ABORTED is rollout(cluster, service_id).state
 
 
-async def test_docker_service_rollback_after_the_end_is_dockers_own() -> None:
+async def test_docker_service_rollback_after_completion_is_a_plain_rollback() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, strategy="blue-green", bake="1s")
         await wait_for_state(cluster, service_id, R.COMPLETED)
@@ -101,18 +101,18 @@ def down(node: Node) -> Node:
     return replace(node, status=replace(node.status, State="down"))
 
 
-@pytest.mark.parametrize("become", [drained, down])
-async def test_a_canary_that_loses_its_node_comes_back_elsewhere_as_a_canary(
-    become: Callable[[Node], Node],
+@pytest.mark.parametrize("fault", [drained, down])
+async def test_canary_that_loses_its_node_is_rescheduled_as_a_canary(
+    fault: Callable[[Node], Node],
 ) -> None:
     async with service_cluster(workers=3) as cluster:
         service_id = await start_rollout(cluster, **GATED)
         await wait_for_state(cluster, service_id, R.PAUSED)
         (lost,) = (t for t in cluster.running(service_id) if t.spec.ContainerSpec.Image == "new")
 
-        if become is down:
+        if fault is down:
             await cluster.agents[lost.node_id].disconnect()
-        await cluster.cluster.change_node(lost.node_id, become)
+        await cluster.cluster.change_node(lost.node_id, fault)
         await cluster.settle(
             lambda: (
                 images(cluster, service_id) == {"old": 4, "new": 1}
@@ -123,7 +123,7 @@ async def test_a_canary_that_loses_its_node_comes_back_elsewhere_as_a_canary(
         assert R.PAUSED is rollout(cluster, service_id).state
 
 
-async def test_a_step_whose_canary_is_away_begins_anew_when_there_is_one_again() -> None:
+async def test_step_restarts_when_its_canary_stops() -> None:
     async with service_cluster(workers=1) as cluster:
         service_id = await start_rollout(cluster, strategy="canary", steps="25:5s,50:pause")
         await wait_for_state(cluster, service_id, R.HOLDING)
@@ -140,7 +140,7 @@ async def test_a_step_whose_canary_is_away_begins_anew_when_there_is_one_again()
         )
 
 
-async def test_a_canary_that_fails_at_a_gate_gives_the_traffic_back() -> None:
+async def test_canary_that_fails_at_a_gate_aborts_the_rollout() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, **GATED)
         await wait_for_state(cluster, service_id, R.PAUSED)
@@ -153,7 +153,7 @@ async def test_a_canary_that_fails_at_a_gate_gives_the_traffic_back() -> None:
         assert old == task_ids_of(cluster, service_id, "old")
 
 
-async def test_a_check_that_fails_at_a_gate_gives_the_traffic_back() -> None:
+async def test_check_that_fails_at_a_gate_aborts_the_rollout() -> None:
     async with service_cluster() as cluster:
         cluster.metrics_provider.values["errors"] = 1.0
         service_id = await start_rollout(cluster, **{**ANALYSED, "steps": "25:pause"})
@@ -164,7 +164,7 @@ async def test_a_check_that_fails_at_a_gate_gives_the_traffic_back() -> None:
         await wait_for_state(cluster, service_id, R.ABORTED)
 
 
-async def test_of_two_who_promote_the_same_step_one_does() -> None:
+async def test_only_one_of_two_promotions_of_a_step_succeeds() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, **GATED)
         await wait_for_state(cluster, service_id, R.PAUSED)
@@ -177,7 +177,7 @@ async def test_of_two_who_promote_the_same_step_one_does() -> None:
         assert {"old": 4, "new": 2} == images(cluster, service_id)
 
 
-async def test_promoting_once_too_often_keeps_the_way_back() -> None:
+async def test_promotion_is_refused_while_baking() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, strategy="blue-green", steps="0:pause,100")
         await wait_for_state(cluster, service_id, R.PAUSED)
@@ -191,26 +191,26 @@ async def test_promoting_once_too_often_keeps_the_way_back() -> None:
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
 
-async def test_a_version_that_failed_once_can_be_tried_again_whatever_its_restart_policy() -> None:
-    def once(image: str):
-        wanted = spec(replicas(4), image=image, restart=RestartPolicy(Condition="none"))
-        return replace(wanted, Labels=rollout_spec("", **GATED).Labels)
+async def test_version_that_failed_once_can_be_tried_again_whatever_its_restart_policy() -> None:
+    def without_restart(image: str):
+        service_spec = spec(replicas(4), image=image, restart=RestartPolicy(Condition="none"))
+        return replace(service_spec, Labels=rollout_spec("", **GATED).Labels)
 
     async with service_cluster() as cluster:
-        service_id = await cluster.create(once("old"))
+        service_id = await cluster.create(without_restart("old"))
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
         fail_new(cluster)
-        await cluster.change(service_id, once("new"))
+        await cluster.change(service_id, without_restart("new"))
         await wait_for_state(cluster, service_id, R.ABORTED)
         for agent in cluster.agents.values():
             agent.outcome = lambda _: S.RUNNING
 
-        await cluster.change(service_id, once("new"))
+        await cluster.change(service_id, without_restart("new"))
 
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4, "new": 1})
 
 
-async def test_tasks_that_failed_are_kept_without_traffic_until_somebody_goes_on() -> None:
+async def test_on_fail_pause_keeps_new_tasks_without_traffic_until_resume() -> None:
     async with service_cluster() as cluster:
         fail_new(cluster)
         service_id = await start_rollout(cluster, **GATED, on_fail="pause")
@@ -226,11 +226,11 @@ async def test_tasks_that_failed_are_kept_without_traffic_until_somebody_goes_on
         await cluster.settle(lambda: rollout(cluster, service_id).share == 25)
 
 
-async def test_a_leader_whose_clock_is_behind_takes_a_step_in_its_time() -> None:
+async def test_step_duration_holds_with_a_leader_whose_clock_is_behind() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, strategy="canary", steps="25:60s,50:pause")
         await wait_for_state(cluster, service_id, R.HOLDING)
-        began_s = cluster.clock.now_s()
+        started_s = cluster.clock.now_s()
 
         await cluster.depose()
         cluster.behind_s = 300
@@ -238,11 +238,11 @@ async def test_a_leader_whose_clock_is_behind_takes_a_step_in_its_time() -> None
         cluster.lead()
         await wait_for_state(cluster, service_id, R.PAUSED)
 
-        assert 50 <= cluster.clock.now_s() - began_s <= 75
+        assert 50 <= cluster.clock.now_s() - started_s <= 75
 
 
-async def test_changes_that_come_together_leave_one_side() -> None:
-    """Scaled, aborted and updated at once: whatever wins, it ends with what the service says."""
+async def test_concurrent_update_and_abort_converge_on_the_spec() -> None:
+    """Whichever change wins, the running tasks end up matching the service's spec."""
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, **GATED)
         await wait_for_state(cluster, service_id, R.PAUSED)
@@ -252,14 +252,14 @@ async def test_changes_that_come_together_leave_one_side() -> None:
             send_command(cluster, service_id, RolloutCommand.ABORT),
             return_exceptions=True,
         )
-        wanted = cluster.service(service_id).spec
-        image = wanted.TaskTemplate.ContainerSpec.Image
+        service_spec = cluster.service(service_id).spec
+        image = service_spec.TaskTemplate.ContainerSpec.Image
 
-        count = wanted.Mode.Replicated.Replicas
+        count = service_spec.Mode.Replicated.Replicas
         await cluster.settle(lambda: images(cluster, service_id) == {image: count})
 
 
-async def test_a_rolling_update_takes_the_place_of_a_canary() -> None:
+async def test_rolling_update_replaces_a_canary() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, **GATED)
         await wait_for_state(cluster, service_id, R.PAUSED)
@@ -269,7 +269,7 @@ async def test_a_rolling_update_takes_the_place_of_a_canary() -> None:
         await cluster.settle(lambda: images(cluster, service_id) == {"newer": 4})
 
 
-async def test_a_canary_ends_when_its_service_returns_to_the_revision_before_it() -> None:
+async def test_canary_ends_when_its_service_returns_to_the_revision_before_it() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, **GATED)
         await wait_for_state(cluster, service_id, R.PAUSED)
@@ -282,7 +282,7 @@ async def test_a_canary_ends_when_its_service_returns_to_the_revision_before_it(
         assert old == task_ids_of(cluster, service_id, "old")
 
 
-async def test_a_canary_ends_when_its_service_returns_to_a_still_older_revision() -> None:
+async def test_canary_ends_when_its_service_returns_to_a_still_older_revision() -> None:
     async with service_cluster() as cluster:
         service_id = await cluster.create(rollout_spec("oldest"))
         await cluster.settle(lambda: images(cluster, service_id) == {"oldest": 4})
@@ -298,7 +298,7 @@ async def test_a_canary_ends_when_its_service_returns_to_a_still_older_revision(
 
 
 @pytest.mark.parametrize("labels", [{}, GATED])
-async def test_a_version_that_has_all_traffic_keeps_it_while_the_next_one_comes(
+async def test_baking_version_becomes_the_stable_side_of_the_next_update(
     labels: dict[str, str],
 ) -> None:
     async with service_cluster() as cluster:
@@ -313,7 +313,7 @@ async def test_a_version_that_has_all_traffic_keeps_it_while_the_next_one_comes(
         await cluster.settle(lambda: images(cluster, service_id) == expected)
 
 
-async def test_scaling_in_a_canary_leaves_what_docker_shows_of_it() -> None:
+async def test_scaling_during_a_canary_keeps_the_update_status() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, **GATED)
         await wait_for_state(cluster, service_id, R.PAUSED)
@@ -340,7 +340,7 @@ async def test_scaling_down_takes_slots_without_a_canary_first() -> None:
             assert canary == task_ids_of(cluster, service_id, "new")
 
 
-async def test_the_same_spec_again_changes_nothing_about_a_rollout() -> None:
+async def test_identical_update_does_not_change_a_rollout() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, **GATED)
         await wait_for_state(cluster, service_id, R.PAUSED)
@@ -351,10 +351,10 @@ async def test_the_same_spec_again_changes_nothing_about_a_rollout() -> None:
         assert before == rollout(cluster, service_id)
 
 
-async def test_so_many_new_tasks_may_fail_as_in_any_update() -> None:
+async def test_max_failure_ratio_applies_to_new_tasks() -> None:
     def tolerant(image: str):
-        wanted = rollout_spec(image, strategy="blue-green", steps="0:pause,100")
-        return replace(wanted, UpdateConfig=UpdateConfig(MaxFailureRatio=0.25))
+        service_spec = rollout_spec(image, strategy="blue-green", steps="0:pause,100")
+        return replace(service_spec, UpdateConfig=UpdateConfig(MaxFailureRatio=0.25))
 
     async with service_cluster() as cluster:
         service_id = await cluster.create(tolerant("old"))
@@ -371,15 +371,15 @@ async def test_so_many_new_tasks_may_fail_as_in_any_update() -> None:
         await wait_for_state(cluster, service_id, R.ABORTED)
 
 
-async def test_a_canary_that_finds_no_place_at_first_goes_on_by_itself_later() -> None:
+async def test_unschedulable_canary_continues_once_a_node_matches() -> None:
     async with service_cluster() as cluster:
         labels = {"strategy": "canary", "steps": "25:1s,100", "bake": "1s"}
         service_id = await cluster.create(rollout_spec("old", **labels))
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
-        wanted = rollout_spec("new", **labels)
+        service_spec = rollout_spec("new", **labels)
         placement = Placement(Constraints=["node.labels.disk==ssd"])
-        template = replace(wanted.TaskTemplate, Placement=placement)
-        await cluster.change(service_id, replace(wanted, TaskTemplate=template))
+        template = replace(service_spec.TaskTemplate, Placement=placement)
+        await cluster.change(service_id, replace(service_spec, TaskTemplate=template))
         until_s = cluster.clock.now_s() + 60
         await cluster.settle(lambda: cluster.clock.now_s() > until_s)
         assert images(cluster, service_id) == {"old": 4}
@@ -392,7 +392,7 @@ async def test_a_canary_that_finds_no_place_at_first_goes_on_by_itself_later() -
 
 
 @pytest.mark.parametrize("state", [R.STARTING, R.HOLDING, R.BAKING])
-async def test_a_service_that_is_removed_in_its_rollout_leaves_nothing(state: RolloutState) -> None:
+async def test_service_that_is_removed_in_its_rollout_leaves_nothing(state: RolloutState) -> None:
     async with service_cluster() as cluster:
         cluster.metrics_provider.values["errors"] = 1.0
         service_id = await start_rollout(cluster, **{**ANALYSED, "bake": "1h"})

@@ -1,4 +1,4 @@
-"""Rollouts of global services, with all loops of the leader and agents that pretend."""
+"""Rollouts of global services, with all loops of the leader and simulated agents."""
 
 from __future__ import annotations
 
@@ -58,18 +58,20 @@ def traffic(cluster: ServiceCluster, service_id: str) -> int:
     return round(100 * new / sum(weights.values()))
 
 
-async def reach(cluster: ServiceCluster, service_id: str, expected: str) -> None:
+async def wait_for_layout(cluster: ServiceCluster, service_id: str, expected: str) -> None:
     await cluster.settle(lambda: layout(cluster, service_id) == expected)
 
 
-async def rest(cluster: ServiceCluster, seconds: float = 3) -> None:
+async def wait_seconds(cluster: ServiceCluster, seconds: float = 3) -> None:
     end_s = cluster.clock.now_s() + seconds
     await cluster.settle(lambda: cluster.clock.now_s() > end_s)
 
 
-async def begin(cluster: ServiceCluster, labels: dict[str, str] = GATED, **fields) -> str:
+async def start_global_rollout(
+    cluster: ServiceCluster, labels: dict[str, str] = GATED, **fields
+) -> str:
     service_id = await cluster.create(global_spec("old", labels, **fields))
-    await reach(cluster, service_id, " ".join(["old"] * len(cluster.agents)))
+    await wait_for_layout(cluster, service_id, " ".join(["old"] * len(cluster.agents)))
     await cluster.change(service_id, global_spec("new", labels, **fields))
     return service_id
 
@@ -93,7 +95,7 @@ async def let_run(cluster: ServiceCluster, node_id: str) -> None:
 async def test_each_step_moves_its_share_of_nodes_and_traffic() -> None:
     async with service_cluster(workers=4) as cluster:
         labels = {**GATED, "steps": "10:pause,50:pause,100", "bake": "2s"}
-        service_id = await begin(cluster, labels, EndpointSpec=HOST_PORT)
+        service_id = await start_global_rollout(cluster, labels, EndpointSpec=HOST_PORT)
         steps = []
 
         for _ in range(2):
@@ -119,27 +121,27 @@ async def test_each_step_moves_its_share_of_nodes_and_traffic() -> None:
 async def test_nodes_are_replaced_by_the_update_policy(fields: dict, expected: str) -> None:
     async with service_cluster(workers=3) as cluster:
         fail_new(cluster, S.STARTING)
-        service_id = await begin(cluster, {"strategy": "blue-green"}, **fields)
+        service_id = await start_global_rollout(cluster, {"strategy": "blue-green"}, **fields)
 
-        await rest(cluster)
+        await wait_seconds(cluster)
         assert layout(cluster, service_id) == expected
 
         for node_id in cluster.agents:
             await let_run(cluster, node_id)
-        await reach(cluster, service_id, "new new new")
+        await wait_for_layout(cluster, service_id, "new new new")
 
 
 async def test_share_follows_the_nodes_and_a_pause_stops_both() -> None:
     async with service_cluster(workers=4) as cluster:
         fail_new(cluster, S.STARTING)
-        service_id = await begin(cluster, {"strategy": "blue-green"})
+        service_id = await start_global_rollout(cluster, {"strategy": "blue-green"})
         await let_run(cluster, "w1")
-        await reach(cluster, service_id, "new - old old")
+        await wait_for_layout(cluster, service_id, "new - old old")
         await cluster.settle(lambda: rollout(cluster, service_id).share == 25)
 
         await send_command(cluster, service_id, RolloutCommand.PAUSE)
         await let_run(cluster, "w2")
-        await rest(cluster)
+        await wait_seconds(cluster)
 
         assert (layout(cluster, service_id), traffic(cluster, service_id)) == (
             "new new old old",
@@ -158,36 +160,36 @@ async def test_failing_version_reaches_one_node_and_can_be_retried(condition: st
     async with service_cluster(workers=3) as cluster:
         fail_new(cluster)
         service_id = await cluster.create(spec_of("old"))
-        await reach(cluster, service_id, "old old old")
+        await wait_for_layout(cluster, service_id, "old old old")
         untouched = {task.id for task in cluster.running(service_id) if task.node_id != "w1"}
 
         await cluster.change(service_id, spec_of("new"))
         await wait_for_state(cluster, service_id, R.ABORTED)
-        await reach(cluster, service_id, "old old old")
+        await wait_for_layout(cluster, service_id, "old old old")
 
         assert untouched < {task.id for task in cluster.running(service_id)}
         assert cluster.service(service_id).update_status.State == "rollback_paused"
 
         fail_new(cluster, S.RUNNING)
         await retry_rollout(cluster.cluster.env, service_id, "")
-        await reach(cluster, service_id, "new new new")
+        await wait_for_layout(cluster, service_id, "new new new")
 
 
-async def test_abort_at_half_stops_all_new_tasks_at_once() -> None:
+async def test_abort_at_half_stops_all_new_tasks_immediately() -> None:
     async with service_cluster(workers=3) as cluster:
-        service_id = await begin(cluster, {**GATED, "steps": "50:pause"})
+        service_id = await start_global_rollout(cluster, {**GATED, "steps": "50:pause"})
         await wait_for_state(cluster, service_id, R.PAUSED)
 
         await send_command(cluster, service_id, RolloutCommand.ABORT)
 
         assert "new" not in layout(cluster, service_id)
-        await reach(cluster, service_id, "old old old")
+        await wait_for_layout(cluster, service_id, "old old old")
 
 
 @pytest.mark.usefixtures("leaders")
 async def test_abort_during_bake_restores_one_node_at_a_time() -> None:
     async with service_cluster(workers=3) as cluster:
-        service_id = await begin(cluster, {"strategy": "blue-green"})
+        service_id = await start_global_rollout(cluster, {"strategy": "blue-green"})
         await wait_for_state(cluster, service_id, R.BAKING)
         for agent in cluster.agents.values():
             agent.outcome = lambda t: (
@@ -195,19 +197,19 @@ async def test_abort_during_bake_restores_one_node_at_a_time() -> None:
             )
 
         await send_command(cluster, service_id, RolloutCommand.ABORT)
-        await rest(cluster)
+        await wait_seconds(cluster)
         assert layout(cluster, service_id) == "- new new"
 
         for node_id in cluster.agents:
             await let_run(cluster, node_id)
-        await reach(cluster, service_id, "old old old")
+        await wait_for_layout(cluster, service_id, "old old old")
         status = show_rollout(cluster.cluster.env, service_id)
         assert (status.State, status.IsOutdated, status.StableTasks) == ("aborted", False, 3)
 
 
 async def test_joining_node_gets_the_side_that_the_step_needs() -> None:
     async with service_cluster(workers=3) as cluster:
-        service_id = await begin(cluster)
+        service_id = await start_global_rollout(cluster)
         await wait_for_state(cluster, service_id, R.PAUSED)
 
         for number, expected in ((4, "new old old old"), (5, "new new old old old")):
@@ -215,7 +217,7 @@ async def test_joining_node_gets_the_side_that_the_step_needs() -> None:
             await cluster.store.update(lambda tx, node=node: tx.nodes.create(node))
             cluster.agents[node.id] = SimulatedAgent(cluster, node.id)
             await cluster.agents[node.id].connect()
-            await reach(cluster, service_id, expected)
+            await wait_for_layout(cluster, service_id, expected)
 
         assert traffic(cluster, service_id) == 25
 
@@ -224,44 +226,44 @@ async def test_joining_node_gets_the_side_that_the_step_needs() -> None:
 async def test_next_node_takes_over_from_one_that_leaves(change: dict) -> None:
     async with service_cluster(workers=3) as cluster:
         service_id = await cluster.create(global_spec("old", GATED, "node.labels.off!=yes"))
-        await reach(cluster, service_id, "old old old")
+        await wait_for_layout(cluster, service_id, "old old old")
         await cluster.change(service_id, global_spec("new", GATED, "node.labels.off!=yes"))
         await wait_for_state(cluster, service_id, R.PAUSED)
 
         await set_node(cluster, "w1", **change)
-        await reach(cluster, service_id, "- new old")
+        await wait_for_layout(cluster, service_id, "- new old")
         await set_node(cluster, "w1", Availability="active", Labels={})
-        await reach(cluster, service_id, "old new old")
+        await wait_for_layout(cluster, service_id, "old new old")
 
         assert rollout(cluster, service_id).reason == reasons.GATE
 
 
-async def test_surplus_node_goes_back_when_a_dead_one_returns() -> None:
+async def test_surplus_node_reverts_when_a_dead_one_returns() -> None:
     async with service_cluster(workers=3) as cluster:
-        service_id = await begin(cluster)
+        service_id = await start_global_rollout(cluster)
         await wait_for_state(cluster, service_id, R.PAUSED)
 
         await set_state(cluster, "w1", NodeState.DOWN)
-        await reach(cluster, service_id, "new new old")
+        await wait_for_layout(cluster, service_id, "new new old")
         await set_state(cluster, "w1", NodeState.READY)
 
-        await reach(cluster, service_id, "new old old")
+        await wait_for_layout(cluster, service_id, "new old old")
 
 
-async def test_node_that_reconnects_to_a_new_leader_keeps_its_place() -> None:
+async def test_node_that_reconnects_to_a_new_leader_keeps_its_side() -> None:
     async with service_cluster(workers=3) as cluster:
-        service_id = await begin(cluster)
+        service_id = await start_global_rollout(cluster)
         await wait_for_state(cluster, service_id, R.PAUSED)
 
         await set_state(cluster, "w1", NodeState.UNKNOWN)
-        await rest(cluster)
+        await wait_seconds(cluster)
 
         assert layout(cluster, service_id) == "new old old"
 
 
 async def test_last_old_node_is_kept_below_the_last_step() -> None:
     async with service_cluster() as cluster:
-        service_id = await begin(cluster, {**GATED, "steps": "90:1h"})
+        service_id = await start_global_rollout(cluster, {**GATED, "steps": "90:1h"})
         await wait_for_state(cluster, service_id, R.HOLDING)
         assert layout(cluster, service_id) == "new old"
 
@@ -277,21 +279,21 @@ async def test_single_node_gets_all_traffic_and_the_update_warns() -> None:
     labels = {"strategy": "blue-green", "steps": "0:pause,100"}
     async with service_cluster(workers=1) as cluster:
         service_id = await cluster.create(global_spec("old", labels))
-        await reach(cluster, service_id, "old")
+        await wait_for_layout(cluster, service_id, "old")
         version = cluster.service(service_id).meta.version_index
 
-        answer = await update_service(
+        response = await update_service(
             cluster.cluster.env, service_id, version, global_spec("new", labels)
         )
         await wait_for_state(cluster, service_id, R.PAUSED)
 
-        assert "no second node" in answer.Warnings[0]
+        assert "no second node" in response.Warnings[0]
         assert (layout(cluster, service_id), traffic(cluster, service_id)) == ("new", 100)
 
 
 async def test_paused_node_keeps_its_task_until_it_is_active_again() -> None:
     async with service_cluster(workers=3) as cluster:
-        service_id = await begin(cluster, {**GATED, "bake": "0"})
+        service_id = await start_global_rollout(cluster, {**GATED, "bake": "0"})
         await wait_for_state(cluster, service_id, R.PAUSED)
         await set_node(cluster, "w3", Availability="pause")
 
@@ -300,7 +302,7 @@ async def test_paused_node_keeps_its_task_until_it_is_active_again() -> None:
         assert layout(cluster, service_id) == "new new old"
 
         await set_node(cluster, "w3", Availability="active")
-        await reach(cluster, service_id, "new new new")
+        await wait_for_layout(cluster, service_id, "new new new")
 
 
 @pytest.mark.parametrize(
@@ -318,18 +320,18 @@ async def test_each_side_follows_its_own_constraints(
     labels = {**GATED, "bake": "0"}
     async with service_cluster(workers=3) as cluster:
         service_id = await cluster.create(global_spec("old", labels, "node.id!=w3"))
-        await reach(cluster, service_id, "old old -")
+        await wait_for_layout(cluster, service_id, "old old -")
         before = {task.id for task in cluster.running(service_id)}
 
         await cluster.change(service_id, global_spec(image, labels, "node.id!=w1"))
         await wait_for_state(cluster, service_id, R.PAUSED)
         await set_node(cluster, "w1", Labels={"any": "change"})
-        await rest(cluster)
+        await wait_seconds(cluster)
         assert layout(cluster, service_id) == at_gate
         assert before <= {task.id for task in cluster.running(service_id)}
 
         await send_command(cluster, service_id, verb)
-        await reach(cluster, service_id, at_end)
+        await wait_for_layout(cluster, service_id, at_end)
 
 
 @pytest.mark.parametrize(("state", "expected"), [(S.RUNNING, 4), (S.STARTING, 0)])
@@ -341,7 +343,7 @@ async def test_rotation_reaches_both_sides_one_node_at_a_time(state: S, expected
             for image in ("old", "new")
         )
         service_id = await cluster.create(old)
-        await reach(cluster, service_id, "old old old old")
+        await wait_for_layout(cluster, service_id, "old old old old")
         await cluster.change(service_id, new)
         await wait_for_state(cluster, service_id, R.PAUSED)
         before = {task.id for task in cluster.running(service_id)}
@@ -349,11 +351,11 @@ async def test_rotation_reaches_both_sides_one_node_at_a_time(state: S, expected
             agent.outcome = lambda task: S.RUNNING if task.ID in before else state
 
         await rotate_contents(cluster.cluster.env, SECRET, "password", b"2", "")
-        await reach(cluster, service_id, f"{'new' if expected else '-'} old old old")
+        await wait_for_layout(cluster, service_id, f"{'new' if expected else '-'} old old old")
         await cluster.settle(
             lambda: len({task.id for task in cluster.running(service_id)} - before) == expected
         )
-        await rest(cluster)
+        await wait_seconds(cluster)
 
         assert layout(cluster, service_id) == f"{'new' if expected else '-'} old old old"
         assert rollout(cluster, service_id).reason == reasons.GATE
@@ -361,7 +363,7 @@ async def test_rotation_reaches_both_sides_one_node_at_a_time(state: S, expected
 
 async def test_docker_command_sees_no_finished_set_during_the_rollout() -> None:
     async with service_cluster() as cluster:
-        service_id = await begin(cluster)
+        service_id = await start_global_rollout(cluster)
         await wait_for_state(cluster, service_id, R.PAUSED)
 
         filters = Filters({"service": [service_id], "_up-to-date": ["true"]})

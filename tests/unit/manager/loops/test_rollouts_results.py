@@ -89,7 +89,7 @@ async def test_failure_that_pauses_a_rollout_is_an_error_for_clients() -> None:
         assert show_rollout(cluster.cluster.env, service_id).IsHalted
 
 
-async def test_requested_way_back_is_a_success_for_the_docker_command() -> None:
+async def test_requested_rollback_is_a_success_for_the_docker_command() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, **GATED)
         await cluster.change(service_id, rollout_spec("old", **GATED))
@@ -288,13 +288,13 @@ async def test_failure_of_a_task_that_was_already_replaced_does_not_count() -> N
 
 async def test_gate_shows_that_its_checks_have_no_data_until_they_have() -> None:
     async with service_cluster() as cluster:
-        cluster.metrics_provider.is_away = True
+        cluster.metrics_provider.is_down = True
         service_id = await start_rollout(cluster, **{**ANALYSED, "steps": "25:pause"})
         await cluster.settle(lambda: "connection refused" in rollout(cluster, service_id).reason)
         assert not show_rollout(cluster.cluster.env, service_id).IsHalted
 
         cluster.metrics_provider.values["errors"] = 0.0
-        cluster.metrics_provider.is_away = False
+        cluster.metrics_provider.is_down = False
 
         await cluster.settle(lambda: rollout(cluster, service_id).reason == "waits to be promoted")
 

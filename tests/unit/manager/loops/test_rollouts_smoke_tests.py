@@ -20,11 +20,11 @@ from tests.unit.manager.loops.test_rollouts_faults import fail_new, send_command
 LABELS = {"strategy": "blue-green", "steps": "100", "bake": "1s", "smoke": "smoke"}
 
 
-async def rolled_out(cluster: ServiceCluster, ends: TaskState) -> str:
-    """Have a job whose tasks end so, and begin a rollout that it tests."""
+async def run_smoke_tested_rollout(cluster: ServiceCluster, final_state: TaskState) -> str:
+    """Run a rollout to its end, with a smoke test whose tasks end in `final_state`."""
     for agent in cluster.agents.values():
         agent.outcome = lambda task: (
-            ends if task.Spec.ContainerSpec.Image == "test" else TaskState.RUNNING
+            final_state if task.Spec.ContainerSpec.Image == "test" else TaskState.RUNNING
         )
     job = spec(ServiceMode(ReplicatedJob=ReplicatedJob()), image="test")
     job_id = await cluster.create(replace(job, Name="smoke"))
@@ -34,24 +34,24 @@ async def rolled_out(cluster: ServiceCluster, ends: TaskState) -> str:
     return service_id
 
 
-async def test_traffic_follows_a_test_that_completes() -> None:
+async def test_passing_smoke_test_lets_the_rollout_complete() -> None:
     async with service_cluster() as cluster:
-        service_id = await rolled_out(cluster, TaskState.COMPLETE)
+        service_id = await run_smoke_tested_rollout(cluster, TaskState.COMPLETE)
 
         assert rollout(cluster, service_id).state is RolloutState.COMPLETED
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
 
-async def test_a_test_that_fails_ends_the_rollout_before_any_traffic() -> None:
+async def test_failing_smoke_test_aborts_before_any_traffic() -> None:
     async with service_cluster() as cluster:
-        service_id = await rolled_out(cluster, TaskState.FAILED)
+        service_id = await run_smoke_tested_rollout(cluster, TaskState.FAILED)
 
-        found = rollout(cluster, service_id)
-        assert (RolloutState.ABORTED, 0) == (found.state, found.step)
-        assert found.reason.startswith("smoke test smoke.")
+        result = rollout(cluster, service_id)
+        assert (RolloutState.ABORTED, 0) == (result.state, result.step)
+        assert result.reason.startswith("smoke test smoke.")
 
 
-async def test_without_its_test_nothing_is_promoted() -> None:
+async def test_missing_smoke_test_job_pauses_the_rollout() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, **{**LABELS, "smoke": "nobody"})
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
@@ -60,7 +60,7 @@ async def test_without_its_test_nothing_is_promoted() -> None:
 
 
 async def begin_slow_test(cluster: ServiceCluster, **labels: str) -> tuple[str, str]:
-    """Begin a gated rollout whose smoke test runs until it is ended; return service and job."""
+    """Start a gated rollout whose smoke test runs until it is ended; return service and job."""
     job = spec(ServiceMode(ReplicatedJob=ReplicatedJob()), image="test")
     job_id = await cluster.create(replace(job, Name="smoke"))
     return await start_rollout(cluster, **{**LABELS, "steps": "0:pause,100", **labels}), job_id
@@ -115,7 +115,7 @@ async def test_pause_before_the_test_does_not_skip_it() -> None:
             await send_command(cluster, service_id, RolloutCommand.PROMOTE)
 
 
-async def test_test_that_hangs_fails_at_the_deadline() -> None:
+async def test_hanging_smoke_test_fails_at_the_deadline() -> None:
     async with service_cluster() as cluster:
         service_id, _ = await begin_slow_test(cluster, deadline="20s")
         await wait_for_state(cluster, service_id, RolloutState.ABORTED)

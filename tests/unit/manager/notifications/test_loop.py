@@ -1,4 +1,4 @@
-"""Notifications of rollouts, with all loops of the leader and a receiver that pretends."""
+"""Notifications of rollouts, with all loops of the leader and a fake receiver."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ async def test_each_state_and_step_is_sent_in_order() -> None:
 
 
 @pytest.mark.parametrize("form", ["json", "slack"])
-async def test_end_of_a_rollout_has_its_final_numbers(form: str) -> None:
+async def test_final_notification_has_the_statistics(form: str) -> None:
     async with service_cluster() as cluster:
         service_id = await advance_to_gate(cluster, notify=RECEIVER, **{"notify.format": form})
 
@@ -126,7 +126,7 @@ async def test_retries_are_bounded_and_a_loss_is_shown(errors: list, is_lost: bo
         )
 
 
-async def test_hanging_receiver_delays_nothing_and_its_queue_keeps_the_ends() -> None:
+async def test_hanging_receiver_delays_nothing_and_final_states_stay_queued() -> None:
     async with service_cluster() as cluster:
         cluster.metrics_provider.hanging.add("http://hanging")
         service_id = await start_rollout(cluster, **GATED, notify="http://hanging")

@@ -11,7 +11,7 @@ from tests.unit.manager.routes.harness import ApiHarness
 
 
 @pytest_asyncio.fixture
-async def bed() -> AsyncIterator[ApiHarness]:
-    """Lend a bed."""
+async def api() -> AsyncIterator[ApiHarness]:
+    """Yield the API of a cluster with two workers."""
     async with small_cluster(workers=2) as cluster:
         yield ApiHarness(cluster)

@@ -27,21 +27,21 @@ class ApiHarness:
         self.cluster = cluster
         self.app = ManagerApp(cluster)
 
-    async def make(self, noun: str, content: dict[str, Any]) -> str:
+    async def create(self, collection: str, content: dict[str, Any]) -> str:
         """Create an object; return its id."""
-        status, found = await self.app.ask("POST", f"/{noun}/create", content)
-        assert status == 201, found
-        object_id: str = found["ID"]
+        status, body = await self.app.request("POST", f"/{collection}/create", content)
+        assert status == 201, body
+        object_id: str = body["ID"]
         return object_id
 
-    async def refusal(self, method: str, target: str, content: Any = None) -> tuple[int, str]:
-        """Return status and message of what must fail."""
-        status, found = await self.app.ask(method, target, content)
-        assert status >= 400, found
-        return status, found["message"]
+    async def expect_error(self, method: str, target: str, content: Any = None) -> tuple[int, str]:
+        """Send a request that must fail; return the status and the message."""
+        status, body = await self.app.request(method, target, content)
+        assert status >= 400, body
+        return status, body["message"]
 
-    async def make_task(self, service_id: str, number: int, **changes: Any) -> Task:
-        """Make a running task of a service."""
+    async def create_task(self, service_id: str, number: int, **changes: Any) -> Task:
+        """Create a running task of a service."""
         service = self.cluster.store.view().services.need(service_id)
         task = Task(
             id=f"task{number}",

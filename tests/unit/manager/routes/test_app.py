@@ -1,4 +1,4 @@
-"""Answers of all routes have the shapes of the API's reference."""
+"""The responses of all routes match the schemas of the Engine API's reference."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ import yaml
 from tests.api.swagger import Reference
 from tests.unit.manager.routes.harness import DATA, WEB, ApiHarness
 
-_BESIDE = Path(__file__).parents[5] / "shared" / "docker-api" / "swagger.yaml"
-SWAGGER = Path(os.environ.get("SKEP_SWAGGER", _BESIDE))
+_DEFAULT_SWAGGER = Path(__file__).parents[5] / "shared" / "docker-api" / "swagger.yaml"
+SWAGGER = Path(os.environ.get("SKEP_SWAGGER", _DEFAULT_SWAGGER))
 
 
 @cache
@@ -32,18 +32,18 @@ def reference() -> Reference:
         "/tasks", "/tasks/{id}", "/secrets", "/secrets/{id}", "/configs", "/configs/{id}",
     ],
 )  # fmt: skip
-async def test_answers_have_the_references_shapes(bed: ApiHarness, path: str) -> None:
-    service = await bed.make("services", WEB)
+async def test_responses_match_the_reference_schemas(api: ApiHarness, path: str) -> None:
+    service = await api.create("services", WEB)
     ids = {
         "nodes": "m1",
         "services": service,
-        "tasks": (await bed.make_task(service, 1)).id,
-        "secrets": await bed.make("secrets", {"Name": "s", "Data": DATA}),
-        "configs": await bed.make("configs", {"Name": "c", "Data": DATA}),
+        "tasks": (await api.create_task(service, 1)).id,
+        "secrets": await api.create("secrets", {"Name": "s", "Data": DATA}),
+        "configs": await api.create("configs", {"Name": "c", "Data": DATA}),
     }
 
-    found = await bed.app.get(path.replace("{id}", ids.get(path.split("/")[1], "")))
+    body = await api.app.get(path.replace("{id}", ids.get(path.split("/")[1], "")))
 
     schema = reference().schema(path, "GET", 200)
     assert schema is not None
-    assert [] == list(reference().complaints(found, schema))
+    assert [] == list(reference().complaints(body, schema))

@@ -47,8 +47,8 @@ def _app(
     return app
 
 
-class Served:
-    """A served manager, and the leaders around it."""
+class ProxyHarness:
+    """One manager's application, with fake leadership and a fake client for the leader."""
 
     def __init__(self, leadership: FakeLeadership, leader: FakeLeader) -> None:
         self.leadership = leadership
@@ -58,148 +58,150 @@ class Served:
 
     async def post(self, path: Path, content: bytes = b'"x"') -> tuple[int, object]:
         async with serve(self.app, path / "s") as client:
-            reply = await client.post_json("/v1.44/things/create?a=%20b", content)
-            return reply.status, reply.json()
+            response = await client.post_json("/v1.44/things/create?a=%20b", content)
+            return response.status, response.json()
 
 
-def _led_by(address: str | None) -> FakeLeadership:
+def _follower_of(address: str | None) -> FakeLeadership:
     return FakeLeadership(is_leader=False, leader_address=address)
 
 
 async def test_read_waits_for_the_barrier(tmp_path: Path) -> None:
-    """A follower that answers from its own state at once would answer from the past."""
-    served = Served(_led_by("a:1"), FakeLeader())
+    """Without the barrier, a follower could return stale state."""
+    harness = ProxyHarness(_follower_of("a:1"), FakeLeader())
 
-    async with serve(served.app, tmp_path / "s") as client:
-        reply = await client.request("GET", "/things")
+    async with serve(harness.app, tmp_path / "s") as client:
+        response = await client.request("GET", "/things")
 
-    assert (200, ["here"], 1) == (reply.status, reply.json(), served.leadership.barriers)
-
-
-async def test_read_without_a_leader_is_refused_with_dockers_words(tmp_path: Path) -> None:
-    served = Served(_led_by(None), FakeLeader())
-
-    async with serve(served.app, tmp_path / "s") as client:
-        reply = await client.request("GET", "/things")
-
-    assert 503 == reply.status
-    assert NO_LEADER in reply.json()["message"]
+    assert (200, ["here"], 1) == (response.status, response.json(), harness.leadership.barriers)
 
 
-async def test_manager_tells_of_itself_without_a_leader(tmp_path: Path) -> None:
-    served = Served(_led_by(None), FakeLeader())
+async def test_read_without_a_leader_is_refused_with_dockers_message(tmp_path: Path) -> None:
+    harness = ProxyHarness(_follower_of(None), FakeLeader())
 
-    async with serve(served.app, tmp_path / "s") as client:
-        reply = await client.request("GET", "/health/live")
+    async with serve(harness.app, tmp_path / "s") as client:
+        response = await client.request("GET", "/things")
 
-    assert "alive" == reply.json()
+    assert 503 == response.status
+    assert NO_LEADER in response.json()["message"]
+
+
+async def test_health_is_served_without_a_leader(tmp_path: Path) -> None:
+    harness = ProxyHarness(_follower_of(None), FakeLeader())
+
+    async with serve(harness.app, tmp_path / "s") as client:
+        response = await client.request("GET", "/health/live")
+
+    assert "alive" == response.json()
 
 
 async def test_leader_serves_a_write_itself(tmp_path: Path) -> None:
-    served = Served(FakeLeadership(), FakeLeader())
+    harness = ProxyHarness(FakeLeadership(), FakeLeader())
 
-    assert (201, {"made": '"x"'}) == await served.post(tmp_path)
+    assert (201, {"made": '"x"'}) == await harness.post(tmp_path)
 
 
-async def test_follower_hands_a_write_on_as_it_came(tmp_path: Path) -> None:
-    async def answer(request: ApiRequest) -> ApiResponse:
+async def test_follower_forwards_a_write_unchanged(tmp_path: Path) -> None:
+    async def respond(request: ApiRequest) -> ApiResponse:
         return ApiResponse(201, ((b"content-type", b"application/json"),), b'"from a"')
 
-    served = Served(_led_by("a:1"), FakeLeader({"a:1": answer}))
+    harness = ProxyHarness(_follower_of("a:1"), FakeLeader({"a:1": respond}))
 
-    assert (201, "from a") == await served.post(tmp_path)
-    [(_, request)] = served.leader.asked
+    assert (201, "from a") == await harness.post(tmp_path)
+    [(_, request)] = harness.leader.requests
     assert ("POST", "/v1.44/things/create") == (request.method, request.path)
     assert (b"a=%20b", b'"x"') == (request.query, request.body)
     assert (b"content-type", b"application/json") in request.headers
 
 
-async def test_write_that_was_not_done_is_tried_with_the_next_leader(tmp_path: Path) -> None:
-    served = Served(FakeLeadership(), FakeLeader())
+async def test_write_that_was_not_done_is_retried_on_the_next_leader(tmp_path: Path) -> None:
+    harness = ProxyHarness(FakeLeadership(), FakeLeader())
 
-    async def answer(request: ApiRequest) -> ApiResponse:
+    async def respond(request: ApiRequest) -> ApiResponse:
         return ApiResponse(201, (), b'"from b"')
 
     async def refuse(request: ApiRequest) -> ApiResponse:
-        served.leadership.move(is_leader=False, leader_address="b:1")
+        harness.leadership.set_leader(is_leader=False, leader_address="b:1")
         raise NotLeader
 
-    served.leader.managers = {"a:1": refuse, "b:1": answer}
-    served.leadership.move(is_leader=False, leader_address="a:1")
+    harness.leader.managers = {"a:1": refuse, "b:1": respond}
+    harness.leadership.set_leader(is_leader=False, leader_address="a:1")
 
-    assert (201, "from b") == await served.post(tmp_path)
-
-
-async def test_proposal_that_was_dropped_is_made_again_with_its_body(tmp_path: Path) -> None:
-    served = Served(FakeLeadership(), FakeLeader())
-    served.failures.append(NotDone("dropped"))
-
-    assert (201, {"made": '"y"'}) == await served.post(tmp_path, b'"y"')
+    assert (201, "from b") == await harness.post(tmp_path)
 
 
-async def test_write_without_a_leader_ends_within_seconds(
+async def test_dropped_proposal_is_retried_with_its_body(tmp_path: Path) -> None:
+    harness = ProxyHarness(FakeLeadership(), FakeLeader())
+    harness.failures.append(NotDone("dropped"))
+
+    assert (201, {"made": '"y"'}) == await harness.post(tmp_path, b'"y"')
+
+
+async def test_write_without_a_leader_times_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(leader_proxy, "LEADER_WAIT_S", 0.2)
-    served = Served(_led_by(None), FakeLeader())
+    harness = ProxyHarness(_follower_of(None), FakeLeader())
 
-    status, content = await served.post(tmp_path)
+    status, content = await harness.post(tmp_path)
 
     assert 503 == status
     assert NO_LEADER in str(content)
 
 
-async def test_leader_lost_in_the_middle_leaves_the_outcome_unknown(tmp_path: Path) -> None:
-    """The change may be in the new leader's log: to try again could make it twice."""
-    served = Served(_led_by("a:1"), FakeLeader())
+async def test_leader_lost_during_a_request_leaves_the_outcome_unknown(tmp_path: Path) -> None:
+    """The change may be in the new leader's log: a retry could apply it twice."""
+    harness = ProxyHarness(_follower_of("a:1"), FakeLeader())
 
     async def vanish(request: ApiRequest) -> ApiResponse:
-        served.leadership.move(is_leader=False, leader_address="b:1")
+        harness.leadership.set_leader(is_leader=False, leader_address="b:1")
         await asyncio.Event().wait()
         raise AssertionError
 
-    served.leader.managers = {"a:1": vanish}
+    harness.leader.managers = {"a:1": vanish}
 
-    status, content = await served.post(tmp_path)
+    status, content = await harness.post(tmp_path)
 
     assert 503 == status
     assert "it is unknown whether the change was made" in str(content)
-    assert 1 == len(served.leader.asked)
+    assert 1 == len(harness.leader.requests)
 
 
-async def test_leader_lost_before_it_was_asked_means_that_nothing_was_done(
+async def test_leader_lost_before_the_connection_allows_a_retry(
     tmp_path: Path,
 ) -> None:
-    """A dead leader's address takes no connection: the next leader can be asked safely."""
-    served = Served(_led_by("dead:1"), FakeLeader())
+    """A dead leader accepts no connection, so nothing was sent to it."""
+    harness = ProxyHarness(_follower_of("dead:1"), FakeLeader())
 
-    async def answer(request: ApiRequest) -> ApiResponse:
+    async def respond(request: ApiRequest) -> ApiResponse:
         return ApiResponse(201, (), b'"from b"')
 
-    served.leader.managers = {"b:1": answer}
+    harness.leader.managers = {"b:1": respond}
     loop = asyncio.get_running_loop()
-    loop.call_later(0.1, lambda: served.leadership.move(is_leader=False, leader_address="b:1"))
+    loop.call_later(
+        0.1, lambda: harness.leadership.set_leader(is_leader=False, leader_address="b:1")
+    )
 
-    assert (201, "from b") == await served.post(tmp_path)
+    assert (201, "from b") == await harness.post(tmp_path)
 
 
-async def test_answer_that_comes_with_the_change_of_leaders_counts(tmp_path: Path) -> None:
-    served = Served(_led_by("a:1"), FakeLeader())
+async def test_response_just_after_a_change_of_leader_is_used(tmp_path: Path) -> None:
+    harness = ProxyHarness(_follower_of("a:1"), FakeLeader())
 
-    async def answer(request: ApiRequest) -> ApiResponse:
-        served.leadership.move(is_leader=False, leader_address="b:1")
+    async def respond(request: ApiRequest) -> ApiResponse:
+        harness.leadership.set_leader(is_leader=False, leader_address="b:1")
         await asyncio.sleep(0)
         await asyncio.sleep(0)
         return ApiResponse(201, (), b'"just in time"')
 
-    served.leader.managers = {"a:1": answer}
+    harness.leader.managers = {"a:1": respond}
 
-    assert (201, "just in time") == await served.post(tmp_path)
+    assert (201, "just in time") == await harness.post(tmp_path)
 
 
-async def test_forwarded_request_goes_no_further() -> None:
-    """Two managers that each think that the other leads must not pass it to and fro."""
-    served = Served(_led_by("a:1"), FakeLeader())
+async def test_forwarded_request_is_not_forwarded_again() -> None:
+    """Two managers that each take the other for the leader must not loop."""
+    harness = ProxyHarness(_follower_of("a:1"), FakeLeader())
     forwarded = leader_proxy.ForwardedState()
     sent: list[Message] = []
 
@@ -218,8 +220,8 @@ async def test_forwarded_request_goes_no_further() -> None:
         "client": None,
         "state": {leader_proxy.FORWARDED: forwarded},
     }
-    await served.app(scope, receive, send)
+    await harness.app(scope, receive, send)
 
     assert isinstance(forwarded.not_done, NotLeader)
     assert 503 == sent[0]["status"]
-    assert not served.leader.asked
+    assert not harness.leader.requests

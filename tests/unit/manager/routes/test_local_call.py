@@ -1,4 +1,4 @@
-"""What another manager hands on is served by the same routes."""
+"""Forwarded requests are served by the same routes."""
 
 from __future__ import annotations
 
@@ -35,27 +35,27 @@ def _request(path: str) -> ApiRequest:
     return ApiRequest("POST", path, b"a=1", ((b"x-from", b"b"),), b"text")
 
 
-async def test_reply_is_that_of_the_route() -> None:
-    reply = await serve_forwarded(_app(FakeLeadership()), _request("/v1.40/echo"))
+async def test_response_is_that_of_the_route() -> None:
+    response = await serve_forwarded(_app(FakeLeadership()), _request("/v1.40/echo"))
 
-    assert (201, b'["a=1","text","b"]\n') == (reply.status, reply.body)
-    assert (b"content-type", b"application/json") in reply.headers
-
-
-async def test_reply_without_a_body_stays_so() -> None:
-    reply = await serve_forwarded(_app(FakeLeadership()), _request("/nothing"))
-
-    assert (204, b"") == (reply.status, reply.body)
+    assert (201, b'["a=1","text","b"]\n') == (response.status, response.body)
+    assert (b"content-type", b"application/json") in response.headers
 
 
-async def test_error_is_the_replys_body() -> None:
-    reply = await serve_forwarded(_app(FakeLeadership()), _request("/unknown"))
+async def test_empty_response_stays_empty() -> None:
+    response = await serve_forwarded(_app(FakeLeadership()), _request("/nothing"))
 
-    assert (404, b'{"message":"page not found"}\n') == (reply.status, reply.body)
+    assert (204, b"") == (response.status, response.body)
 
 
-async def test_manager_that_does_not_lead_says_so() -> None:
-    """The follower that asked must learn that nothing was done, and try elsewhere."""
+async def test_error_is_returned_in_the_body() -> None:
+    response = await serve_forwarded(_app(FakeLeadership()), _request("/unknown"))
+
+    assert (404, b'{"message":"page not found"}\n') == (response.status, response.body)
+
+
+async def test_follower_raises_not_leader() -> None:
+    """The forwarding manager must learn that nothing was done, so that it can retry."""
     app = _app(FakeLeadership(is_leader=False, leader_address="a:1"))
 
     with pytest.raises(NotLeader):

@@ -1,4 +1,4 @@
-"""Any manager shows a rollout: with the leader's numbers if possible, and else without."""
+"""Any manager shows a rollout: with the leader's statistics if possible, and else without."""
 
 from __future__ import annotations
 
@@ -27,44 +27,46 @@ def app_of(env: ClusterEnv, leadership: FakeLeadership, leader: FakeLeader) -> M
     return app
 
 
-async def ask_follower(cluster: ServiceCluster, leader: Serve | None, path: str) -> tuple[int, Any]:
+async def get_from_follower(
+    cluster: ServiceCluster, leader: Serve | None, path: str
+) -> tuple[int, Any]:
     env = dataclasses.replace(cluster.cluster.env, rollout_monitor=lambda: None)
     leadership = FakeLeadership(is_leader=False, leader_address=None if leader is None else "a:1")
     app = app_of(env, leadership, FakeLeader({} if leader is None else {"a:1": leader}))
-    reply = await serve_own(app, ApiRequest("GET", path, b"", (), b""))
-    return reply.status, msgspec.json.decode(reply.body)
+    response = await serve_own(app, ApiRequest("GET", path, b"", (), b""))
+    return response.status, msgspec.json.decode(response.body)
 
 
 async def deposed(request: ApiRequest) -> ApiResponse:
     raise NotLeader
 
 
-async def test_a_follower_answers_with_the_numbers_of_the_leader() -> None:
+async def test_follower_returns_the_statistics_of_the_leader() -> None:
     async with service_cluster() as cluster:
         await advance_to_gate(cluster)
         leader = partial(
             serve_forwarded, app_of(cluster.cluster.env, FakeLeadership(), FakeLeader())
         )
 
-        _, status = await ask_follower(cluster, leader, "/services/web/rollout")
+        _, status = await get_from_follower(cluster, leader, "/services/web/rollout")
 
         assert sum(side["Requests"] for side in status["Sides"]) == 4000
-        assert await ask_follower(cluster, leader, "/services/web/rollouts") == (200, [])
-        assert (await ask_follower(cluster, leader, "/services/other/rollout"))[0] == 404
+        assert await get_from_follower(cluster, leader, "/services/web/rollouts") == (200, [])
+        assert (await get_from_follower(cluster, leader, "/services/other/rollout"))[0] == 404
 
 
 @pytest.mark.parametrize(("leader", "is_stale"), [(None, True), (deposed, False)])
-async def test_without_the_leader_a_follower_answers_without_numbers(
+async def test_follower_omits_statistics_without_the_leader(
     leader: Serve | None, is_stale: bool
 ) -> None:
     async with service_cluster() as cluster:
         await advance_to_gate(cluster)
 
-        _, status = await ask_follower(cluster, leader, "/services/web/rollout")
+        _, status = await get_from_follower(cluster, leader, "/services/web/rollout")
 
         assert (status["State"], status["Sides"], status["IsStale"]) == ("paused", [], is_stale)
 
 
 async def test_without_a_leader_a_follower_does_not_deny_that_a_service_exists() -> None:
     async with service_cluster() as cluster:
-        assert (await ask_follower(cluster, None, "/services/web/rollout"))[0] == 503
+        assert (await get_from_follower(cluster, None, "/services/web/rollout"))[0] == 503

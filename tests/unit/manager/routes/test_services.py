@@ -1,4 +1,4 @@
-"""Services over HTTP: statuses, bodies and Docker's words."""
+"""Services over HTTP: status codes, bodies and Docker's error messages."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from api.types.tasks import TaskState, TaskStatus
 from tests.unit.manager.routes.harness import DATA, WEB, ApiHarness
 
 
-async def test_new_service_is_shown_as_docker_shows_it(bed: ApiHarness) -> None:
+async def test_new_service_is_shown_as_docker_shows_it(api: ApiHarness) -> None:
     """Source: a current Docker, the same request."""
-    service_id = await bed.make("services", WEB)
+    service_id = await api.create("services", WEB)
 
-    found = await bed.app.get(f"/services/{service_id}")
+    body = await api.app.get(f"/services/{service_id}")
 
     port = {"Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080, "PublishMode": "ingress"}
     assert {
@@ -27,14 +27,14 @@ async def test_new_service_is_shown_as_docker_shows_it(bed: ApiHarness) -> None:
         },
         "Mode": {"Replicated": {"Replicas": 1}},
         "EndpointSpec": {"Mode": "vip", "Ports": [port]},
-    } == found["Spec"]
-    assert "PreviousSpec" not in found
+    } == body["Spec"]
+    assert "PreviousSpec" not in body
 
 
-async def test_defaults_are_inserted_where_they_are_asked_for(bed: ApiHarness) -> None:
-    await bed.make("services", WEB)
+async def test_insert_defaults_fills_in_the_spec(api: ApiHarness) -> None:
+    await api.create("services", WEB)
 
-    spec = (await bed.app.get("/services/web?insertDefaults=true"))["Spec"]
+    spec = (await api.app.get("/services/web?insertDefaults=true"))["Spec"]
 
     policy = {"Condition": "any", "Delay": 5_000_000_000, "MaxAttempts": 0}
     assert policy == spec["TaskTemplate"]["RestartPolicy"]
@@ -50,16 +50,18 @@ async def test_defaults_are_inserted_where_they_are_asked_for(bed: ApiHarness) -
     assert update == spec["UpdateConfig"] == spec["RollbackConfig"]
 
 
-async def test_service_without_a_name_is_given_one(bed: ApiHarness) -> None:
-    service_id = await bed.make("services", {**WEB, "Name": ""})
+async def test_service_without_a_name_is_given_one(api: ApiHarness) -> None:
+    service_id = await api.create("services", {**WEB, "Name": ""})
 
-    assert (await bed.app.get(f"/services/{service_id}"))["Spec"]["Name"]
+    assert (await api.app.get(f"/services/{service_id}"))["Spec"]["Name"]
 
 
-async def test_second_service_of_a_name_is_refused(bed: ApiHarness) -> None:
-    await bed.make("services", WEB)
+async def test_duplicate_service_name_is_refused(api: ApiHarness) -> None:
+    await api.create("services", WEB)
 
-    status, message = await bed.refusal("POST", "/services/create", {**WEB, "EndpointSpec": {}})
+    status, message = await api.expect_error(
+        "POST", "/services/create", {**WEB, "EndpointSpec": {}}
+    )
 
     assert (409, True) == (status, "service web already exists" in message)
 
@@ -68,145 +70,147 @@ async def test_second_service_of_a_name_is_refused(bed: ApiHarness) -> None:
     ("mode", "status"), [("ingress", 400), ("host", 400)], ids=["ingress", "host"]
 )
 async def test_port_that_another_service_publishes_is_refused(
-    bed: ApiHarness, mode: str, status: int
+    api: ApiHarness, mode: str, status: int
 ) -> None:
-    await bed.make("services", WEB)
+    await api.create("services", WEB)
     ports = [{"TargetPort": 1, "PublishedPort": 8080, "PublishMode": mode}]
     other = {**WEB, "Name": "other", "EndpointSpec": {"Ports": ports}}
 
-    refused = await bed.refusal("POST", "/services/create", other)
+    refused = await api.expect_error("POST", "/services/create", other)
 
     assert status == refused[0]
     assert "port '8080' is already in use by service 'web'" in refused[1]
 
 
-async def test_host_ports_may_meet_and_protocols_differ(bed: ApiHarness) -> None:
+async def test_host_ports_and_other_protocols_do_not_conflict(api: ApiHarness) -> None:
     """The scheduler keeps tasks with the same host port apart."""
     host = {"TargetPort": 1, "PublishedPort": 9, "PublishMode": "host"}
     udp = {"TargetPort": 1, "PublishedPort": 8080, "Protocol": "udp"}
-    await bed.make("services", WEB)
+    await api.create("services", WEB)
 
     for name, port in (("a", host), ("b", host), ("c", udp)):
-        await bed.make("services", {**WEB, "Name": name, "EndpointSpec": {"Ports": [port]}})
+        await api.create("services", {**WEB, "Name": name, "EndpointSpec": {"Ports": [port]}})
 
 
 @pytest.mark.parametrize("is_other", [False, True])
-async def test_missing_secrets_and_configs_are_named(bed: ApiHarness, *, is_other: bool) -> None:
-    """So is one whose id is that of another: the user would find that in the file."""
-    secret_id = await bed.make("secrets", {"Name": "s", "Data": DATA}) if is_other else "no"
+async def test_missing_secrets_and_configs_are_named(api: ApiHarness, *, is_other: bool) -> None:
+    """A reference whose id belongs to another secret counts as missing too."""
+    secret_id = await api.create("secrets", {"Name": "s", "Data": DATA}) if is_other else "no"
     file = {"Name": "f", "UID": "0", "GID": "0", "Mode": 292}
     container = {
         "Image": "x",
         "Secrets": [{"SecretID": secret_id, "SecretName": "hush", "File": file}],
     }
 
-    status, message = await bed.refusal(
+    status, message = await api.expect_error(
         "POST", "/services/create", {"Name": "x", "TaskTemplate": {"ContainerSpec": container}}
     )
 
     assert (400, True) == (status, "secret not found: hush" in message)
 
 
-async def test_unknown_network_is_refused_and_hosts_own_is_not(bed: ApiHarness) -> None:
+async def test_unknown_network_is_refused_and_host_network_is_not(api: ApiHarness) -> None:
     task = {**WEB["TaskTemplate"], "Networks": [{"Target": "nowhere"}]}  # type: ignore[dict-item]
-    refused = await bed.refusal("POST", "/services/create", {"Name": "x", "TaskTemplate": task})
+    refused = await api.expect_error(
+        "POST", "/services/create", {"Name": "x", "TaskTemplate": task}
+    )
     assert (404, "network nowhere not found") == refused
 
     task["Networks"] = [{"Target": "host"}]
-    await bed.make("services", {"Name": "x", "TaskTemplate": task})
+    await api.create("services", {"Name": "x", "TaskTemplate": task})
 
 
-async def test_update_keeps_the_spec_from_before_and_rollback_brings_it_back(
-    bed: ApiHarness,
+async def test_update_keeps_the_previous_spec_and_rollback_restores_it(
+    api: ApiHarness,
 ) -> None:
-    await bed.make("services", WEB)
-    first = await bed.app.get("/services/web")
+    await api.create("services", WEB)
+    first = await api.app.get("/services/web")
     spec = {**first["Spec"], "Labels": {"a": "b"}}
 
     target = f"/services/web/update?version={first['Version']['Index']}"
-    assert (200, {"Warnings": None}) == await bed.app.ask("POST", target, spec)
-    second = await bed.app.get("/services/web")
+    assert (200, {"Warnings": None}) == await api.app.request("POST", target, spec)
+    second = await api.app.get("/services/web")
     assert ({"a": "b"}, {}) == (second["Spec"]["Labels"], second["PreviousSpec"]["Labels"])
-    assert 500 == (await bed.refusal("POST", target, spec))[0]
+    assert 500 == (await api.expect_error("POST", target, spec))[0]
 
     target = f"/services/web/update?version={second['Version']['Index']}&rollback=previous"
-    assert 200 == (await bed.app.ask("POST", target, second["Spec"]))[0]
-    third = await bed.app.get("/services/web")
+    assert 200 == (await api.app.request("POST", target, second["Spec"]))[0]
+    third = await api.app.get("/services/web")
     assert ({}, {"a": "b"}) == (third["Spec"]["Labels"], third["PreviousSpec"]["Labels"])
     assert "rollback_started" == third["UpdateStatus"]["State"]
 
 
-async def test_spec_version_comes_back_with_the_spec(bed: ApiHarness) -> None:
-    """So a rollback does not replace the tasks that still are what the old spec says."""
-    service_id = await bed.make("services", WEB)
+async def test_rollback_restores_the_spec_version(api: ApiHarness) -> None:
+    """So a rollback does not replace the tasks that still match the old spec."""
+    service_id = await api.create("services", WEB)
     for query in ("", "&rollback=previous"):
-        shown = await bed.app.get("/services/web")
-        target = f"/services/web/update?version={shown['Version']['Index']}{query}"
-        await bed.app.ask("POST", target, {**shown["Spec"], "Labels": {"a": "b"}})
+        current = await api.app.get("/services/web")
+        target = f"/services/web/update?version={current['Version']['Index']}{query}"
+        await api.app.request("POST", target, {**current["Spec"], "Labels": {"a": "b"}})
 
-    service = bed.cluster.store.view().services.need(service_id)
+    service = api.cluster.store.view().services.need(service_id)
     assert 0 == service.spec_version
     assert service.previous_spec_version > 0
 
 
 @pytest.mark.parametrize(
-    ("change", "status", "words"),
+    ("change", "status", "message"),
     [
         ({"Name": "other"}, 501, "renaming services is not supported"),
         ({"Mode": {"Global": {}}}, 501, "service mode change is not allowed"),
     ],
 )
-async def test_what_a_service_cannot_change_is_refused(
-    bed: ApiHarness, change: dict[str, Any], status: int, words: str
+async def test_rename_and_mode_change_are_refused(
+    api: ApiHarness, change: dict[str, Any], status: int, message: str
 ) -> None:
-    await bed.make("services", WEB)
-    shown = await bed.app.get("/services/web")
-    target = f"/services/web/update?version={shown['Version']['Index']}"
+    await api.create("services", WEB)
+    current = await api.app.get("/services/web")
+    target = f"/services/web/update?version={current['Version']['Index']}"
 
-    refused = await bed.refusal("POST", target, {**shown["Spec"], **change})
+    refused = await api.expect_error("POST", target, {**current["Spec"], **change})
 
-    assert (status, True) == (refused[0], words in refused[1])
+    assert (status, True) == (refused[0], message in refused[1])
 
 
-async def test_service_without_a_past_cannot_be_rolled_back(bed: ApiHarness) -> None:
-    await bed.make("services", WEB)
-    shown = await bed.app.get("/services/web")
-    target = f"/services/web/update?version={shown['Version']['Index']}&rollback=previous"
+async def test_service_without_a_previous_spec_cannot_be_rolled_back(api: ApiHarness) -> None:
+    await api.create("services", WEB)
+    current = await api.app.get("/services/web")
+    target = f"/services/web/update?version={current['Version']['Index']}&rollback=previous"
 
-    status, message = await bed.refusal("POST", target, shown["Spec"])
+    status, message = await api.expect_error("POST", target, current["Spec"])
 
     assert (400, True) == (status, "does not have a previous spec" in message)
 
 
-async def test_removed_service_is_gone_at_once_while_its_tasks_end(bed: ApiHarness) -> None:
-    """`docker stack rm` and then `deploy` of the same stack must not meet."""
-    service_id = await bed.make("services", WEB)
-    await bed.make_task(service_id, 1)
+async def test_removed_service_disappears_while_its_tasks_stop(api: ApiHarness) -> None:
+    """`docker stack deploy` right after `docker stack rm` must not conflict with it."""
+    service_id = await api.create("services", WEB)
+    await api.create_task(service_id, 1)
 
-    assert (200, None) == await bed.app.ask("DELETE", "/services/web")
+    assert (200, None) == await api.app.request("DELETE", "/services/web")
 
-    assert 404 == (await bed.refusal("GET", "/services/web"))[0]
-    assert 404 == (await bed.refusal("GET", f"/services/{service_id}"))[0]
-    assert [] == await bed.app.get("/services")
-    await bed.make("services", WEB)
-    assert bed.cluster.store.view().services.need(service_id).is_removed
+    assert 404 == (await api.expect_error("GET", "/services/web"))[0]
+    assert 404 == (await api.expect_error("GET", f"/services/{service_id}"))[0]
+    assert [] == await api.app.get("/services")
+    await api.create("services", WEB)
+    assert api.cluster.store.view().services.need(service_id).is_removed
 
 
-async def test_credentials_go_along_with_specs_and_are_never_shown(bed: ApiHarness) -> None:
-    """What `docker service update` without --with-registry-auth must not lose."""
-    app = bed.app
+async def test_registry_credentials_follow_their_spec_and_are_never_shown(api: ApiHarness) -> None:
+    """`docker service update` without --with-registry-auth must keep them."""
+    app = api.app
     auth: list[str] = []
 
     async def update(query: str = "", **headers: str) -> None:
-        shown = await app.get("/services/web")
-        target = f"/services/web/update?version={shown['Version']['Index']}{query}"
-        spec = {**shown["Spec"], "Labels": {"n": str(len(auth))}}
-        status, answer = await app.ask("POST", target, spec, **headers)
-        assert status == 200, answer
-        [service] = bed.cluster.store.view().services
+        current = await app.get("/services/web")
+        target = f"/services/web/update?version={current['Version']['Index']}{query}"
+        spec = {**current["Spec"], "Labels": {"n": str(len(auth))}}
+        status, response = await app.request("POST", target, spec, **headers)
+        assert status == 200, response
+        [service] = api.cluster.store.view().services
         auth.append(service.registry_auth)
 
-    await app.ask("POST", "/services/create", WEB, x_registry_auth="one")
+    await app.request("POST", "/services/create", WEB, x_registry_auth="one")
     await update()
     await update(x_registry_auth="two")
     await update("&rollback=previous")
@@ -214,16 +218,18 @@ async def test_credentials_go_along_with_specs_and_are_never_shown(bed: ApiHarne
 
     assert ["one", "two", "one", "two"] == auth
     assert "two" not in str(await app.get("/services/web"))
-    refused = await bed.refusal("POST", "/services/web/update?version=1&registryAuthFrom=x", WEB)
+    refused = await api.expect_error(
+        "POST", "/services/web/update?version=1&registryAuthFrom=x", WEB
+    )
     assert (400, "unsupported registryAuthFrom value") == refused
 
 
-async def test_status_counts_tasks(bed: ApiHarness) -> None:
-    service_id = await bed.make("services", {**WEB, "Mode": {"Replicated": {"Replicas": 3}}})
-    await bed.make_task(service_id, 1)
-    await bed.make_task(service_id, 2, status=TaskStatus(State=TaskState.PREPARING))
+async def test_status_counts_tasks(api: ApiHarness) -> None:
+    service_id = await api.create("services", {**WEB, "Mode": {"Replicated": {"Replicas": 3}}})
+    await api.create_task(service_id, 1)
+    await api.create_task(service_id, 2, status=TaskStatus(State=TaskState.PREPARING))
 
-    [plain], [counted] = await bed.app.get("/services"), await bed.app.get("/services?status=true")
+    [plain], [counted] = await api.app.get("/services"), await api.app.get("/services?status=true")
 
     assert "ServiceStatus" not in plain
     assert {"RunningTasks": 1, "DesiredTasks": 3, "CompletedTasks": 0} == counted["ServiceStatus"]
@@ -239,11 +245,13 @@ async def test_status_counts_tasks(bed: ApiHarness) -> None:
         ('{"runtime":["plugin"]}', []),
     ],
 )
-async def test_filters_choose_services(bed: ApiHarness, filters: str, expected: list[str]) -> None:
-    await bed.make("services", WEB)
+async def test_filters_select_services(api: ApiHarness, filters: str, expected: list[str]) -> None:
+    await api.create("services", WEB)
     plain = {"TaskTemplate": WEB["TaskTemplate"]}
-    await bed.make("services", {**plain, "Name": "g", "Mode": {"Global": {}}, "Labels": {"a": "b"}})
+    await api.create(
+        "services", {**plain, "Name": "g", "Mode": {"Global": {}}, "Labels": {"a": "b"}}
+    )
 
-    found = await bed.app.get(f"/services?filters={filters}")
+    body = await api.app.get(f"/services?filters={filters}")
 
-    assert expected == [each["Spec"]["Name"] for each in found]
+    assert expected == [service["Spec"]["Name"] for service in body]

@@ -13,8 +13,8 @@ from tests.unit.manager.routes.harness import ApiHarness
 )
 @pytest.mark.parametrize("version", ["", "?version=", "?version=-1", "?version=x"])
 async def test_update_without_a_version_is_refused(
-    bed: ApiHarness, target: str, noun: str, version: str
+    api: ApiHarness, target: str, noun: str, version: str
 ) -> None:
-    status, message = await bed.refusal("POST", f"{target}{version}", {})
+    status, message = await api.expect_error("POST", f"{target}{version}", {})
 
     assert (400, True) == (status, message.startswith(f"invalid {noun} version '"))

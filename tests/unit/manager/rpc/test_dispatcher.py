@@ -1,4 +1,4 @@
-"""What agents hear from a manager's dispatcher."""
+"""The dispatcher's gRPC service: sessions, heartbeats and redirects to the leader."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ DESCRIPTION = ApiValue(version=1, msgpack=msgspec.msgpack.encode(NodeDescription
 
 
 class _Context:
-    """Who calls, for the address alone."""
+    """A call's context that has only the peer's address."""
 
     def __init__(self, peer: str) -> None:
         self._peer = peer
@@ -50,7 +50,7 @@ def context(peer: str = "ipv4:10.9.8.7:4711") -> Any:
     return _Context(peer)
 
 
-def _serving(cluster: SmallCluster) -> tuple[DispatcherService, AgentSessions]:
+def _create_dispatcher(cluster: SmallCluster) -> tuple[DispatcherService, AgentSessions]:
     sessions = AgentSessions("m1", cluster.store, FakeClock())
     return DispatcherService(lambda: sessions, lambda: None, lambda: None), sessions
 
@@ -72,7 +72,7 @@ def _session(
 
 async def test_session_registers_the_callers_node() -> None:
     async with small_cluster(workers=1) as cluster:
-        dispatcher, _ = _serving(cluster)
+        dispatcher, _ = _create_dispatcher(cluster)
         _call_as("w1")
 
         message = await _first(_session(dispatcher, context()))
@@ -89,28 +89,28 @@ async def test_session_registers_the_callers_node() -> None:
 
 
 @pytest.mark.parametrize(
-    ("peer", "told", "address"),
+    ("peer", "advertised", "address"),
     [
         ("ipv4:10.9.8.7:4711", "192.0.2.1", "192.0.2.1"),
         ("ipv6:%5Bfd00::7%5D:4711", "", "fd00::7"),
         ("ipv4:10.9.8.7:4711", "", "10.9.8.7"),
     ],
 )
-async def test_address_is_what_the_agent_tells_or_where_it_calls_from(
-    peer: str, told: str, address: str
+async def test_address_is_the_advertised_one_or_else_the_peers(
+    peer: str, advertised: str, address: str
 ) -> None:
     async with small_cluster(workers=1) as cluster:
-        dispatcher, _ = _serving(cluster)
+        dispatcher, _ = _create_dispatcher(cluster)
         _call_as("w1")
 
-        await _first(_session(dispatcher, context(peer), address=told))
+        await _first(_session(dispatcher, context(peer), address=advertised))
 
         assert address == cluster.node("w1").status.Addr
 
 
 async def test_heartbeat_needs_the_nodes_own_session() -> None:
     async with small_cluster(workers=2) as cluster:
-        dispatcher, _ = _serving(cluster)
+        dispatcher, _ = _create_dispatcher(cluster)
         _call_as("w1")
         session = (await _first(_session(dispatcher, context()))).session_id
 
@@ -128,10 +128,10 @@ async def test_heartbeat_needs_the_nodes_own_session() -> None:
             await dispatcher.Pause(PauseRequest(session_id=session), context())
 
 
-async def test_heartbeats_bring_counts_of_connections_and_take_services_to_count_for() -> None:
-    """A node of an older release brings none, which is not the same as none that were counted."""
+async def test_heartbeat_reports_connection_counts_and_returns_the_counted_services() -> None:
+    """A node of an older release reports no counts, which differs from counts of zero."""
     async with small_cluster(workers=1) as cluster:
-        dispatcher, sessions = _serving(cluster)
+        dispatcher, sessions = _create_dispatcher(cluster)
         _call_as("w1")
         session = (await _first(_session(dispatcher, context()))).session_id
         sessions.connections.services = ("s1",)
@@ -139,16 +139,16 @@ async def test_heartbeats_bring_counts_of_connections_and_take_services_to_count
 
         counts = ConnectionCounts(counts=[counted])
         request = HeartbeatRequest(session_id=session, connections=counts)
-        answer = await dispatcher.Heartbeat(request, context())
+        response = await dispatcher.Heartbeat(request, context())
 
-        assert ["s1"] == [*answer.counted_services]
+        assert ["s1"] == [*response.counted_services]
         assert {("w1", "t", 80): Count(9, 2, 1)} == sessions.connections.counts_for({"t"})
         assert not sessions.connections.silent
         await dispatcher.Heartbeat(HeartbeatRequest(session_id=session), context())
         assert ({}, {"w1"}) == (sessions.connections.counts_for({"t"}), sessions.connections.silent)
 
 
-async def test_other_managers_send_agents_to_the_leader() -> None:
+async def test_follower_redirects_agents_to_the_leader() -> None:
     leader = WeightedPeer("m7", "10.0.0.7:2377", 4)
     dispatcher = DispatcherService(lambda: None, lambda: None, lambda: leader)
 
@@ -161,7 +161,7 @@ async def test_other_managers_send_agents_to_the_leader() -> None:
         await dispatcher.Pause(PauseRequest(session_id="x"), context())
 
 
-async def test_without_a_leader_agents_are_told_so() -> None:
+async def test_session_fails_without_a_leader() -> None:
     dispatcher = DispatcherService(lambda: None, lambda: None, lambda: None)
 
     with pytest.raises(NoLeader):
@@ -176,11 +176,11 @@ async def test_without_a_leader_agents_are_told_so() -> None:
         (ApiValue(version=9, msgpack=b""), Unsupported),
     ],
 )
-async def test_nonsense_descriptions_are_refused(
+async def test_invalid_descriptions_are_refused(
     description: ApiValue, error: type[Exception]
 ) -> None:
     async with small_cluster(workers=1) as cluster:
-        dispatcher, sessions = _serving(cluster)
+        dispatcher, sessions = _create_dispatcher(cluster)
         _call_as("w1")
 
         with pytest.raises(error):

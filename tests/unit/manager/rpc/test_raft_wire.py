@@ -1,4 +1,4 @@
-"""Consensus messages survive the wire."""
+"""Conversion of Raft messages to protobuf and back."""
 
 from __future__ import annotations
 
@@ -61,23 +61,23 @@ messages = st.builds(
 
 
 @given(messages)
-def test_message_comes_back_as_it_was(message: Message) -> None:
+def test_message_round_trips(message: Message) -> None:
     wire = RaftMessage.FromString(to_wire(message).SerializeToString())
 
     assert message == from_wire(wire)
 
 
 @given(messages)
-def test_size_is_no_less_than_it_is_on_the_wire(message: Message) -> None:
-    """Snapshots apart: they travel by themselves."""
+def test_size_estimate_is_at_least_the_encoded_size(message: Message) -> None:
+    """Snapshots are excluded: they are sent in a separate call."""
     if message.snapshot is None:
         assert size_of(message) >= to_wire(message).ByteSize()
 
 
 @pytest.mark.parametrize("kind", [0, 20, 23, 99])
-def test_kinds_that_never_cross_the_wire_are_refused(kind: int) -> None:
+def test_unknown_and_local_message_kinds_are_refused(kind: int) -> None:
     wire = RaftMessage()
-    wire.kind = kind  # type: ignore[assignment]  # an open enum: any number travels
+    wire.kind = kind  # type: ignore[assignment]  # an open enum: any number can be sent
 
     with pytest.raises(MessageRefused):
         from_wire(wire)

@@ -1,4 +1,4 @@
-"""A manager that lost its state retires the node that it was before."""
+"""A manager that lost its state removes its former node."""
 
 import msgspec
 
@@ -28,14 +28,14 @@ async def step(**managers):
     ).step(), writes
 
 
-async def test_a_predecessor_that_still_counts_as_reachable_is_waited_for():
+async def test_predecessor_that_still_counts_as_reachable_is_waited_for():
     assert await step(new=Reachability.REACHABLE, old=Reachability.REACHABLE) == (True, [])
 
 
-async def test_an_unreachable_predecessor_is_demoted():
-    found = await step(new=Reachability.REACHABLE, old=Reachability.UNREACHABLE)
+async def test_unreachable_predecessor_is_demoted():
+    result = await step(new=Reachability.REACHABLE, old=Reachability.UNREACHABLE)
 
-    assert found == (True, ["/nodes/old/update"])
+    assert result == (True, ["/nodes/old/update"])
 
 
 async def test_nothing_is_left_to_do_without_a_predecessor():

@@ -1,4 +1,4 @@
-"""A manager joins through whoever is there."""
+"""A manager joins through any reachable manager."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from tests.fakes.clock import FakeClock
 from tests.fakes.membership import member
 from tests.fakes.small_cluster import until
 
-SEAT = MemberAddress("new", "10.0.0.9:2377")
+LOCAL_MEMBER = MemberAddress("new", "10.0.0.9:2377")
 
 
-class Cluster:
-    """Managers by address; fulfils what joining asks of the client."""
+class FakeMembershipClient:
+    """The methods of `MembershipClient` that a join uses, over managers by address."""
 
     def __init__(self, *members: RaftMember) -> None:
         self.members = {member.address: member for member in members}
-        self.asked: list[str] = []
+        self.contacted: list[str] = []
         self.joined: list[str] = []
 
     async def list(self, address: str, _: float) -> Sequence[RaftMember]:
-        self.asked.append(address)
+        self.contacted.append(address)
         if address not in self.members:
             raise Unavailable("gone")
         return [*self.members.values()]
@@ -36,19 +36,21 @@ class Cluster:
         self.joined.append(f"{leader} {raft_id} {address}")
 
 
-async def test_a_manager_that_is_gone_is_left_for_the_next() -> None:
+async def test_unreachable_manager_is_skipped() -> None:
     """The leader was demoted right after it had promoted this node."""
-    cluster = Cluster(member(2, "m2", is_leader=True))
+    cluster = FakeMembershipClient(member(2, "m2", is_leader=True))
 
-    await join_cluster(cluster, ["10.0.0.1:2377", "10.0.0.2:2377"], 7, SEAT, FakeClock())
+    await join_cluster(cluster, ["10.0.0.1:2377", "10.0.0.2:2377"], 7, LOCAL_MEMBER, FakeClock())
 
-    assert ["10.0.0.1:2377", "10.0.0.2:2377"] == cluster.asked
+    assert ["10.0.0.1:2377", "10.0.0.2:2377"] == cluster.contacted
     assert ["10.0.0.2:2377 7 10.0.0.9:2377"] == cluster.joined
 
 
-async def test_managers_that_others_name_are_asked_too() -> None:
-    cluster, clock = Cluster(member(1, "m1"), member(2, "m2")), FakeClock()
-    joining = asyncio.ensure_future(join_cluster(cluster, ["10.0.0.1:2377"], 7, SEAT, clock))
+async def test_managers_from_the_member_list_are_tried_too() -> None:
+    cluster, clock = FakeMembershipClient(member(1, "m1"), member(2, "m2")), FakeClock()
+    joining = asyncio.ensure_future(
+        join_cluster(cluster, ["10.0.0.1:2377"], 7, LOCAL_MEMBER, clock)
+    )
     await until(lambda: bool(clock._sleepers))
     cluster.members = {"10.0.0.2:2377": member(2, "m2", is_leader=True)}
 

@@ -1,4 +1,4 @@
-"""The manager's command line and its orders."""
+"""The manager's command line and its init config."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_init_and_join_exclude_one_another(capsys: pytest.CaptureFixture[str]) -
         (("--tlscert", "c.pem"), "must be given together"),
     ],
 )
-def test_flags_that_make_no_sense_together_are_refused(
+def test_invalid_flag_combinations_are_refused(
     flags: tuple[str, ...], problem: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit):
@@ -44,7 +44,7 @@ def test_flags_that_make_no_sense_together_are_refused(
     assert problem in capsys.readouterr().err
 
 
-def test_a_manager_may_be_told_of_several_others() -> None:
+def test_join_may_be_repeated() -> None:
     assert ("a:1", "b:2") == parse([*_COMMON, "--join", "a:1", "--join", "b:2"]).join
 
 
@@ -56,22 +56,22 @@ def test_address_without_a_port_is_refused(text: str, capsys: pytest.CaptureFixt
     assert "is not HOST:PORT" in capsys.readouterr().err
 
 
-def test_address_of_version_six_stands_in_brackets() -> None:
+def test_ipv6_address_is_accepted_in_brackets() -> None:
     assert "[fd00::1]:2377" == parse([*_COMMON, "--advertise", "[fd00::1]:2377"]).advertise
 
 
-def test_orders_are_the_init_request_and_the_node() -> None:
-    orders = parse_init_config(
+def test_init_config_has_the_request_and_the_node_description() -> None:
+    config = parse_init_config(
         b'{"Request": {"AutoLockManagers": true}, "Description": {"Hostname": "h"}}'
     )
 
-    assert (True, "h") == (orders.Request.AutoLockManagers, orders.Description.Hostname)
+    assert (True, "h") == (config.Request.AutoLockManagers, config.Description.Hostname)
 
 
-def test_no_orders_are_the_defaults() -> None:
+def test_empty_init_config_gives_the_defaults() -> None:
     assert InitConfig() == parse_init_config(b"\n")
 
 
-def test_orders_of_a_wrong_kind_are_refused() -> None:
+def test_malformed_init_config_is_refused() -> None:
     with pytest.raises(InvalidArgument, match="invalid settings for an init"):
         parse_init_config(b'{"Request": 7}')

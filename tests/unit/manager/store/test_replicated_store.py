@@ -1,4 +1,4 @@
-"""The store over a log: updates share entries, fail whole, and never half-show."""
+"""The replicated store over a fake log: batching, atomicity, failures, watches and snapshots."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.fakes.proposer import FakeProposer
 from tests.unit.manager.core.store.builders import NOW_NS, entry, service
 
 
-class Manager:
+class StoreHarness:
     """A store with its log, and the task that commits."""
 
     def __init__(self, limits: EntryLimits | None = None) -> None:
@@ -38,14 +38,14 @@ class Manager:
             await self.running
 
     def names(self) -> list[str]:
-        return [found.spec.Name for found in self.store.view().services]
+        return [stored.spec.Name for stored in self.store.view().services]
 
 
 @pytest_asyncio.fixture
-async def manager() -> AsyncIterator[Manager]:
-    made = Manager()
-    yield made
-    await made.stop()
+async def harness() -> AsyncIterator[StoreHarness]:
+    instance = StoreHarness()
+    yield instance
+    await instance.stop()
 
 
 def create(name: str) -> Change[Service]:
@@ -54,261 +54,261 @@ def create(name: str) -> Change[Service]:
 
 def rename(object_id: str, name: str) -> Change[Service]:
     def change(tx: Transaction) -> Service:
-        found = tx.services.need(object_id)
-        return tx.services.update(replace(found, spec=replace(found.spec, Name=name)))
+        stored = tx.services.need(object_id)
+        return tx.services.update(replace(stored, spec=replace(stored.spec, Name=name)))
 
     return change
 
 
-async def test_an_update_is_there_when_it_returns(manager: Manager) -> None:
-    await manager.store.update(create("a"))
+async def test_update_is_visible_when_it_returns(harness: StoreHarness) -> None:
+    await harness.store.update(create("a"))
 
-    view = manager.store.view()
-    assert ["a"] == manager.names()
-    assert manager.log.index == view.version == view.services.need("a").meta.version_index
+    view = harness.store.view()
+    assert ["a"] == harness.names()
+    assert harness.log.index == view.version == view.services.need("a").meta.version_index
 
 
-async def test_updates_that_wait_share_one_entry(manager: Manager) -> None:
-    manager.log.hold()
-    first = asyncio.create_task(manager.store.update(create("a")))
-    await manager.log.arrived.wait()
-    others = [asyncio.create_task(manager.store.update(create(name))) for name in "bcd"]
+async def test_updates_that_wait_share_one_entry(harness: StoreHarness) -> None:
+    harness.log.hold()
+    first = asyncio.create_task(harness.store.update(create("a")))
+    await harness.log.arrived.wait()
+    others = [asyncio.create_task(harness.store.update(create(name))) for name in "bcd"]
     await asyncio.sleep(0)
 
-    manager.log.release()
+    harness.log.release()
     await asyncio.gather(first, *others)
 
-    assert 2 == len(manager.log.entries)
-    assert list("abcd") == manager.names()
+    assert 2 == len(harness.log.entries)
+    assert list("abcd") == harness.names()
 
 
-async def test_a_change_that_raises_undoes_only_itself(manager: Manager) -> None:
-    manager.log.hold()
-    blocker = asyncio.create_task(manager.store.update(create("z")))
-    await manager.log.arrived.wait()
+async def test_change_that_raises_undoes_only_itself(harness: StoreHarness) -> None:
+    harness.log.hold()
+    blocker = asyncio.create_task(harness.store.update(create("z")))
+    await harness.log.arrived.wait()
     updates = [
-        asyncio.create_task(manager.store.update(change))
+        asyncio.create_task(harness.store.update(change))
         for change in (create("a"), create("A"), rename("missing", "x"), create("b"))
     ]
-    manager.log.release()
+    harness.log.release()
 
     results = await asyncio.gather(*updates, return_exceptions=True)
 
     await blocker
     assert isinstance(results[1], ServiceExists)
-    assert ["a", "b", "z"] == manager.names()
-    assert 2 == len(manager.log.entries)
+    assert ["a", "b", "z"] == harness.names()
+    assert 2 == len(harness.log.entries)
 
 
-async def test_the_second_of_two_updates_of_one_version_is_out_of_sequence(
-    manager: Manager,
+async def test_second_of_two_updates_of_one_version_is_out_of_sequence(
+    harness: StoreHarness,
 ) -> None:
     """Also when both go into the same entry: a version is used up by one update."""
-    await manager.store.update(create("a"))
-    seen = manager.store.view().services.need("a")
+    await harness.store.update(create("a"))
+    original = harness.store.view().services.need("a")
 
     def mark(number: int) -> Change[Service]:
-        return lambda tx: tx.services.update(replace(seen, spec_version=number))
+        return lambda tx: tx.services.update(replace(original, spec_version=number))
 
     results = await asyncio.gather(
-        *(manager.store.update(mark(number)) for number in (1, 2)), return_exceptions=True
+        *(harness.store.update(mark(number)) for number in (1, 2)), return_exceptions=True
     )
 
     assert isinstance(results[1], StaleVersion)
-    assert 1 == manager.store.view().services.need("a").spec_version
+    assert 1 == harness.store.view().services.need("a").spec_version
 
 
 @pytest.mark.parametrize(
-    ("fate", "error"), [("drop", NotDone), ("depose", NotLeader), ("lose", OutcomeUnknown)]
+    ("outcome", "error"), [("drop", NotDone), ("depose", NotLeader), ("lose", OutcomeUnknown)]
 )
-async def test_nothing_of_a_failed_update_shows(
-    manager: Manager, fate: str, error: type[Exception]
+async def test_failed_update_leaves_no_trace(
+    harness: StoreHarness, outcome: str, error: type[Exception]
 ) -> None:
-    manager.log.fates.append(fate)
+    harness.log.outcomes.append(outcome)
 
     with pytest.raises(error):
-        await manager.store.update(create("a"))
+        await harness.store.update(create("a"))
 
-    assert [] == manager.names()
-    await manager.store.update(create("a"))
-    assert ["a"] == manager.names()
+    assert [] == harness.names()
+    await harness.store.update(create("a"))
+    assert ["a"] == harness.names()
 
 
-async def test_an_unknown_outcome_may_turn_out_well(manager: Manager) -> None:
-    manager.log.fates.append("surprise")
+async def test_update_with_an_unknown_outcome_may_be_applied(harness: StoreHarness) -> None:
+    harness.log.outcomes.append("surprise")
 
     with pytest.raises(OutcomeUnknown):
-        await manager.store.update(create("a"))
+        await harness.store.update(create("a"))
 
-    assert ["a"] == manager.names()
+    assert ["a"] == harness.names()
 
 
-async def test_all_that_wait_fail_when_leadership_is_lost(manager: Manager) -> None:
-    manager.log.hold()
-    first = asyncio.create_task(manager.store.update(create("a")))
-    await manager.log.arrived.wait()
-    second = asyncio.create_task(manager.store.update(create("b")))
+async def test_all_waiting_updates_fail_when_leadership_is_lost(harness: StoreHarness) -> None:
+    harness.log.hold()
+    first = asyncio.create_task(harness.store.update(create("a")))
+    await harness.log.arrived.wait()
+    second = asyncio.create_task(harness.store.update(create("b")))
     await asyncio.sleep(0)
 
-    manager.log.is_leader = False
-    manager.log.release()
+    harness.log.is_leader = False
+    harness.log.release()
     results = await asyncio.gather(first, second, return_exceptions=True)
 
     assert [NotLeader, NotLeader] == [type(result) for result in results]
-    assert [] == manager.names()
+    assert [] == harness.names()
 
 
-async def test_a_change_that_was_overtaken_runs_again_on_the_state_of_now(
-    manager: Manager,
+async def test_change_on_an_outdated_state_is_retried(
+    harness: StoreHarness,
 ) -> None:
-    """Another leader's entry came first: what was computed without it must not count."""
-    await manager.store.update(create("a"))
-    base = manager.store._state
-    manager.log.hold()
-    update = asyncio.create_task(manager.store.update(rename("a", "ours")))
-    await manager.log.arrived.wait()
+    """Another leader's entry was committed first, so the result computed without it is void."""
+    await harness.store.update(create("a"))
+    base = harness.store._state
+    harness.log.hold()
+    update = asyncio.create_task(harness.store.update(rename("a", "ours")))
+    await harness.log.arrived.wait()
 
-    manager.log.commit(entry(base, rename("a", "theirs"), create("b")))
-    manager.log.release()
+    harness.log.commit(entry(base, rename("a", "theirs"), create("b")))
+    harness.log.release()
     await update
 
-    assert ["ours", "b"] == manager.names()
+    assert ["ours", "b"] == harness.names()
 
 
-async def test_what_wrote_nothing_is_only_said_after_a_barrier(manager: Manager) -> None:
-    """A leader that was deposed must not say "no such service" of one that its successor made."""
-    manager.log.hold()
-    update = asyncio.create_task(manager.store.update(rename("a", "ours")))
-    await manager.log.arrived.wait()
+async def test_read_only_change_returns_only_after_a_read_barrier(harness: StoreHarness) -> None:
+    """A deposed leader must not report "no such service" for one that its successor created."""
+    harness.log.hold()
+    update = asyncio.create_task(harness.store.update(rename("a", "ours")))
+    await harness.log.arrived.wait()
 
-    manager.log.commit(entry(manager.store._state, create("a")))
-    manager.log.release()
+    harness.log.commit(entry(harness.store._state, create("a")))
+    harness.log.release()
     await update
 
-    assert ["ours"] == manager.names()
+    assert ["ours"] == harness.names()
 
 
-async def test_a_cancelled_caller_cancels_nobody_else(manager: Manager) -> None:
-    manager.log.hold()
-    first = asyncio.create_task(manager.store.update(create("a")))
-    await manager.log.arrived.wait()
-    second, third = (asyncio.create_task(manager.store.update(create(n))) for n in "bc")
+async def test_cancelled_caller_does_not_cancel_others(harness: StoreHarness) -> None:
+    harness.log.hold()
+    first = asyncio.create_task(harness.store.update(create("a")))
+    await harness.log.arrived.wait()
+    second, third = (asyncio.create_task(harness.store.update(create(n))) for n in "bc")
     await asyncio.sleep(0)
 
     second.cancel()
     first.cancel()
-    manager.log.release()
+    harness.log.release()
     await third
 
-    assert ["a", "c"] == manager.names()
+    assert ["a", "c"] == harness.names()
 
 
-async def test_a_store_that_stops_fails_those_who_wait() -> None:
-    manager = Manager()
-    manager.log.hold()
-    first = asyncio.create_task(manager.store.update(create("a")))
-    await manager.log.arrived.wait()
-    second = asyncio.create_task(manager.store.update(create("b")))
+async def test_stopping_the_store_fails_waiting_updates() -> None:
+    harness = StoreHarness()
+    harness.log.hold()
+    first = asyncio.create_task(harness.store.update(create("a")))
+    await harness.log.arrived.wait()
+    second = asyncio.create_task(harness.store.update(create("b")))
     await asyncio.sleep(0)
 
-    await manager.stop()
+    await harness.stop()
     results = await asyncio.gather(first, second, return_exceptions=True)
 
     assert isinstance(results[0], OutcomeUnknown)
     assert isinstance(results[1], NotDone)
     with pytest.raises(NotDone, match="stopping"):
-        await manager.store.update(create("c"))
+        await harness.store.update(create("c"))
 
 
-async def test_a_batch_takes_as_few_entries_as_limits_allow() -> None:
-    manager = Manager(EntryLimits(max_objects=10))
+async def test_batch_takes_as_few_entries_as_limits_allow() -> None:
+    harness = StoreHarness(EntryLimits(max_objects=10))
 
-    results = await manager.store.batch(create(f"s{n:02}") for n in range(35))
-    await manager.stop()
+    results = await harness.store.batch(create(f"s{n:02}") for n in range(35))
+    await harness.stop()
 
     assert [f"s{n:02}" for n in range(35)] == [result.id for result in results]
-    assert 4 == len(manager.log.entries)
+    assert 4 == len(harness.log.entries)
 
 
-async def test_a_batch_is_cut_by_bytes_too() -> None:
-    manager = Manager(EntryLimits(max_bytes=1000))
+async def test_batch_is_also_split_by_bytes() -> None:
+    harness = StoreHarness(EntryLimits(max_bytes=1000))
 
-    await manager.store.batch(create(f"{n}" * 200) for n in range(9))
-    await manager.stop()
+    await harness.store.batch(create(f"{n}" * 200) for n in range(9))
+    await harness.stop()
 
-    assert len(manager.log.entries) > 2
-    assert all(len(data) <= 1000 for _, data in manager.log.entries)
-    assert 9 == len(manager.names())
+    assert len(harness.log.entries) > 2
+    assert all(len(data) <= 1000 for _, data in harness.log.entries)
+    assert 9 == len(harness.names())
 
 
-async def test_a_batch_ends_at_the_change_that_raises(manager: Manager) -> None:
+async def test_batch_ends_at_the_change_that_raises(harness: StoreHarness) -> None:
     with pytest.raises(ServiceExists):
-        await manager.store.batch(create(name) for name in ("a", "b", "A", "c"))
+        await harness.store.batch(create(name) for name in ("a", "b", "A", "c"))
 
-    assert ["a", "b"] == manager.names()
+    assert ["a", "b"] == harness.names()
 
 
-async def test_a_batch_ends_where_its_source_does(manager: Manager) -> None:
+async def test_batch_ends_when_its_iterator_raises(harness: StoreHarness) -> None:
     def changes() -> Iterator[Change[Service]]:
         yield create("a")
         raise UnreadableState("no more")
 
     with pytest.raises(UnreadableState):
-        await manager.store.batch(changes())
+        await harness.store.batch(changes())
 
-    assert ["a"] == manager.names()
-    assert [] == await manager.store.batch([])
+    assert ["a"] == harness.names()
+    assert [] == await harness.store.batch([])
 
 
-async def test_an_update_does_not_wait_for_a_large_batch() -> None:
-    manager = Manager(EntryLimits(max_objects=5))
-    batch = asyncio.create_task(manager.store.batch(create(f"s{n:03}") for n in range(100)))
-    await manager.log.arrived.wait()
+async def test_update_does_not_wait_for_a_large_batch() -> None:
+    harness = StoreHarness(EntryLimits(max_objects=5))
+    batch = asyncio.create_task(harness.store.batch(create(f"s{n:03}") for n in range(100)))
+    await harness.log.arrived.wait()
 
-    await manager.store.update(create("me"))
+    await harness.store.update(create("me"))
 
     assert not batch.done()
-    assert len(manager.log.entries) < 5
+    assert len(harness.log.entries) < 5
     await batch
-    await manager.stop()
+    await harness.stop()
 
 
-async def test_time_is_not_before_that_of_what_another_leader_committed(manager: Manager) -> None:
-    """Its clock was ahead of ours: we would wait for moments that are over."""
-    await manager.store.update(create("a"))
+async def test_time_never_falls_behind_a_committed_timestamp(harness: StoreHarness) -> None:
+    """The previous leader's clock was ahead: deadlines based on it would otherwise be late."""
+    await harness.store.update(create("a"))
     behind = ReplicatedStore(lambda: NOW_NS - 300 * 10**9)
 
-    for index, data in manager.log.entries:
+    for index, data in harness.log.entries:
         behind.apply(index, data)
 
     assert NOW_NS == behind.now_ns()
 
 
-async def test_watchers_hear_of_commits(manager: Manager) -> None:
-    with manager.store.watch(WatchFilter(SERVICES)) as changes:
-        await manager.store.update(create("a"))
+async def test_watch_receives_committed_changes(harness: StoreHarness) -> None:
+    with harness.store.watch(WatchFilter(SERVICES)) as changes:
+        await harness.store.update(create("a"))
 
         events = await anext(changes)
 
     assert [(Action.CREATE, "a")] == [(event.action, event.object.id) for event in events]
 
 
-async def test_a_watcher_from_a_view_on_misses_nothing(manager: Manager) -> None:
-    await manager.store.update(create("a"))
-    view = manager.store.view()
-    await manager.store.update(create("b"))
+async def test_watch_since_a_view_misses_nothing(harness: StoreHarness) -> None:
+    await harness.store.update(create("a"))
+    view = harness.store.view()
+    await harness.store.update(create("b"))
 
-    with manager.store.watch(WatchFilter(SERVICES), since=view.version) as changes:
+    with harness.store.watch(WatchFilter(SERVICES), since=view.version) as changes:
         assert ["b"] == [event.object.id for event in await anext(changes)]
 
 
-async def test_a_restored_store_goes_on_from_the_dump(manager: Manager) -> None:
-    await manager.store.update(create("a"))
-    other = Manager()
+async def test_restored_store_continues_from_the_snapshot(harness: StoreHarness) -> None:
+    await harness.store.update(create("a"))
+    other = StoreHarness()
     changes = other.store.watch(WatchFilter(SERVICES))
 
-    other.store.load(manager.store.snapshot())(manager.log.index)
-    other.log.index = manager.log.index
+    other.store.load(harness.store.snapshot())(harness.log.index)
+    other.log.index = harness.log.index
     await other.store.update(rename("a", "b"))
     await other.stop()
 
@@ -318,22 +318,22 @@ async def test_a_restored_store_goes_on_from_the_dump(manager: Manager) -> None:
     changes.close()
 
 
-async def test_a_dump_is_of_the_moment_that_it_was_asked_for(manager: Manager) -> None:
-    await manager.store.update(create("a"))
-    pieces = manager.store.snapshot()
-    await manager.store.update(create("b"))
+async def test_snapshot_excludes_later_changes(harness: StoreHarness) -> None:
+    await harness.store.update(create("a"))
+    pieces = harness.store.snapshot()
+    await harness.store.update(create("b"))
 
-    other = Manager()
+    other = StoreHarness()
     other.store.load(pieces)(1)
     await other.stop()
 
     assert ["a"] == other.names()
 
 
-async def test_a_damaged_dump_leaves_the_state_as_it_was(manager: Manager) -> None:
-    await manager.store.update(create("a"))
+async def test_damaged_snapshot_leaves_the_state_unchanged(harness: StoreHarness) -> None:
+    await harness.store.update(create("a"))
 
     with pytest.raises(UnreadableState):
-        manager.store.load(list(manager.store.snapshot())[:-1])(1)
+        harness.store.load(list(harness.store.snapshot())[:-1])(1)
 
-    assert ["a"] == manager.names()
+    assert ["a"] == harness.names()

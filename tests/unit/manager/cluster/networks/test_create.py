@@ -15,11 +15,11 @@ from tests.fakes.small_cluster import small_cluster
 NET = NetworkCreateRequest(Name="net", Driver="overlay")
 
 
-async def test_network_with_a_configuration_of_the_nodes_is_refused() -> None:
-    wanted = replace(NET, ConfigFrom=ConfigReference("lan"))
+async def test_config_from_is_refused() -> None:
+    request = replace(NET, ConfigFrom=ConfigReference("lan"))
     async with small_cluster() as cluster:
         with pytest.raises(Unimplemented, match="config-from lan"):
-            await create_network(cluster.env, wanted)
+            await create_network(cluster.env, request)
 
 
 async def test_overlay_without_ipv4_is_refused() -> None:
@@ -37,9 +37,9 @@ async def test_overlay_without_ipv4_is_refused() -> None:
     ],
 )
 async def test_pool_with_ipv6_zone_is_refused(pool: IPAMConfig) -> None:
-    wanted = replace(NET, EnableIPv6=True, IPAM=IPAM(Config=[pool]))
+    request = replace(NET, EnableIPv6=True, IPAM=IPAM(Config=[pool]))
     with pytest.raises(BadPool):
-        check_pools(wanted)
+        check_pools(request)
     async with small_cluster() as cluster:
         with pytest.raises(SkepError, match="invalid"):
-            await create_network(cluster.env, wanted)
+            await create_network(cluster.env, request)

@@ -20,8 +20,8 @@ from tests.fakes.small_cluster import SmallCluster, small_cluster
 NET = NetworkCreateRequest(Name="net", Driver="overlay")
 
 
-async def stack_of_one(cluster: SmallCluster) -> str:
-    """Make a network and a service on it with a task that runs; return the service's id."""
+async def create_service_on_network(cluster: SmallCluster) -> str:
+    """Create a network, and a service on it with one running task; return the service's id."""
     network = await create_network(cluster.env, NET)
     template = TaskSpec(
         ContainerSpec=ContainerSpec(Image="busybox"),
@@ -40,18 +40,18 @@ async def stack_of_one(cluster: SmallCluster) -> str:
     return service.ID
 
 
-async def test_network_of_a_service_stays() -> None:
+async def test_network_in_use_by_a_service_cannot_be_removed() -> None:
     async with small_cluster() as cluster:
-        await stack_of_one(cluster)
+        await create_service_on_network(cluster)
 
         with pytest.raises(NetworkUsed):
             await remove_network(cluster.env, "net")
 
 
-async def test_network_of_a_removed_service_may_be_taken_away_and_its_name_again() -> None:
-    """As `docker stack rm` does at once, before anybody has told the tasks to end."""
+async def test_network_of_a_removed_service_can_be_removed_and_recreated() -> None:
+    """`docker stack rm` removes the network immediately, before the tasks are stopped."""
     async with small_cluster() as cluster:
-        await remove_service(cluster.env, await stack_of_one(cluster))
+        await remove_service(cluster.env, await create_service_on_network(cluster))
 
         await remove_network(cluster.env, "net")
 

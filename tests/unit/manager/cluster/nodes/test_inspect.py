@@ -15,7 +15,7 @@ async def test_node_is_found_by_id_and_host_name(ref: str) -> None:
         assert "w1" == (await inspect_node(cluster.env, ref)).ID
 
 
-async def test_prefix_must_be_of_one_node_only() -> None:
+async def test_ambiguous_or_unknown_prefix_is_refused() -> None:
     async with small_cluster(workers=2) as cluster:
         with pytest.raises(AmbiguousRef, match=r"node w is ambiguous \(2 matches found\)"):
             await inspect_node(cluster.env, "w")

@@ -11,14 +11,16 @@ from manager.cluster.nodes.list import list_nodes
 from tests.fakes.small_cluster import small_cluster
 
 
-async def test_managers_show_how_the_leader_sees_them() -> None:
+async def test_manager_status_has_leader_and_reachability() -> None:
     async with small_cluster(managers=2, workers=1) as cluster:
         cluster.members.members[1] = replace(cluster.members.members[1], is_reachable=False)
 
-        shown = {node.ID: node.ManagerStatus for node in await list_nodes(cluster.env, Filters())}
+        statuses = {
+            node.ID: node.ManagerStatus for node in await list_nodes(cluster.env, Filters())
+        }
 
-        assert shown["w1"] is None
-        first, second = shown["m1"], shown["m2"]
+        assert statuses["w1"] is None
+        first, second = statuses["m1"], statuses["m2"]
         assert first is not None
         assert second is not None
         assert (True, "reachable", "10.0.0.1:2377") == (
@@ -45,7 +47,7 @@ async def test_managers_show_how_the_leader_sees_them() -> None:
         ({"role": ["worker"], "name": ["host-w2"]}, ["w2"]),
     ],
 )
-async def test_filters_choose_nodes(filters: dict[str, list[str]], expected: list[str]) -> None:
+async def test_filters_select_nodes(filters: dict[str, list[str]], expected: list[str]) -> None:
     async with small_cluster(workers=2) as cluster:
         await cluster.change_node(
             "w2", lambda node: replace(node, spec=replace(node.spec, Labels={"disk": "ssd"}))

@@ -21,18 +21,18 @@ async def test_node_that_is_up_is_removed_by_force_only() -> None:
         assert "w1" not in cluster.store.view().nodes
 
 
-async def test_certificate_of_a_removed_node_is_remembered_until_it_ends() -> None:
-    """Without that the removed node could come back as if nothing had happened."""
+async def test_certificate_of_a_removed_node_is_revoked_until_it_expires() -> None:
+    """Otherwise the removed node could reconnect with it."""
     async with small_cluster(workers=2) as cluster:
         await remove_node(cluster.env, "w1", force=True)
-        [found] = cluster.store.view().clusters
-        assert cluster.now_ns + 90 * 86400 * 10**9 < found.removed_nodes["w1"]
+        [swarm] = cluster.store.view().clusters
+        assert cluster.now_ns + 90 * 86400 * 10**9 < swarm.removed_nodes["w1"]
 
-        cluster.now_ns = found.removed_nodes["w1"] + 1
+        cluster.now_ns = swarm.removed_nodes["w1"] + 1
         await remove_node(cluster.env, "w2", force=True)
 
-        [found] = cluster.store.view().clusters
-        assert ["w2"] == [*found.removed_nodes]
+        [swarm] = cluster.store.view().clusters
+        assert ["w2"] == [*swarm.removed_nodes]
 
 
 @pytest.mark.parametrize("force", [False, True])

@@ -24,7 +24,7 @@ async def _demote(cluster: SmallCluster, node_id: str) -> None:
     await update_node(cluster.env, node_id, _version(cluster, node_id), WORKER)
 
 
-async def test_update_takes_over_the_spec() -> None:
+async def test_update_replaces_the_spec() -> None:
     async with small_cluster(workers=1) as cluster:
         spec = NodeSpec(Role="worker", Availability="drain", Labels={"a": "b"})
 
@@ -34,7 +34,7 @@ async def test_update_takes_over_the_spec() -> None:
 
 
 async def test_update_on_an_older_version_is_refused() -> None:
-    """Two operators who change the same node at once must not undo one another."""
+    """Concurrent updates of one node must not overwrite each other."""
     async with small_cluster(workers=1) as cluster:
         before = _version(cluster, "w1")
         await update_node(cluster.env, "w1", before, replace(WORKER, Availability="pause"))
@@ -53,8 +53,8 @@ async def test_change_of_status_does_not_make_a_version_stale() -> None:
         assert cluster.node("w1").spec == drained
 
 
-async def test_a_role_may_change_on_an_older_version() -> None:
-    """The leader itself changes a node while it carries out the role before."""
+async def test_role_may_change_on_an_older_version() -> None:
+    """The leader itself updates a node while it applies the previous role change."""
     async with small_cluster(managers=3) as cluster:
         before = _version(cluster, "m3")
         manager = cluster.node("m3").spec
@@ -69,7 +69,7 @@ async def test_a_role_may_change_on_an_older_version() -> None:
 
 
 @pytest.mark.parametrize("changes", [{"Role": "king"}, {"Availability": "gone"}, {"Role": ""}])
-async def test_impossible_spec_is_refused(changes: dict[str, str]) -> None:
+async def test_invalid_spec_is_refused(changes: dict[str, str]) -> None:
     async with small_cluster(workers=1) as cluster:
         with pytest.raises(InvalidArgument):
             await update_node(
@@ -86,7 +86,7 @@ async def test_last_manager_cannot_be_demoted() -> None:
 
 
 async def test_demotion_that_loses_the_quorum_is_refused() -> None:
-    """Of three managers with one down, the two that are left are needed."""
+    """With one of three managers down, the quorum needs both of the others."""
     async with small_cluster(managers=3) as cluster:
         cluster.members.members[2] = replace(cluster.members.members[2], is_reachable=False)
 
@@ -104,7 +104,7 @@ async def test_dead_manager_can_be_demoted() -> None:
 
 
 async def test_manager_without_a_member_in_raft_can_be_demoted() -> None:
-    """It is the only way back for a node whose manager was removed: it is promoted afterwards."""
+    """A node whose Raft member was removed recovers by a demotion and a new promotion."""
     async with small_cluster(managers=2) as cluster:
         del cluster.members.members[1]
 
@@ -132,7 +132,7 @@ async def test_node_without_an_engine_stays_drained() -> None:
         assert labelled == cluster.node("m1").spec
 
 
-async def test_role_and_availability_are_read_in_any_case() -> None:
+async def test_role_and_availability_are_case_insensitive() -> None:
     async with small_cluster(workers=1) as cluster:
         spec = NodeSpec(Role="Worker", Availability="DRAIN")
 

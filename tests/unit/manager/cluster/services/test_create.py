@@ -14,8 +14,8 @@ from manager.cluster.services.create import create_service
 from tests.fakes.small_cluster import small_cluster
 
 
-async def test_service_cannot_name_the_ingress_network() -> None:
-    """It is there for published ports; a task on it by name would be in the way of them."""
+async def test_service_cannot_attach_to_the_ingress_network() -> None:
+    """The ingress network is reserved for published ports."""
     attached = TaskSpec(
         ContainerSpec=ContainerSpec(Image="busybox"),
         Networks=[NetworkAttachmentConfig(Target="ingress")],

@@ -1,4 +1,4 @@
-"""What a manager adds to `docker info`."""
+"""A manager's part of `docker info`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.fakes.small_cluster import small_cluster
 
 
 @pytest.mark.parametrize(("managers", "warnings"), [(1, UNSET), (2, [TWO_MANAGERS]), (3, UNSET)])
-async def test_two_managers_are_warned_of(managers: int, warnings: object) -> None:
-    """They bear no loss, and there are two machines that can be lost."""
+async def test_two_managers_cause_a_warning(managers: int, warnings: object) -> None:
+    """Two managers tolerate no failure, and double the number of machines that can fail."""
     async with small_cluster(managers=managers) as cluster:
         assert warnings == (await describe_swarm(cluster.env)).Warnings

@@ -1,4 +1,4 @@
-"""A manager leaves: refused in Docker's words, or let go."""
+"""`docker swarm leave` on a manager: refused with Docker's messages, or forced."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.fakes.manager_app import ManagerApp
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 
 
-async def _nobody(request: ApiRequest) -> ApiResponse:
+async def _respond_no_leader(request: ApiRequest) -> ApiResponse:
     return ApiResponse(503, (), b'{"message": "no leader"}')
 
 
@@ -37,29 +37,29 @@ async def _nobody(request: ApiRequest) -> ApiResponse:
         (5, 2, QuorumLeaves),
     ],
 )
-async def test_refusal_says_what_is_at_stake(
+async def test_error_depends_on_the_effect_on_the_quorum(
     managers: int, unreachable: int, error: type[ManagerLeaves]
 ) -> None:
     async with small_cluster(managers=managers) as cluster:
         for number in range(managers - unreachable, managers):
-            gone = replace(cluster.members.members[number], is_reachable=False)
-            cluster.members.members[number] = gone
+            unreachable_member = replace(cluster.members.members[number], is_reachable=False)
+            cluster.members.members[number] = unreachable_member
 
         with pytest.raises(ManagerLeaves) as caught:
-            await leave(cluster.env, _nobody, force=False)
+            await leave(cluster.env, _respond_no_leader, force=False)
 
         assert error is type(caught.value)
 
 
-async def test_manager_that_knows_nothing_of_the_others_says_so() -> None:
+async def test_cut_off_manager_gets_its_own_error() -> None:
     async with small_cluster(managers=3) as cluster:
         cluster.members.members = list(cluster.members.list_local())
 
         with pytest.raises(CutOffManagerLeaves):
-            await leave(cluster.env, _nobody, force=False)
+            await leave(cluster.env, _respond_no_leader, force=False)
 
 
-async def _ask_and_reconcile(
+async def _call_and_reconcile(
     cluster: SmallCluster, app: ManagerApp, request: ApiRequest
 ) -> ApiResponse:
     reply = await serve_own(app.app, request)
@@ -69,15 +69,15 @@ async def _ask_and_reconcile(
 
 async def test_forced_leave_makes_the_manager_a_worker_first() -> None:
     async with small_cluster(managers=3) as cluster:
-        ask = partial(_ask_and_reconcile, cluster, ManagerApp(cluster))
+        call_api = partial(_call_and_reconcile, cluster, ManagerApp(cluster))
 
-        await leave(cluster.env, ask, force=True)
+        await leave(cluster.env, call_api, force=True)
 
         assert "worker" == cluster.node("m1").spec.Role
         assert [2, 3] == [member.raft_id for member in cluster.members.members]
 
 
-async def test_forced_leave_of_the_last_manager_asks_nobody_twice() -> None:
+async def test_forced_leave_of_the_last_manager_does_not_retry_the_demotion() -> None:
     async with small_cluster(managers=1) as cluster:
         app = ManagerApp(cluster)
 
@@ -86,7 +86,7 @@ async def test_forced_leave_of_the_last_manager_asks_nobody_twice() -> None:
         assert "manager" == cluster.node("m1").spec.Role
 
 
-async def test_forced_leave_does_not_wait_for_those_who_do_not_answer(
+async def test_forced_leave_times_out_if_the_member_is_not_removed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(leaving, "DEMOTION_TIMEOUT_S", 0.1)

@@ -37,7 +37,7 @@ async def test_nodes_get_a_rotated_certificate_for_all_services_of_its_name():
             ids[name] = await it.cluster.create(spec)
 
         def served(name):
-            services = it.ears["w2"].networks.get("net", ({}, {}))[1]
+            services = it.views["w2"].networks.get("net", ({}, {}))[1]
             return ids[name] in services and [c.pem for c in services[ids[name]].http.certificates]
 
         await it.cluster.settle(lambda: served("api") == served("web") == [first])

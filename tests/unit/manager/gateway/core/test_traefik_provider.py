@@ -39,7 +39,7 @@ async def configuration(it):
 
 
 async def listed_versions(it, user_agent):
-    _, tasks = await ManagerApp(it.cluster.cluster).ask("GET", "/tasks", user_agent=user_agent)
+    _, tasks = await ManagerApp(it.cluster.cluster).request("GET", "/tasks", user_agent=user_agent)
     return sorted(task["Spec"]["ForceUpdate"] for task in tasks)
 
 
