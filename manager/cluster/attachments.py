@@ -20,7 +20,7 @@ from manager.core.store.query import Rows
 from manager.core.store.tables import NETWORKS, TASKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 from process.times import to_api_time
 
@@ -50,7 +50,11 @@ class AttachmentRequest:
 
 
 async def attach(
-    store: Store, clock: Clock, node_id: str, container_id: str, request: AttachmentRequest
+    store: ReplicatedStore,
+    clock: Clock,
+    node_id: str,
+    container_id: str,
+    request: AttachmentRequest,
 ) -> tuple[Network, list[str]]:
     """Return the network and the container's addresses on it, in CIDR form.
 
@@ -93,7 +97,9 @@ async def attach(
             await anext(changes)
 
 
-async def prune_attachments(store: Store, node_id: str, in_use: Collection[AttachmentKey]) -> None:
+async def prune_attachments(
+    store: ReplicatedStore, node_id: str, in_use: Collection[AttachmentKey]
+) -> None:
     """Delete a node's attachments, except those in use."""
 
     def change(tx: Transaction) -> None:

@@ -9,7 +9,7 @@ from manager.gateway.core.monitor import RolloutMonitor
 from manager.ports.issuer import ExternalIssuer, Issuer
 from manager.ports.logs import ClusterLogs
 from manager.ports.members import RaftMembers
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,7 +21,7 @@ class ClusterEnv:
     """
 
     node_id: str
-    store: Store
+    store: ReplicatedStore
     members: RaftMembers
     issuer: Issuer
     external_issuer: ExternalIssuer

@@ -5,11 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from manager.core.store.tables import T, Table
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 
 
 def effective_version(
-    store: Store, table: Table[T], current: T, version: int, user_part: Callable[[T], object]
+    store: ReplicatedStore,
+    table: Table[T],
+    current: T,
+    version: int,
+    user_part: Callable[[T], object],
 ) -> int:
     """Return the current version if only the managers changed an object since `version`.
 

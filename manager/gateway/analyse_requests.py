@@ -13,7 +13,7 @@ from api.types.gateway import SideCount
 from manager.core.rollout.changes import apply_verdict
 from manager.core.rollout.machine import Verdict, may_fail
 from manager.gateway.core.reports import GatewayReports
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -22,7 +22,7 @@ log = structlog.get_logger(__name__)
 class RequestAnalysisLoop:
     """Runs while this manager leads."""
 
-    def __init__(self, store: Store, clock: Clock, reports: GatewayReports) -> None:
+    def __init__(self, store: ReplicatedStore, clock: Clock, reports: GatewayReports) -> None:
         self._store = store
         self._clock = clock
         self._reports = reports

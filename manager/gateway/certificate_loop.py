@@ -29,7 +29,7 @@ from manager.gateway.core.certificate_label import CERTIFICATE, host_names
 from manager.gateway.core.certificates import has_gateways, last_change_ns
 from manager.gateway.core.orders import AcmeError, OrderStatus, OrderStep, RenewalInfo
 from manager.loops.controller import NEVER, run_controller
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 from process.tasks import cancel, race
 
@@ -55,7 +55,7 @@ class CertificateLoop:
 
     def __init__(
         self,
-        store: Store,
+        store: ReplicatedStore,
         clock: Clock,
         now_ns: Callable[[], int],
         connect: ConnectAcme,

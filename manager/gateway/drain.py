@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from manager.gateway.core.drain import Drain, drain_of
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 _POLL_S: Final = 0.05
@@ -18,7 +18,9 @@ class Drains:
     has_requests: returns whether some node's gateway has requests in progress to a task.
     """
 
-    def __init__(self, store: Store, clock: Clock, has_requests: Callable[[str], bool]) -> None:
+    def __init__(
+        self, store: ReplicatedStore, clock: Clock, has_requests: Callable[[str], bool]
+    ) -> None:
         self._store = store
         self._clock = clock
         self._has_requests = has_requests

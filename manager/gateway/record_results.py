@@ -15,7 +15,7 @@ from manager.core.store.tables import ROLLOUTS
 from manager.core.store.watch import WatchFilter
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.loops.controller import NEVER, run_controller
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -24,7 +24,7 @@ log = structlog.get_logger(__name__)
 class ResultLoop:
     """Runs while this manager leads."""
 
-    def __init__(self, store: Store, clock: Clock, monitor: RolloutMonitor) -> None:
+    def __init__(self, store: ReplicatedStore, clock: Clock, monitor: RolloutMonitor) -> None:
         self._store = store
         self._clock = clock
         self._monitor = monitor

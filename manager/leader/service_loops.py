@@ -20,12 +20,12 @@ from manager.loops.rollouts import RolloutLoop
 from manager.loops.schedule import ScheduleLoop
 from manager.notifications.loop import NotificationLoop
 from manager.ports.metrics_provider import MetricsProvider
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 
 def create_service_loops(
-    store: Store,
+    store: ReplicatedStore,
     clock: Clock,
     now_ns: Callable[[], int],
     metrics_provider: MetricsProvider,

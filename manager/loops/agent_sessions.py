@@ -37,7 +37,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.core.swarm_spec import DEFAULT_HEARTBEAT_NS
 from manager.ports.outcomes import NotLeader
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 from process.error_groups import first_error
 
@@ -68,7 +68,7 @@ class AgentSessions:
     def __init__(
         self,
         node_id: str,
-        store: Store,
+        store: ReplicatedStore,
         clock: Clock,
         unreachable_managers: Callable[[], Collection[str]] = tuple,
         is_host_up: Callable[[str], Awaitable[bool]] = _is_never_up,

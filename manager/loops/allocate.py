@@ -24,7 +24,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.gateway.allocate import GatewayAllocator
 from manager.loops.controller import NEVER, run_controller
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -36,7 +36,7 @@ _GATEWAY_RETRY_S = 5.0
 class AllocateLoop:
     """Runs while this manager leads."""
 
-    def __init__(self, store: Store, clock: Clock) -> None:
+    def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
         self._store = store
         self._clock = clock
         self._allocation = Allocation(store.view())

@@ -39,7 +39,7 @@ from manager.core.store.tables import ROLLOUTS
 from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.ports.metrics_provider import MetricsProvider
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -55,7 +55,7 @@ class AnalysisLoop:
 
     def __init__(
         self,
-        store: Store,
+        store: ReplicatedStore,
         clock: Clock,
         metrics_provider: MetricsProvider,
         connections: ConnectionReports,

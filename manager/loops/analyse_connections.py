@@ -23,7 +23,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS
 from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -36,7 +36,7 @@ class ConnectionAnalysisLoop:
 
     def __init__(
         self,
-        store: Store,
+        store: ReplicatedStore,
         clock: Clock,
         now_ns: Callable[[], int],
         reports: ConnectionReports,

@@ -15,7 +15,7 @@ from manager.core.store.apply import StoreEvent
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.query import View
 from manager.core.store.watch import WatchFilter
-from manager.ports.store import Store, WatchStream
+from manager.store.replicated_store import ReplicatedStore, Subscription
 from process.clock import Clock
 from process.tasks import wait_first
 
@@ -41,7 +41,7 @@ class Controller(Protocol):
 
 
 async def run_controller(
-    controller: Controller, store: Store, clock: Clock, *matches: WatchFilter[Any]
+    controller: Controller, store: ReplicatedStore, clock: Clock, *matches: WatchFilter[Any]
 ) -> None:
     """Pass changes to a controller and let it reconcile, until cancelled.
 
@@ -65,7 +65,7 @@ async def run_controller(
             log.warning("loop.lagged", loop=type(controller).__name__, reason=error.message)
 
 
-async def _wait_for_events(changes: WatchStream, clock: Clock, delay_s: float) -> list[StoreEvent]:
+async def _wait_for_events(changes: Subscription, clock: Clock, delay_s: float) -> list[StoreEvent]:
     """Return the next changes; [] if there are none within the delay."""
     if delay_s == NEVER:
         return await anext(changes)
@@ -73,7 +73,7 @@ async def _wait_for_events(changes: WatchStream, clock: Clock, delay_s: float) -
     return await wait_first(_next_events(changes), _no_events_after(clock, delay_s))
 
 
-async def _next_events(changes: WatchStream) -> list[StoreEvent]:
+async def _next_events(changes: Subscription) -> list[StoreEvent]:
     return await anext(changes)
 
 

@@ -19,7 +19,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import RETRY_S, isolate
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 from process.times import to_api_time
 
@@ -32,7 +32,7 @@ _STOPPED = "schedule stopped: "
 class CronJobLoop:
     """Runs while this manager leads. `now_ns` returns the wall-clock time."""
 
-    def __init__(self, store: Store, clock: Clock, now_ns: Callable[[], int]) -> None:
+    def __init__(self, store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int]) -> None:
         self._store = store
         self._clock = clock
         self._now_ns = now_ns

@@ -18,7 +18,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.controller import NEVER, run_controller
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 _CHUNK_SIZE = 100
@@ -38,7 +38,7 @@ class DispatchLoop:
     immediately, and under load a node's changes accumulate while it waits in the queue.
     """
 
-    def __init__(self, store: Store, clock: Clock, sessions: AgentSessions) -> None:
+    def __init__(self, store: ReplicatedStore, clock: Clock, sessions: AgentSessions) -> None:
         self._store = store
         self._clock = clock
         self._sessions = sessions

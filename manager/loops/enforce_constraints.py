@@ -21,7 +21,7 @@ from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import isolate
 from manager.loops.orchestrate import is_equivalent
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -30,7 +30,7 @@ log = structlog.get_logger(__name__)
 class ConstraintEnforcerLoop:
     """Runs while this manager leads."""
 
-    def __init__(self, store: Store, clock: Clock) -> None:
+    def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
         self._store = store
         self._clock = clock
         self._changed: dict[str, None] = {}

@@ -28,7 +28,7 @@ from manager.loops.agent_sessions import AgentSessions
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.pipe import Pipe, ReaderStalled
 from manager.ports.outcomes import NotLeader
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -85,7 +85,7 @@ class LogChunk:
 class LogBroker:
     """The log subscriptions of one term of leadership."""
 
-    def __init__(self, store: Store, clock: Clock, sessions: AgentSessions) -> None:
+    def __init__(self, store: ReplicatedStore, clock: Clock, sessions: AgentSessions) -> None:
         self._store = store
         self._clock = clock
         self._sessions = sessions

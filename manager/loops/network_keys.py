@@ -14,7 +14,7 @@ from manager.core.store.tables import CLUSTERS, NETWORKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -29,7 +29,7 @@ class NetworkKeyLoop:
 
     def __init__(
         self,
-        store: Store,
+        store: ReplicatedStore,
         clock: Clock,
         now_ns: Callable[[], int],
         new_secret: Callable[[], bytes],

@@ -35,7 +35,7 @@ from manager.loops.service_views import (
     is_rebalanced,
     service_view,
 )
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -52,7 +52,7 @@ class OrchestrateLoop:
 
     def __init__(
         self,
-        store: Store,
+        store: ReplicatedStore,
         clock: Clock,
         now_ns: Callable[[], int],
         new_id: Callable[[], str] = new_object_id,

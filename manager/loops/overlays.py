@@ -41,7 +41,7 @@ from manager.gateway.core.certificates import affected_services
 from manager.gateway.drain import Drains
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.controller import NEVER, run_controller
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 from process.notifier import Notifier
 from process.tasks import race
@@ -54,7 +54,7 @@ _POLL_S = 0.05
 class OverlayLoop:
     """Streams of network updates, one per session. Runs while this manager leads."""
 
-    def __init__(self, store: Store, clock: Clock, sessions: AgentSessions) -> None:
+    def __init__(self, store: ReplicatedStore, clock: Clock, sessions: AgentSessions) -> None:
         self._store = store
         self._clock = clock
         self._sessions = sessions

@@ -16,7 +16,7 @@ from manager.core.store.migrate import SCHEMA
 from manager.core.store.transaction import Transaction
 from manager.ports.manager_status import StatusSource
 from manager.ports.members import RaftMembers
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -29,7 +29,7 @@ class SchemaLoop:
 
     def __init__(
         self,
-        store: Store,
+        store: ReplicatedStore,
         members: RaftMembers,
         statuses: StatusSource,
         clock: Clock,

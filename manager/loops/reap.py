@@ -21,7 +21,7 @@ from manager.loops.controller import run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
 from manager.loops.service_views import service_view
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 # Deletion is not urgent: ended tasks are collected for this long.
@@ -32,7 +32,7 @@ _CHUNK_SIZE = 100
 class ReapLoop:
     """Runs while this manager leads."""
 
-    def __init__(self, store: Store, clock: Clock) -> None:
+    def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
         self._store = store
         self._clock = clock
         self._queue = DelayQueue()

@@ -27,7 +27,7 @@ from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.ports.members import RaftMembers
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 
 log = structlog.get_logger(__name__)
 
@@ -38,7 +38,7 @@ _CHECK_S = 1.0
 class RoleLoop:
     """Runs while this manager, the node `node_id`, leads."""
 
-    def __init__(self, node_id: str, store: Store, members: RaftMembers) -> None:
+    def __init__(self, node_id: str, store: ReplicatedStore, members: RaftMembers) -> None:
         self._node_id = node_id
         self._store = store
         self._members = members

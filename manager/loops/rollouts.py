@@ -26,7 +26,7 @@ from manager.core.store.tables import NODES, ROLLOUTS, SERVICES, TASKS
 from manager.core.store.watch import WatchFilter
 from manager.gateway.core.reports import GatewayReports
 from manager.loops.controller import NEVER, run_controller
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -39,7 +39,11 @@ class RolloutLoop:
     """Runs while this manager leads. `now_ns` returns the wall-clock time."""
 
     def __init__(
-        self, store: Store, clock: Clock, now_ns: Callable[[], int], reports: GatewayReports
+        self,
+        store: ReplicatedStore,
+        clock: Clock,
+        now_ns: Callable[[], int],
+        reports: GatewayReports,
     ) -> None:
         self._store = store
         self._clock = clock

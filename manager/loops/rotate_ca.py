@@ -22,7 +22,7 @@ from manager.core.store.tables import CLUSTERS, NODES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.ports.issuer import Issuer
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from pki.tls_info import tls_info
 
 log = structlog.get_logger(__name__)
@@ -35,7 +35,7 @@ _CACHE_SIZE = 20_000
 class RootRotationLoop:
     """Runs while this manager leads. Checks all nodes once, then each that changes."""
 
-    def __init__(self, store: Store, issuer: Issuer) -> None:
+    def __init__(self, store: ReplicatedStore, issuer: Issuer) -> None:
         self._store = store
         self._issuer = issuer
         self._issued: dict[tuple[str, bytes], bool] = {}

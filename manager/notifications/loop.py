@@ -13,7 +13,7 @@ from manager.core.store.tables import ROLLOUTS
 from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.ports.metrics_provider import MetricsProvider
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -24,7 +24,7 @@ _RETRY_S = 5.0
 class NotificationLoop:
     """Runs while this manager leads."""
 
-    def __init__(self, store: Store, clock: Clock, http: MetricsProvider) -> None:
+    def __init__(self, store: ReplicatedStore, clock: Clock, http: MetricsProvider) -> None:
         self._store = store
         self._clock = clock
         self._http = http

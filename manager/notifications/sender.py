@@ -15,7 +15,7 @@ from manager.notifications.core import labels
 from manager.notifications.core.messages import choose_format, render
 from manager.notifications.core.queue import finish_notification
 from manager.ports.metrics_provider import MetricsProvider
-from manager.ports.store import Store
+from manager.store.replicated_store import ReplicatedStore
 from process.backoff import Backoff
 from process.clock import Clock
 
@@ -30,7 +30,9 @@ _STATISTICS_POLL_S: Final = 0.1
 class NotificationSender:
     """Empties the queue of one service's rollout."""
 
-    def __init__(self, store: Store, clock: Clock, http: MetricsProvider, service_id: str) -> None:
+    def __init__(
+        self, store: ReplicatedStore, clock: Clock, http: MetricsProvider, service_id: str
+    ) -> None:
         self._store = store
         self._clock = clock
         self._http = http

@@ -11,15 +11,17 @@ from api.http.dispatch import Dispatcher
 from manager.core.objects.rollout import Rollout
 from manager.core.store.additions import FIELDS
 from manager.ports.leadership import LeaderClient, Leadership
-from manager.ports.store import Store
 from manager.routes.feature_gate import FeatureGate
 from manager.routes.leader_proxy import LeaderProxy
+from manager.store.replicated_store import ReplicatedStore
 
 
 class ManagerHttpApi(Api):
     """Routes of a manager. It serves reads itself, and forwards writes to the leader."""
 
-    def __init__(self, leadership: Leadership, leader: LeaderClient, store: Store) -> None:
+    def __init__(
+        self, leadership: Leadership, leader: LeaderClient, store: ReplicatedStore
+    ) -> None:
         super().__init__()
         self._leadership = leadership
         self._leader = leader

@@ -17,8 +17,8 @@ from api.types.swarm import SwarmSpec
 from manager.core.features import FEATURES, FeatureUnavailable, WriteRequest, find_missing_feature
 from manager.core.store.query import View
 from manager.ports.leadership import Leadership
-from manager.ports.store import Store
 from manager.routes.leader_proxy import READS, replay
+from manager.store.replicated_store import ReplicatedStore
 
 _DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {
     "services": json_decoder(ServiceSpec),
@@ -35,7 +35,7 @@ class FeatureGate:
     It also checks forwarded requests, since an older manager may have received them.
     """
 
-    def __init__(self, app: ASGIApp, store: Store, leadership: Leadership) -> None:
+    def __init__(self, app: ASGIApp, store: ReplicatedStore, leadership: Leadership) -> None:
         self._app = app
         self._store = store
         self._leadership = leadership

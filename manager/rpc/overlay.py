@@ -16,8 +16,8 @@ from manager.gateway.core.reports import GatewayReports
 from manager.loops.network_keys import NetworkKeyLoop
 from manager.loops.overlays import OverlayLoop
 from manager.ports.outcomes import NotLeader
-from manager.ports.store import Store
 from manager.rpc.auth import caller
+from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 from protos.overlay import attachment_to_wire, report_from_wire, to_wire
 from protos.skep.v1 import overlay_pb2 as wire
@@ -40,7 +40,7 @@ class OverlayRpcService(OverlayServicer):
         loop: Callable[[], OverlayLoop | None],
         keys: Callable[[], NetworkKeyLoop | None],
         reports: Callable[[], GatewayReports | None],
-        store: Store,
+        store: ReplicatedStore,
         clock: Clock,
     ) -> None:
         self._reports = reports
