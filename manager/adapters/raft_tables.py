@@ -65,8 +65,8 @@ PIECE = Table(
 class NewerFileVersion(Exception):
     """A newer release wrote the file."""
 
-    def __init__(self, version: int, known: int) -> None:
-        super().__init__(f"it has version {version}, this release knows up to {known}")
+    def __init__(self, version: int, supported: int) -> None:
+        super().__init__(f"it has version {version}, this release knows up to {supported}")
 
 
 def _first_tables(connection: Connection) -> None:

@@ -32,7 +32,7 @@ def certificate_gauge(view: View) -> Gauge:
         ((host, served.origin), served.content.not_after_ns / 1e9)
         for host, served in served_certificates(view).items()
     ]
-    text = "The end of a host name's certificate, in seconds since the epoch."
+    text = "Expiry of a host name's certificate, in seconds since the epoch."
     return Gauge("skep_gateway_certificate_end_timestamp_seconds", text, values, ("host", "source"))
 
 
@@ -50,7 +50,7 @@ def service_gauges(view: View) -> list[Gauge]:
         failed.append((labels, float(sum(task.status.State in _FAILED for task in tasks))))
         restarts.append((labels, float(_count_restarts(tasks))))
     texts = {
-        "skep_service_tasks_wanted": ("Tasks that a service is to have.", desired),
+        "skep_service_tasks_wanted": ("Desired tasks of a service.", desired),
         "skep_service_tasks_running": ("Tasks that run, on nodes that are not down.", running),
         "skep_service_tasks_failed": ("Failed tasks in the history.", failed),
         "skep_service_restarts": ("Restarts since the service was last changed.", restarts),

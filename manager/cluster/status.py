@@ -13,7 +13,7 @@ from manager.core.member import RaftMember
 from manager.ports.manager_status import LocalStatus
 
 
-class MemberStatus(Struct, frozen=True, kw_only=True):
+class ManagerReport(Struct, frozen=True, kw_only=True):
     """One manager. Unknown values are 0; Error has the reason.
 
     Lag:     log entries by which it is behind the most advanced manager.
@@ -48,7 +48,7 @@ class ClusterStatus(Struct, frozen=True, kw_only=True):
     Term: int
     HasQuorum: bool
     Schema: int
-    Members: list[MemberStatus]
+    Members: list[ManagerReport]
 
 
 async def cluster_status(env: ManagerEnv) -> ClusterStatus:
@@ -92,9 +92,9 @@ async def _query_status(
 
 def _describe(
     env: ManagerEnv, member: RaftMember, status: LocalStatus | SkepError, newest: int, leader: str
-) -> MemberStatus:
+) -> ManagerReport:
     node = env.store.view().nodes.get(member.node_id)
-    row = MemberStatus(
+    row = ManagerReport(
         NodeID=member.node_id,
         Hostname="" if node is None else node.description.Hostname,
         Address=member.address,

@@ -96,7 +96,7 @@ async def force_new_cluster(
 
 
 def _changes_to_single_member(stored: StoredLog, local_member: MemberAddress) -> list[ConfChange]:
-    """Return the changes that lead from the log's membership to this member alone."""
+    """Return the changes that lead from the log's membership to this single member."""
     own_id = stored.raft_id
     members, roster = _replay_membership(stored)
     changes: list[ConfChange] = []

@@ -80,7 +80,9 @@ class Inbound:
         self._last_contact_s[sender] = self._clock.now_s()
         for message in messages:
             if message.sender != sender or message.kind is MessageKind.SNAPSHOT:
-                raise InvalidArgument("a raft message of somebody else, or at the wrong place")
+                raise InvalidArgument(
+                    "a raft message has the wrong sender, or is on the wrong stream"
+                )
             if not self._is_deactivated or message.kind not in _FROM_LEADERS_OR_CANDIDATES:
                 self._step(message)
 
@@ -95,7 +97,7 @@ class Inbound:
         self._reject_if_removed(sender)
         snapshot = message.snapshot
         if message.sender != sender or message.kind is not MessageKind.SNAPSHOT or snapshot is None:
-            raise InvalidArgument("a raft message of somebody else, or at the wrong place")
+            raise InvalidArgument("a raft message has the wrong sender, or is on the wrong stream")
         if self._is_receiving:
             raise Conflict("a snapshot is being received already")
         self._is_receiving = True

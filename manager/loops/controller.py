@@ -15,7 +15,7 @@ from manager.core.store.apply import StoreEvent
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.query import View
 from manager.core.store.watch import WatchFilter
-from manager.store.replicated_store import ReplicatedStore, Subscription
+from manager.store.replicated_store import ReplicatedStore, StoreWatch
 from process.clock import Clock
 from process.tasks import wait_first
 
@@ -65,7 +65,7 @@ async def run_controller(
             log.warning("loop.lagged", loop=type(controller).__name__, reason=error.message)
 
 
-async def _wait_for_events(changes: Subscription, clock: Clock, delay_s: float) -> list[StoreEvent]:
+async def _wait_for_events(changes: StoreWatch, clock: Clock, delay_s: float) -> list[StoreEvent]:
     """Return the next changes; [] if there are none within the delay."""
     if delay_s == NEVER:
         return await anext(changes)
@@ -73,7 +73,7 @@ async def _wait_for_events(changes: Subscription, clock: Clock, delay_s: float) 
     return await wait_first(_next_events(changes), _no_events_after(clock, delay_s))
 
 
-async def _next_events(changes: Subscription) -> list[StoreEvent]:
+async def _next_events(changes: StoreWatch) -> list[StoreEvent]:
     return await anext(changes)
 
 

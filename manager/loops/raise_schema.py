@@ -54,7 +54,7 @@ class SchemaLoop:
         await asyncio.Event().wait()
 
     async def _common_schema(self, written: int) -> int:
-        """Return the newest schema that all managers read, as far as they can be asked."""
+        """Return the newest schema that all managers are known to read."""
         members = self._members.list_local()
         schemas = await asyncio.gather(*(self._query_schema(member, written) for member in members))
         behind = tuple(

@@ -8,7 +8,7 @@ import grpc.aio
 
 from api.errors import Forbidden, InvalidArgument
 from api.swarm_errors import InvalidJoinToken, NoLeader
-from manager.cluster.ca.issue import IssuedCertificate, admit_node, renew_certificate
+from manager.cluster.ca.issue import NodeCertificateChain, admit_node, renew_certificate
 from manager.cluster.ca.sign import roots_pem
 from manager.cluster.ca.status import certificate_status
 from manager.cluster.env import ClusterEnv
@@ -116,12 +116,12 @@ def _requester(request: IssueNodeCertificateRequest) -> Identity:
     if not request.HasField("on_behalf_of"):
         return identity
     if identity.role is not CertificateRole.MANAGER:
-        raise Forbidden("managers alone may ask on behalf of others")
+        raise Forbidden("only managers may send a request on behalf of another node")
     subject = request.on_behalf_of
     try:
         role = CertificateRole(subject.role)
     except ValueError:
-        raise InvalidArgument("a request on behalf of nobody") from None
+        raise InvalidArgument("invalid role in a request on behalf of another node") from None
     return (
         JOINING
         if role is CertificateRole.JOIN
@@ -129,7 +129,7 @@ def _requester(request: IssueNodeCertificateRequest) -> Identity:
     )
 
 
-def _to_wire(issued: IssuedCertificate) -> IssueNodeCertificateResponse:
+def _to_wire(issued: NodeCertificateChain) -> IssueNodeCertificateResponse:
     return IssueNodeCertificateResponse(
         node_id=issued.node_id, role=issued.role, chain=issued.chain, roots=issued.roots
     )

@@ -141,7 +141,7 @@ class NotServing(Unavailable):
     """The manager is bootstrapping, joining, or waiting for a token."""
 
     def __init__(self) -> None:
-        super().__init__("this manager is not of a cluster yet: its log says what it waits for")
+        super().__init__("this manager has not joined a cluster yet: see its log for the reason")
 
 
 def _first_segment(path: str) -> str:

@@ -84,13 +84,13 @@ class ReplicatedStore:
 
     def watch(
         self, *matches: WatchFilter[Any], since: int | None = None, limit: int = PENDING_EVENTS
-    ) -> Subscription:
-        """Subscribe to changes from now on, or after the version `since`; close the subscription.
+    ) -> StoreWatch:
+        """Watch changes from now on, or after the version `since`. The caller closes the watch.
 
         To miss nothing, pass the version of a view as `since`, or call `view` and `watch` without
         an await between them. Errors: LaggedBehind if the history starts after `since`.
         """
-        return Subscription(self._watchers, matches, since, limit)
+        return StoreWatch(self._watchers, matches, since, limit)
 
     def states_since(self, table: Table[T], object_id: str, version: int) -> list[T]:
         """Return an object's states from one of its recent versions until now; else []."""
@@ -224,7 +224,7 @@ class ReplicatedStore:
         gc.freeze()  # as startup/gc_tuning.py does after ordinary changes
 
 
-class Subscription:
+class StoreWatch:
     """Committed changes; each item is the list of one command's events.
 
     `with store.watch(...) as changes: async for events in changes: ...`
@@ -242,7 +242,7 @@ class Subscription:
         self._wakeup = asyncio.Event()
         self._mailbox: Mailbox = watchers.add(matches, self._wakeup.set, since=since, limit=limit)
 
-    def __enter__(self) -> Subscription:
+    def __enter__(self) -> StoreWatch:
         return self
 
     def __exit__(
@@ -253,7 +253,7 @@ class Subscription:
     ) -> None:
         self.close()
 
-    def __aiter__(self) -> Subscription:
+    def __aiter__(self) -> StoreWatch:
         return self
 
     async def __anext__(self) -> list[StoreEvent]:
@@ -267,7 +267,7 @@ class Subscription:
         return self._mailbox.take()
 
     def close(self) -> None:
-        """End the subscription."""
+        """Stop the watch."""
         self._watchers.remove(self._mailbox)
 
 

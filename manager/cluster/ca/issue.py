@@ -34,7 +34,7 @@ class NotAMember(Forbidden):
 
 
 @dataclass(frozen=True, slots=True)
-class IssuedCertificate:
+class NodeCertificateChain:
     """A node's certificate chain in PEM, and the trusted roots."""
 
     node_id: str
@@ -45,7 +45,7 @@ class IssuedCertificate:
 
 async def admit_node(
     env: ClusterEnv, request: bytes, token: str, availability: str
-) -> IssuedCertificate:
+) -> NodeCertificateChain:
     """Make a joining node a member; return its certificate, with the token's role.
 
     A repeated request gets the same node, since its first response may have been lost.
@@ -75,10 +75,10 @@ async def admit_node(
         return current
 
     current = await env.store.update(change)
-    return IssuedCertificate(node_id, ROLES[role], chain, roots_pem(current.root))
+    return NodeCertificateChain(node_id, ROLES[role], chain, roots_pem(current.root))
 
 
-async def renew_certificate(env: ClusterEnv, request: bytes, node_id: str) -> IssuedCertificate:
+async def renew_certificate(env: ClusterEnv, request: bytes, node_id: str) -> NodeCertificateChain:
     """Return a member's next certificate, with its current role.
 
     Errors:  NotAMember, BadSigningRequest, ExternalIssuerFailed.
@@ -98,7 +98,7 @@ async def renew_certificate(env: ClusterEnv, request: bytes, node_id: str) -> Is
         return get_cluster(tx.clusters)
 
     current = await env.store.update(change)
-    return IssuedCertificate(node_id, ROLES[member.role], chain, roots_pem(current.root))
+    return NodeCertificateChain(node_id, ROLES[member.role], chain, roots_pem(current.root))
 
 
 async def _sign_for_node(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from api.errors import Forbidden
-from manager.cluster.ca.issue import ROLES, IssuedCertificate, NotAMember
+from manager.cluster.ca.issue import ROLES, NodeCertificateChain, NotAMember
 from manager.cluster.ca.sign import roots_pem
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
@@ -17,14 +17,14 @@ class NotYours(Forbidden):
     """Nodes may request only their own certificate."""
 
     def __init__(self) -> None:
-        super().__init__("a node may ask for its own certificate alone")
+        super().__init__("a node may request only its own certificate")
 
 
 @dataclass(frozen=True, slots=True)
 class CertificateStatus:
     """The last certificate issued, and whether the node should renew it now."""
 
-    issued: IssuedCertificate
+    issued: NodeCertificateChain
     is_renewal_wanted: bool
 
 
@@ -48,7 +48,7 @@ def certificate_status(
     if node is None:
         raise NotAMember(node_id)
     roots = roots_pem(get_cluster(view.clusters).root)
-    issued = IssuedCertificate(
+    issued = NodeCertificateChain(
         node_id, ROLES[node.certificate.role], node.certificate.certificate, roots
     )
     return CertificateStatus(issued, node.certificate.state is IssuanceState.RENEW)

@@ -64,7 +64,7 @@ def list_results(env: ClusterEnv, ref: str) -> list[RolloutResult]:
 
 
 async def control_rollout(
-    env: ClusterEnv, ref: str, verb: RolloutCommand, revision: int = 0, step: int = 0
+    env: ClusterEnv, ref: str, command: RolloutCommand, revision: int = 0, step: int = 0
 ) -> RolloutStatus:
     """Apply a user's command to a rollout.
 
@@ -79,7 +79,7 @@ async def control_rollout(
             raise StaleRollout("revision", revision, rollout.canary)
         if step not in (0, rollout.step + 1):
             raise StaleRollout("step", step, rollout.step + 1)
-        after = apply_command(rollout, verb, tx.now_ns)
+        after = apply_command(rollout, command, tx.now_ns)
         if after.step > rollout.step:
             check_passed(tx, rollout)
         store_rollout(tx, after)

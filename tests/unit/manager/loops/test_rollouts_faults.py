@@ -39,9 +39,9 @@ async def wait_for_state(cluster: ServiceCluster, service_id: str, state: Rollou
 
 
 async def send_command(
-    cluster: ServiceCluster, service_id: str, verb: RolloutCommand, step: int = 0
+    cluster: ServiceCluster, service_id: str, command: RolloutCommand, step: int = 0
 ) -> None:
-    await control_rollout(cluster.cluster.env, service_id, verb, step=step)
+    await control_rollout(cluster.cluster.env, service_id, command, step=step)
 
 
 def task_ids_of(cluster: ServiceCluster, service_id: str, image: str) -> set[str]:

@@ -306,7 +306,7 @@ async def test_paused_node_keeps_its_task_until_it_is_active_again() -> None:
 
 
 @pytest.mark.parametrize(
-    ("image", "verb", "at_gate", "at_end"),
+    ("image", "command", "at_gate", "at_end"),
     [
         ("new", RolloutCommand.PROMOTE_FULL, "old old new", "- new new"),
         ("new", RolloutCommand.ABORT, "old old new", "old old -"),
@@ -315,7 +315,7 @@ async def test_paused_node_keeps_its_task_until_it_is_active_again() -> None:
     ],
 )
 async def test_each_side_follows_its_own_constraints(
-    image: str, verb: RolloutCommand, at_gate: str, at_end: str
+    image: str, command: RolloutCommand, at_gate: str, at_end: str
 ) -> None:
     labels = {**GATED, "bake": "0"}
     async with service_cluster(workers=3) as cluster:
@@ -330,7 +330,7 @@ async def test_each_side_follows_its_own_constraints(
         assert layout(cluster, service_id) == at_gate
         assert before <= {task.id for task in cluster.running(service_id)}
 
-        await send_command(cluster, service_id, verb)
+        await send_command(cluster, service_id, command)
         await wait_for_layout(cluster, service_id, at_end)
 
 

@@ -77,9 +77,9 @@ async def end_test(cluster: ServiceCluster, job_id: str, state: TaskState) -> No
 
 
 @pytest.mark.parametrize("on_fail", ["abort", "pause"])
-@pytest.mark.parametrize("verb", [RolloutCommand.PROMOTE, RolloutCommand.PROMOTE_FULL])
+@pytest.mark.parametrize("command", [RolloutCommand.PROMOTE, RolloutCommand.PROMOTE_FULL])
 async def test_promotion_is_refused_until_the_test_has_completed(
-    verb: RolloutCommand, on_fail: str
+    command: RolloutCommand, on_fail: str
 ) -> None:
     async with service_cluster() as cluster:
         service_id, job_id = await begin_slow_test(cluster, on_fail=on_fail)
@@ -87,10 +87,10 @@ async def test_promotion_is_refused_until_the_test_has_completed(
 
         assert rollout(cluster, service_id).reason == "waits for the smoke test"
         with pytest.raises(SmokeTestIncomplete, match="wait for it"):
-            await send_command(cluster, service_id, verb)
+            await send_command(cluster, service_id, command)
         await end_test(cluster, job_id, TaskState.COMPLETE)
         await cluster.settle(lambda: rollout(cluster, service_id).reason == GATE)
-        await send_command(cluster, service_id, verb)
+        await send_command(cluster, service_id, command)
 
         await wait_for_state(cluster, service_id, RolloutState.COMPLETED)
 
