@@ -1,1 +1,1 @@
-"""Consensus played out without a clock, a network or a disk."""
+"""Deterministic simulation of Raft, without a real clock, network or disk."""

@@ -9,34 +9,34 @@ import traceback
 from concurrent.futures import ProcessPoolExecutor
 
 from tests.sim.schedule.cluster import Cluster
-from tests.sim.schedule.plan import plan_of
+from tests.sim.schedule.plan import plan_for_seed
 
 
-def failure_of(seed: int) -> str | None:
-    """Run one seed; return what went wrong."""
+def run_seed(seed: int) -> str | None:
+    """Run one seed; return a description of its failure, or None."""
     try:
-        Cluster(seed, plan_of(seed)).run()
+        Cluster(seed, plan_for_seed(seed)).run()
     except Exception:
-        return f"seed {seed}: {plan_of(seed)}\n{traceback.format_exc()}"
+        return f"seed {seed}: {plan_for_seed(seed)}\n{traceback.format_exc()}"
     return None
 
 
 def main() -> int:
-    """Run what the command line asks for; 1 when a seed fails."""
+    """Run the requested seeds; return 1 if one fails."""
     parser = argparse.ArgumentParser(prog="tests.sim", description=__doc__)
-    parser.add_argument("--seeds", type=int, default=1000, help="how many")
-    parser.add_argument("--first", type=int, default=1, help="the first one")
+    parser.add_argument("--seeds", type=int, default=1000, help="number of seeds")
+    parser.add_argument("--first", type=int, default=1, help="first seed")
     options = parser.parse_args()
     seeds = range(options.first, options.first + options.seeds)
-    begin = time.monotonic()
+    started = time.monotonic()
     with ProcessPoolExecutor() as pool:
-        for done, failure in enumerate(pool.map(failure_of, seeds, chunksize=4), 1):
+        for count, failure in enumerate(pool.map(run_seed, seeds, chunksize=4), 1):
             if failure is not None:
                 pool.shutdown(cancel_futures=True)
-                print(failure)  # noqa: T201 - what this command is for
+                print(failure)  # noqa: T201 - the command's output
                 return 1
-            if done % 100 == 0:
-                print(f"{done} seeds, {time.monotonic() - begin:.0f} s", flush=True)  # noqa: T201
+            if count % 100 == 0:
+                print(f"{count} seeds, {time.monotonic() - started:.0f} s", flush=True)  # noqa: T201
     return 0
 
 

@@ -1,4 +1,4 @@
-"""Broken consensus: one rule switched off in each, to see that the simulation notices."""
+"""Mutations of Raft: each disables one safety rule, to check that the simulation detects it."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from manager.core.raft.messages import ConfChange, Entry, Message, MessageKind, 
 from manager.core.raft.state import RaftState
 from tests.sim.schedule.plan import Plan
 
-Break = Callable[[pytest.MonkeyPatch, Plan], Plan]
+Mutation = Callable[[pytest.MonkeyPatch, Plan], Plan]
 
 
 def votes_are_not_persisted(_: pytest.MonkeyPatch, plan: Plan) -> Plan:
     """Let a member vote again in the same term after a crash."""
-    return replace(plan, habits=replace(plan.habits, persists_votes=False))
+    return replace(plan, driver=replace(plan.driver, persists_votes=False))
 
 
 def acknowledged_before_the_sync(_: pytest.MonkeyPatch, plan: Plan) -> Plan:
-    """Let messages leave before the disk has what they promise."""
-    return replace(plan, habits=replace(plan.habits, syncs_before_sending=False))
+    """Send messages before the state that they acknowledge is on disk."""
+    return replace(plan, driver=replace(plan.driver, syncs_before_sending=False))
 
 
 def older_terms_commit_by_counting(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
@@ -41,21 +41,21 @@ def older_terms_commit_by_counting(patch: pytest.MonkeyPatch, plan: Plan) -> Pla
 
 
 def snapshots_raise_the_commit_index_unchecked(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
-    """Take a snapshot's index for committed wherever the log is long enough."""
-    right = snapshot.restore
+    """Commit a snapshot's index whenever the log is long enough, without comparing terms."""
+    original = snapshot.restore
 
     def restore(state: RaftState, received: Snapshot) -> bool:
         if received.meta.index <= state.log.last_index():
             state.log.commit_to(received.meta.index)
             return False
-        return right(state, received)
+        return original(state, received)
 
     patch.setattr(snapshot, "restore", restore)
-    return replace(plan, habits=replace(plan.habits, dump_every=4, keep_entries=0))
+    return replace(plan, driver=replace(plan.driver, snapshot_every=4, keep_entries=0))
 
 
-def a_second_change_is_let_in(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
-    """Propose changes of membership while another one is under way."""
+def concurrent_conf_changes(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
+    """Accept a configuration change while another one is in progress."""
 
     def check_change(state: RaftState, change: ConfChange) -> None:
         del state, change
@@ -65,7 +65,7 @@ def a_second_change_is_let_in(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
 
 
 def heartbeats_carry_the_whole_commit_index(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
-    """Tell a follower of a commit index past what it is known to have."""
+    """Send a follower a commit index above its match index."""
 
     def send_heartbeat(state: RaftState, to: int, context: bytes) -> None:
         state.send(
@@ -80,17 +80,17 @@ def heartbeats_carry_the_whole_commit_index(patch: pytest.MonkeyPatch, plan: Pla
     return plan
 
 
-def appends_cut_what_agrees(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
-    """Let a late append take away the entries behind it, although it agrees with the log."""
+def appends_truncate_matching_entries(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
+    """Let a delayed append truncate later entries, although it matches the log."""
 
     def maybe_append(
         self: RaftLog, prev_term: int, prev_index: int, entries: tuple[Entry, ...], commit: int
     ) -> int | None:
         if not self.matches(prev_term, prev_index):
             return None
-        fresh = [entry for entry in entries if entry.index > self.committed]
-        if fresh:
-            self.append(fresh)
+        uncommitted = [entry for entry in entries if entry.index > self.committed]
+        if uncommitted:
+            self.append(uncommitted)
         last_new = prev_index + len(entries)
         self.commit_to(min(commit, last_new))
         return last_new
@@ -101,18 +101,18 @@ def appends_cut_what_agrees(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
 
 def stale_acknowledgements_count(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
     """Count an acknowledgement of an earlier term in this one."""
-    right = terms.check_term
+    original = terms.check_term
 
     def check_term(state: RaftState, message: Message) -> bool:
         is_old = 0 < message.term < state.term
-        return (is_old and message.kind is MessageKind.APPEND_REPLY) or right(state, message)
+        return (is_old and message.kind is MessageKind.APPEND_REPLY) or original(state, message)
 
     patch.setattr("manager.core.raft.raft.check_term", check_term)
     return plan
 
 
 def shorter_logs_win_votes(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
-    """Give a vote whatever the candidate's log holds."""
+    """Grant a vote regardless of the candidate's log."""
 
     def is_up_to_date(self: RaftLog, term: int, index: int) -> bool:
         del self, term, index
@@ -123,20 +123,20 @@ def shorter_logs_win_votes(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
 
 
 def two_votes_in_a_term(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
-    """Give the vote to whoever asks, as often as it is asked."""
-    right = candidate.handle_vote_request
+    """Grant every vote request, even several in one term."""
+    original = candidate.handle_vote_request
 
     def handle_vote_request(state: RaftState, message: Message) -> None:
         if message.kind is MessageKind.VOTE:
             state.vote = message.sender
-        right(state, message)
+        original(state, message)
 
     patch.setattr(candidate, "handle_vote_request", handle_vote_request)
     return plan
 
 
-def reads_are_answered_unconfirmed(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
-    """Answer reads by whoever believes to lead, without asking whether it still does."""
+def reads_skip_the_quorum_check(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
+    """Serve reads without confirming that the leader still leads."""
 
     def is_only_voter(state: RaftState) -> bool:
         del state
@@ -146,8 +146,8 @@ def reads_are_answered_unconfirmed(patch: pytest.MonkeyPatch, plan: Plan) -> Pla
     return plan
 
 
-def matches_are_believed(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
-    """Acknowledge an append although the log does not agree before it."""
+def appends_skip_the_consistency_check(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
+    """Acknowledge an append although the preceding entry does not match."""
 
     def maybe_append(
         self: RaftLog, prev_term: int, prev_index: int, entries: tuple[Entry, ...], commit: int
@@ -155,9 +155,9 @@ def matches_are_believed(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
         del prev_term
         if prev_index > self.last_index():
             return None
-        for at, entry in enumerate(entries):
+        for offset, entry in enumerate(entries):
             if not self.matches(entry.term, entry.index):
-                self.append(list(entries[at:]))
+                self.append(list(entries[offset:]))
                 break
         last_new = prev_index + len(entries)
         self.commit_to(min(commit, last_new))
@@ -167,16 +167,16 @@ def matches_are_believed(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
     return plan
 
 
-# Noticed by chance, in a few seeds; the other two have schedules of their own (test_directed.py).
-BREAKS: tuple[Break, ...] = (
+# Random runs detect these within a few seeds; test_directed.py covers the other two.
+MUTATIONS: tuple[Mutation, ...] = (
     votes_are_not_persisted,
     acknowledged_before_the_sync,
     snapshots_raise_the_commit_index_unchecked,
-    a_second_change_is_let_in,
+    concurrent_conf_changes,
     heartbeats_carry_the_whole_commit_index,
-    appends_cut_what_agrees,
+    appends_truncate_matching_entries,
     shorter_logs_win_votes,
     two_votes_in_a_term,
-    reads_are_answered_unconfirmed,
-    matches_are_believed,
+    reads_skip_the_quorum_check,
+    appends_skip_the_consistency_check,
 )

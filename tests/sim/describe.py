@@ -1,4 +1,4 @@
-"""How traces spell what consensus says."""
+"""Format Raft's messages and state as etcd's raft traces do."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ from manager.core.raft.messages import (
 from manager.core.raft.ready import Ready
 from manager.core.raft.status import PeerStatus, ProgressKind, RaftRole
 
-# Skep knows one form of a change of membership, traces know two. A change that a script proposes
-# in the older one carries this context, so that it is spelled as the script spells it.
+# Skep has one form of configuration change; etcd's traces have two. A change that a script proposes
+# in the older form carries this context, so that it is printed in that form.
 OLDER_FORM = b"v1"
 
 _KINDS = {
@@ -80,11 +80,11 @@ def describe_entry(entry: Entry) -> str:
         return f"{entry.term}/{entry.index} EntryNormal {json.dumps(entry.data.decode())}"
     change = decode_change(entry.data)
     name = "EntryConfChange" if change.context == OLDER_FORM else "EntryConfChangeV2"
-    return " ".join([f"{entry.term}/{entry.index} {name}", *_steps(change)])
+    return " ".join([f"{entry.term}/{entry.index} {name}", *_describe_steps(change)])
 
 
 def describe_entries(entries: Iterable[Entry]) -> str:
-    """Return entries, one a line."""
+    """Return entries, one per line."""
     return "".join(describe_entry(entry) + "\n" for entry in entries)
 
 
@@ -97,9 +97,9 @@ def describe_snapshot(snapshot: Snapshot) -> str:
         "Learners": conf.learners,
         "LearnersNext": conf.learners_next,
     }
-    words = " ".join(f"{name}:[{' '.join(map(str, ids))}]" for name, ids in lists.items())
+    parts = " ".join(f"{name}:[{' '.join(map(str, ids))}]" for name, ids in lists.items())
     auto = str(conf.auto_leave).lower()
-    return f"Index:{meta.index} Term:{meta.term} ConfState:{words} AutoLeave:{auto}"
+    return f"Index:{meta.index} Term:{meta.term} ConfState:{parts} AutoLeave:{auto}"
 
 
 def describe_message(message: Message, indent: str = "") -> str:
@@ -124,8 +124,8 @@ def describe_message(message: Message, indent: str = "") -> str:
     if message.snapshot and message.snapshot.meta.index:
         text += f"\n{indent}  Snapshot: {describe_snapshot(message.snapshot)}"
     if message.responses:
-        responses = (describe_message(each, indent + "  ") for each in message.responses)
-        text += " Responses:[" + "".join(f"\n{each}" for each in responses) + f"\n{indent}]"
+        responses = (describe_message(response, indent + "  ") for response in message.responses)
+        text += " Responses:[" + "".join(f"\n{part}" for part in responses) + f"\n{indent}]"
     return text
 
 
@@ -135,7 +135,7 @@ def describe_ready(ready: Ready) -> str:
     if ready.soft_state:
         text += f"Lead:{ready.soft_state.leader} State:{ROLES[ready.soft_state.role]}\n"
     if ready.hard_state:
-        text += f"HardState {_hard_state(ready.hard_state)}\n"
+        text += f"HardState {_describe_hard_state(ready.hard_state)}\n"
     for read in ready.read_states:
         text += f"ReadState Index:{read.index} {json.dumps(read.context.decode())}\n"
     if ready.entries:
@@ -153,41 +153,41 @@ def describe_ready(ready: Ready) -> str:
 
 
 def describe_members(members: Configuration) -> str:
-    """Return a membership."""
-    text = f"voters={_set(members.voters)}"
+    """Return a configuration."""
+    text = f"voters={_describe_ids(members.voters)}"
     if members.is_joint():
-        text += f"&&{_set(members.outgoing)}"
+        text += f"&&{_describe_ids(members.outgoing)}"
     if members.learners:
-        text += f" learners={_set(members.learners)}"
+        text += f" learners={_describe_ids(members.learners)}"
     if members.learners_next:
-        text += f" learners_next={_set(members.learners_next)}"
+        text += f" learners_next={_describe_ids(members.learners_next)}"
     return text + " autoleave" * members.auto_leave
 
 
 def describe_progress(peers: Mapping[int, PeerStatus]) -> str:
-    """Return what a leader knows of everyone, one a line."""
-    return "".join(f"{id_}: {_peer(peer)}\n" for id_, peer in sorted(peers.items()))
+    """Return each member's progress, one per line."""
+    return "".join(f"{id_}: {_describe_peer(peer)}\n" for id_, peer in sorted(peers.items()))
 
 
-def _peer(peer: PeerStatus) -> str:
-    words = [_PROGRESS[peer.kind], f"match={peer.match}", f"next={peer.next}"]
-    words += ["learner"] * peer.is_learner + ["paused"] * peer.is_paused
+def _describe_peer(peer: PeerStatus) -> str:
+    parts = [_PROGRESS[peer.kind], f"match={peer.match}", f"next={peer.next}"]
+    parts += ["learner"] * peer.is_learner + ["paused"] * peer.is_paused
     if peer.pending_snapshot:
-        words.append(f"pendingSnap={peer.pending_snapshot}")
-    words += ["inactive"] * (not peer.is_active)
+        parts.append(f"pendingSnap={peer.pending_snapshot}")
+    parts += ["inactive"] * (not peer.is_active)
     if peer.inflight:
-        words.append(f"inflight={peer.inflight}" + "[full]" * peer.is_inflight_full)
-    return " ".join(words)
+        parts.append(f"inflight={peer.inflight}" + "[full]" * peer.is_inflight_full)
+    return " ".join(parts)
 
 
-def _hard_state(state: HardState) -> str:
+def _describe_hard_state(state: HardState) -> str:
     vote = f" Vote:{state.vote}" if state.vote else ""
     return f"Term:{state.term}{vote} Commit:{state.commit}"
 
 
-def _steps(change: ConfChange) -> list[str]:
+def _describe_steps(change: ConfChange) -> list[str]:
     return [f"{_LETTER_OF[step.kind]}{step.id}" for step in change.changes]
 
 
-def _set(ids: frozenset[int]) -> str:
+def _describe_ids(ids: frozenset[int]) -> str:
     return f"({' '.join(map(str, sorted(ids)))})"

@@ -1,4 +1,4 @@
-"""Plays a script on a cluster, one command at a time."""
+"""Run an interaction script on a cluster, one command at a time."""
 
 from __future__ import annotations
 
@@ -54,13 +54,13 @@ class Interpreter:
         self._is_quiet = False
 
     def play(self, command: Command) -> str:
-        """Carry out a command; return what a trace says about it."""
+        """Run a command; return its output in the format of the traces."""
         self._lines = []
         handler = _HANDLERS[command.name]
         try:
             handler(self, command)
         except SkepError as error:
-            self._lines.append(_spell(error))
+            self._lines.append(_format_error(error))
         return "\n".join(self._lines) or "ok"
 
     # Output.
@@ -77,13 +77,13 @@ class Interpreter:
         self._indent = before
 
     def log_level(self, command: Command) -> None:
-        """At level none, nothing but errors is printed."""
+        """Set the log level; at level `none`, only errors are printed."""
         self._is_quiet = command.names[0].lower() == "none"
 
     # Members.
 
     def add_nodes(self, command: Command) -> None:
-        """Add members, with a snapshot to begin from if voters are given."""
+        """Add members, with an initial snapshot if voters are given."""
         conf = ConfState(voters=command.numbers("voters"), learners=command.numbers("learners"))
         index = int(command.value("index", "0"))
         snapshot = Snapshot(meta=SnapshotMeta(index=index, term=1 if index else 0, conf=conf))
@@ -110,26 +110,26 @@ class Interpreter:
         )
 
     def set_timeout(self, command: Command) -> None:
-        """Set after how many ticks a member stands for election."""
+        """Set a member's randomized election timeout, in ticks."""
         node = self._nodes[command.ids()[0]]
         node.raft._state.election_timeout = int(command.value("timeout", ""))
 
     def tick_election(self, command: Command) -> None:
-        """Let one election time pass for a member."""
+        """Advance a member by one election timeout."""
         node = self._nodes[command.ids()[0]]
         for _ in range(node.config.election_ticks):
             node.raft.tick()
 
     def tick_heartbeat(self, command: Command) -> None:
-        """Let one heartbeat time pass for a member."""
+        """Advance a member by one heartbeat interval."""
         node = self._nodes[command.ids()[0]]
         for _ in range(node.config.heartbeat_ticks):
             node.raft.tick()
 
-    # Asking.
+    # Requests.
 
     def campaign(self, command: Command) -> None:
-        """Let a member stand for election."""
+        """Make a member campaign."""
         self._nodes[command.ids()[0]].raft.campaign()
 
     def propose(self, command: Command) -> None:
@@ -138,7 +138,7 @@ class Interpreter:
         self._nodes[int(id_)].raft.propose(data.strip().encode())
 
     def propose_change(self, command: Command) -> None:
-        """Propose a change as a peer would: one that does not fit becomes an empty entry."""
+        """Propose a change as a peer would: an invalid one becomes an empty entry."""
         id_ = command.ids()[0]
         change = ConfChange(
             changes=parse_changes(command.input),
@@ -156,7 +156,7 @@ class Interpreter:
         self._nodes[int(id_)].raft.read_index(context.encode())
 
     def transfer(self, command: Command) -> None:
-        """Ask a member to hand leadership to another."""
+        """Request a leadership transfer."""
         leader = self._nodes[int(command.value("from", ""))]
         leader.raft.transfer_leader(int(command.value("to", "")))
 
@@ -165,7 +165,7 @@ class Interpreter:
         self._nodes[command.ids()[0]].raft.forget_leader()
 
     def report_unreachable(self, command: Command) -> None:
-        """Tell a member that another one could not be reached."""
+        """Report to a member that a peer is unreachable."""
         id_, peer = command.ids()
         self._nodes[id_].raft.report_unreachable(peer)
 
@@ -184,15 +184,15 @@ class Interpreter:
         self._print(describe_message(message))
 
     def compact(self, command: Command) -> None:
-        """Forget a member's entries up to an index, and show the rest."""
+        """Compact a member's log up to an index, and print the rest."""
         id_, index = command.ids()
         self._nodes[id_].log.compact(index)
         self._show_log(self._nodes[id_])
 
-    # Showing.
+    # Inspection.
 
     def raft_log(self, command: Command) -> None:
-        """Show what a member has stored."""
+        """Print a member's stored entries."""
         self._show_log(self._nodes[command.ids()[0]])
 
     def _show_log(self, node: ScriptedNode) -> None:
@@ -203,7 +203,7 @@ class Interpreter:
             self._print(describe_entries(node.log.entries(first, last + 1, NO_LIMIT)))
 
     def raft_state(self, _command: Command) -> None:
-        """Show everyone's part."""
+        """Print each member's role, term and leader."""
         for id_, node in self._nodes.items():
             status = node.raft.status()
             is_voter = id_ in status.conf.voters + status.conf.voters_outgoing
@@ -213,34 +213,34 @@ class Interpreter:
             )
 
     def status(self, command: Command) -> None:
-        """Show what a leader knows of everyone."""
+        """Print each member's progress, as a leader sees it."""
         self._print(describe_progress(self._nodes[command.ids()[0]].raft.status().peers))
 
-    # Working.
+    # Processing.
 
     def process_ready(self, command: Command) -> None:
-        """Do what is due on members."""
+        """Handle the members' Ready batches."""
         self._for_each(command, "handling Ready", self._do_ready)
 
     def process_append(self, command: Command) -> None:
-        """Let the workers that store do one piece of work."""
+        """Let the append threads process one message each."""
         self._for_each(command, "processing append thread", self._do_append)
 
     def process_apply(self, command: Command) -> None:
-        """Let the workers that apply do one piece of work."""
+        """Let the apply threads process one message each."""
         self._for_each(command, "processing apply thread", self._do_apply)
 
-    def _for_each(self, command: Command, what: str, work: Callable[[ScriptedNode], None]) -> None:
+    def _for_each(self, command: Command, label: str, work: Callable[[ScriptedNode], None]) -> None:
         ids = command.ids()
         for id_ in ids:
             if len(ids) == 1:
                 work(self._nodes[id_])
             else:
-                with self._indented(f"> {id_} {what}"):
+                with self._indented(f"> {id_} {label}"):
                     work(self._nodes[id_])
 
     def deliver(self, command: Command) -> None:
-        """Deliver messages to members, drop those to others."""
+        """Deliver the messages to some members, and drop those to the members in `drop`."""
         kind = KINDS_BY_NAME[command.value("type", "")] if "type" in command.values else None
         count = sum(self._deliver(id_, kind) for id_ in command.ids())
         count += sum(self._drop(id_, kind) for id_ in command.numbers("drop"))
@@ -248,67 +248,69 @@ class Interpreter:
             self._print("no messages")
 
     def stabilize(self, command: Command) -> None:
-        """Do everything on members, in turns, until nothing is left to do."""
+        """Process all work on the members, in rounds, until none is left."""
         before = self._is_quiet
         if "log-level" in command.values:
             self._is_quiet = command.value("log-level", "") == "none"
         ids = command.ids() or tuple(self._nodes)
-        while self._take_turn(ids):
+        while self._run_round(ids):
             pass
         self._is_quiet = before
 
-    def _take_turn(self, ids: tuple[int, ...]) -> bool:
-        """Do what was due on each, then deliver, then store, then apply; False if nothing was."""
-        did = False
+    def _run_round(self, ids: tuple[int, ...]) -> bool:
+        """Handle Ready batches, then deliver, append and apply; return whether any work was done."""
+        has_worked = False
         for id_ in ids:
             if self._nodes[id_].raft.has_ready():
-                did = True
+                has_worked = True
                 with self._indented(f"> {id_} handling Ready"):
                     self._do_ready(self._nodes[id_])
         for id_ in ids:
             if any(message.to == id_ for message in self._messages):
-                did = True
+                has_worked = True
                 with self._indented(f"> {id_} receiving messages"):
                     self._deliver(id_, None)
-        for what, work, queue in (
+        for label, work, queue in (
             ("append", self._do_append, "append_work"),
             ("apply", self._do_apply, "apply_work"),
         ):
             for id_ in ids:
                 node = self._nodes[id_]
                 if getattr(node, queue):
-                    did = True
-                    with self._indented(f"> {id_} processing {what} thread"):
+                    has_worked = True
+                    with self._indented(f"> {id_} processing {label} thread"):
                         while getattr(node, queue):
                             work(node)
-        return did
+        return has_worked
 
     def _deliver(self, to: int, kind: MessageKind | None) -> int:
-        chosen = self._take_out(lambda message: message.to == to and kind in {None, message.kind})
-        for message in chosen:
+        selected = self._remove_messages(
+            lambda message: message.to == to and kind in {None, message.kind}
+        )
+        for message in selected:
             self._print(describe_message(message))
             try:
                 self._nodes[to].raft.step(message)
             except SkepError as error:
-                self._print(_spell(error))
-        return len(chosen)
+                self._print(_format_error(error))
+        return len(selected)
 
     def _drop(self, to: int, kind: MessageKind | None) -> int:
-        chosen = self._take_out(
+        selected = self._remove_messages(
             lambda message: (
                 message.to == to
                 and kind in {None, message.kind}
                 and message.sender not in {to, *_LOCAL}
             )
         )
-        for message in chosen:
+        for message in selected:
             self._print("dropped: " + describe_message(message))
-        return len(chosen)
+        return len(selected)
 
-    def _take_out(self, is_chosen: Callable[[Message], bool]) -> list[Message]:
-        chosen = [message for message in self._messages if is_chosen(message)]
-        self._messages = [message for message in self._messages if not is_chosen(message)]
-        return chosen
+    def _remove_messages(self, is_selected: Callable[[Message], bool]) -> list[Message]:
+        selected = [message for message in self._messages if is_selected(message)]
+        self._messages = [message for message in self._messages if not is_selected(message)]
+        return selected
 
     def _do_ready(self, node: ScriptedNode) -> None:
         ready = node.raft.ready()
@@ -357,8 +359,8 @@ class Interpreter:
         self._messages += message.responses
 
 
-def _spell(error: SkepError) -> str:
-    """Return an error in the words of the traces."""
+def _format_error(error: SkepError) -> str:
+    """Return an error as etcd's traces word it."""
     if isinstance(error, ProposalDropped):
         return "raft proposal dropped"
     if isinstance(error, MessageRefused) and "not a member" in error.message:

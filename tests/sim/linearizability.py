@@ -1,9 +1,9 @@
-"""Whether what clients saw can be explained by registers that do one thing at a time.
+"""A linearizability checker for histories of register operations.
 
-The search is Wing and Gong's with Lowe's memory of what was tried: operations are put in an order
-that keeps to real time (what ended before another began comes before it) and to what a register
-does. Registers are independent, so each is searched by itself. An operation whose outcome is
-unknown may take effect at any time after it began, or never: it never ends.
+The search is Wing and Gong's, with Lowe's memoization. It looks for an order of the operations that
+respects real time (an operation that ended before another began comes first) and the semantics of a
+register. Registers are independent, so each is checked separately. An operation with an unknown
+outcome may take effect at any time after it began, or never: it has no end time.
 Source: J. M. Wing, C. Gong, "Testing and verifying concurrent objects", 1993; G. Lowe, "Testing for
 linearizability", 2017.
 """
@@ -22,12 +22,12 @@ NEVER = math.inf
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """What one client did, and when.
+    """One client operation, with its start and end times.
 
-    value:    what was written, or what was read.
-    expected: of a swap: what had to be there for `value` to be written.
-    is_done:  of a swap: whether it was written; UNKNOWN if nobody can tell.
-    end:      NEVER for a write or a swap whose outcome is unknown.
+    value:    the value written or read.
+    expected: for a compare-and-swap, the value that must be present for `value` to be written.
+    is_done:  for a compare-and-swap, whether it succeeded; UNKNOWN if the client cannot know.
+    end:      NEVER for a write or swap whose outcome is unknown.
     """
 
     kind: Literal["read", "write", "swap"]
@@ -46,59 +46,59 @@ class Operation:
             case "write":
                 return self.value
             case "swap":
-                can = state == self.expected
-                if self.is_done is not UNKNOWN and self.is_done != can:
+                matches = state == self.expected
+                if self.is_done is not UNKNOWN and self.is_done != matches:
                     return None
-                return self.value if can else state
+                return self.value if matches else state
 
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """A register that did something impossible: its operations around the first dead end."""
+    """A register whose history is not linearizable, and its operations near the failure."""
 
     key: str
     operations: tuple[Operation, ...]
 
 
 class Undecided(Exception):
-    """The search was given up: too many operations overlap."""
+    """The search exceeded its limit: too many operations overlap."""
 
 
 def check(
     history: Iterable[Operation], initial: int = 0, limit: int = 2_000_000
 ) -> Violation | None:
-    """Return None if the history is linearizable, else what is not. Errors: Undecided."""
+    """Return None if the history is linearizable, else the violation. Errors: Undecided."""
     by_key: dict[str, list[Operation]] = defaultdict(list)
     for operation in history:
         by_key[operation.key].append(operation)
     for key, operations in sorted(by_key.items()):
         dead_end = _search(operations, initial, limit)
         if dead_end is not None:
-            return Violation(key, tuple(_around(operations, dead_end)))
+            return Violation(key, tuple(_operations_around(operations, dead_end)))
     return None
 
 
 class _Event:
-    """The begin or the end of an operation, in a doubly linked list."""
+    """The call or return of an operation, in a doubly linked list."""
 
     __slots__ = ("after", "before", "end", "number", "operation")
 
     def __init__(self, number: int, operation: Operation) -> None:
         self.number = number
         self.operation = operation
-        self.end: _Event | None = None  # of a begin: the event of its end
+        self.end: _Event | None = None  # for a call: its return event
         self.before: _Event | None = None
         self.after: _Event | None = None
 
 
-def _linked(operations: list[Operation]) -> _Event:
-    """Return a head, before the events in order of time; of equal times the begin comes first."""
+def _link_events(operations: list[Operation]) -> _Event:
+    """Return the head of a list of events in time order; at equal times, calls come first."""
     timed: list[tuple[float, int, _Event]] = []
     for number, operation in enumerate(operations):
         begin, end = _Event(number, operation), _Event(number, operation)
         begin.end = end
         timed += [(operation.begin, 0, begin), (operation.end, 1, end)]
-    timed.sort(key=lambda each: each[:2])
+    timed.sort(key=lambda item: item[:2])
     head = last = _Event(-1, operations[0])
     for _, _, event in timed:
         last.after, event.before = event, last
@@ -117,7 +117,7 @@ def _lift(begin: _Event) -> None:
 
 
 def _unlift(begin: _Event) -> None:
-    """Put it back."""
+    """Put an operation back into the list."""
     for event in (begin.end, begin):
         assert event is not None
         assert event.before is not None
@@ -127,10 +127,10 @@ def _unlift(begin: _Event) -> None:
 
 
 def _search(operations: list[Operation], state: int, limit: int) -> float | None:
-    """Return None if there is an order, else the time up to which there is one at most."""
-    head = _linked(operations)
-    done, tried = 0, {(0, state)}
-    way: list[tuple[_Event, int]] = []
+    """Return None if a linearization exists, else the latest time that any attempt reached."""
+    head = _link_events(operations)
+    linearized, tried = 0, {(0, state)}
+    stack: list[tuple[_Event, int]] = []
     furthest = -math.inf
     event = head.after
     while head.after is not None:
@@ -139,31 +139,31 @@ def _search(operations: list[Operation], state: int, limit: int) -> float | None
             raise Undecided
         assert event is not None
         if event.end is not None:
-            following = event.operation.after(state)
+            next_state = event.operation.after(state)
             bit = 1 << event.number
-            if following is not None and (done | bit, following) not in tried:
-                tried.add((done | bit, following))
-                way.append((event, state))
-                state, done = following, done | bit
+            if next_state is not None and (linearized | bit, next_state) not in tried:
+                tried.add((linearized | bit, next_state))
+                stack.append((event, state))
+                state, linearized = next_state, linearized | bit
                 _lift(event)
                 event = head.after
             else:
                 event = event.after
         else:
-            # Something ended that fits nowhere before: go back.
+            # An operation returned before it could be linearized: backtrack.
             furthest = max(furthest, event.operation.end)
             if event.operation.end == NEVER:
-                return None  # all that is left may never have taken effect
-            if not way:
+                return None  # the remaining operations may never have taken effect
+            if not stack:
                 return furthest
-            event, state = way.pop()
-            done &= ~(1 << event.number)
+            event, state = stack.pop()
+            linearized &= ~(1 << event.number)
             _unlift(event)
             event = event.after
     return None
 
 
-def _around(operations: list[Operation], time: float) -> list[Operation]:
+def _operations_around(operations: list[Operation], time: float) -> list[Operation]:
     """Return the operations that overlap a time, and the last few before it."""
-    began = sorted((each for each in operations if each.begin <= time), key=lambda each: each.end)
-    return began[-12:]
+    started = sorted((item for item in operations if item.begin <= time), key=lambda item: item.end)
+    return started[-12:]

@@ -1,6 +1,6 @@
-"""Record the outcomes of this project's stories anew: `python -m tests.sim.record`.
+"""Record the expected output of this project's scripts again: `python -m tests.sim.record`.
 
-Look at the difference before you keep it: a changed outcome is changed behaviour.
+Review the diff before you commit it: changed output means changed behavior.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ SCRIPTS = Path(__file__).parent / "scripts"
 
 
 def record(path: Path) -> None:
-    """Play a script and write its outcomes into it."""
+    """Run a script and write its output into it."""
     interpreter = Interpreter(lambda limit: limit - 1)
     outputs = [interpreter.play(command) for command in read_commands(path)]
     path.write_text(rewrite(path, outputs))

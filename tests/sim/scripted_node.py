@@ -1,4 +1,4 @@
-"""A member whose work is done when a script says so."""
+"""A Raft member whose work is driven by a script."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from manager.core.raft.raft import Raft
 
 
 class AppliedLog(MemoryLog):
-    """A stored log that can always give a snapshot of what was applied last."""
+    """A stored log that can always provide a snapshot of the last applied state."""
 
     __slots__ = ("history",)
 
@@ -50,7 +50,7 @@ class ScriptedNode:
         entries: tuple[Entry, ...],
         snapshot: Snapshot | None,
     ) -> None:
-        """Write what a ready or an append message holds."""
+        """Write the contents of a Ready or of a storage append message."""
         if hard_state:
             self.log.set_hard_state(hard_state)
         if snapshot:

@@ -1,4 +1,4 @@
-"""A cluster that is led by hand: every message waits until the test lets it through."""
+"""A manually driven cluster: every message waits until the test delivers it."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from manager.core.raft.raft import Raft
 from manager.core.raft.status import RaftRole
 from tests.sim.schedule.disk import Disk
 from tests.sim.schedule.machine import MachineState
-from tests.sim.schedule.member import Habits, Member
+from tests.sim.schedule.member import DriverOptions, Member
 from tests.sim.schedule.oracle import Oracle
 
-Which = Callable[[Message], bool]
+MessageFilter = Callable[[Message], bool]
 
 _ROUNDS = 200
 _SILENCE_TICKS = 25  # two checks of the quorum
@@ -29,8 +29,8 @@ _ELECTION = frozenset(
 )
 
 
-class Stage:
-    """Members 1 to `count`, with an oracle that sees all."""
+class ManualCluster:
+    """Members 1 to `count`, with an oracle that checks the invariants."""
 
     def __init__(self, count: int) -> None:
         self.oracle = Oracle()
@@ -41,8 +41,8 @@ class Stage:
         self.oracle.begin(1, b"", conf)
         self.members = {
             number: Member(
-                number, Disk(first), Habits(dump_every=1000), self.oracle, Random(number),
-                self.waiting.append,
+                number, Disk(first), DriverOptions(snapshot_every=1000), self.oracle,
+                Random(number), self.waiting.append,
             )
             for number in conf.voters
         }  # fmt: skip
@@ -50,19 +50,19 @@ class Stage:
             member.start()
 
     def elect(self, candidate: int, voters: Iterable[int]) -> None:
-        """Let one member win among some; nothing but the election goes on."""
-        among = {candidate, *voters}
-        for number in among:
-            self._leave_leader(number)
+        """Elect a candidate with these voters; only election messages are delivered."""
+        participants = {candidate, *voters}
+        for number in participants:
+            self._drop_leader(number)
         self.waiting.clear()
-        for _ in range(3):  # it may have to hear of newer terms first
+        for _ in range(3):  # it may have to learn of newer terms first
             if self.members[candidate].role is not RaftRole.LEADER:
                 self._raft(candidate).campaign()
-                self.run(lambda m: {m.sender, m.to} <= among and m.kind in _ELECTION)
+                self.run(lambda m: {m.sender, m.to} <= participants and m.kind in _ELECTION)
         assert self.members[candidate].role is RaftRole.LEADER
 
-    def beat(self, leader: int) -> None:
-        """Let a leader send heartbeats, by whose answers it finds out who misses what."""
+    def send_heartbeats(self, leader: int) -> None:
+        """Make a leader send heartbeats; the replies show which members lack entries."""
         self._raft(leader).tick()
 
     def last_index(self, number: int) -> int:
@@ -74,15 +74,15 @@ class Stage:
         self._raft(leader).propose(data)
         self._work()
 
-    def run(self, passes: Which) -> None:
-        """Deliver what passes until nothing is left that does; the rest is lost."""
+    def run(self, passes: MessageFilter) -> None:
+        """Deliver the messages that pass the filter until none is left; drop the others."""
         for _ in range(_ROUNDS):
             self._work()
-            let_through = [message for message in self.waiting if passes(message)]
+            delivered = [message for message in self.waiting if passes(message)]
             self.waiting.clear()
-            if not let_through:
+            if not delivered:
                 return
-            for message in let_through:
+            for message in delivered:
                 self.members[message.to].deliver(message)
 
     def deliver(self, message: Message) -> None:
@@ -95,8 +95,8 @@ class Stage:
             for _ in range(20):
                 member.work()
 
-    def _leave_leader(self, number: int) -> None:
-        """Let a leader hear of nobody until it steps down, and a follower forget its leader."""
+    def _drop_leader(self, number: int) -> None:
+        """Make a leader step down for lack of a quorum, or a follower forget its leader."""
         raft = self._raft(number)
         if self.members[number].role is RaftRole.LEADER:
             for _ in range(_SILENCE_TICKS):

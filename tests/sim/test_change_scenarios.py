@@ -1,4 +1,4 @@
-"""Changes of membership as in the public traces: memberships, progress, refusals."""
+"""Configuration changes against etcd's confchange test data."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.sim.traces import Command, read_commands
 _SHARED = Path(__file__).parents[3] / "shared" / "raft-scenarios" / "confchange"
 
 
-def _changed(before: Configuration, command: Command) -> Configuration:
+def _apply_command(before: Configuration, command: Command) -> Configuration:
     steps = parse_changes(command.input)
     match command.name:
         case "simple":
@@ -27,16 +27,16 @@ def _changed(before: Configuration, command: Command) -> Configuration:
             return members.leave_joint(before)
 
 
-@pytest.mark.skipif(not _SHARED.is_dir(), reason="the public scenarios are not at hand")
+@pytest.mark.skipif(not _SHARED.is_dir(), reason="the public scenarios are not available")
 @pytest.mark.parametrize("path", sorted(_SHARED.glob("*.txt")), ids=lambda path: path.stem)
-def test_change_leads_where_the_public_trace_does(path: Path) -> None:
-    """The last index grows by one with each command, so that `next` tells when one was new."""
-    membership = ProgressTracker(max_inflight_messages=10, max_inflight_bytes=0)
+def test_conf_change_matches_the_etcd_trace(path: Path) -> None:
+    """The last index grows by one with each command, so `next` shows when a member was added."""
+    tracker = ProgressTracker(max_inflight_messages=10, max_inflight_bytes=0)
     for last_index, command in enumerate(read_commands(path)):
         try:
-            membership.switch(_changed(membership.members, command), last_index)
-            peers = {id_: peer.status() for id_, peer in membership.peers.items()}
-            actual = f"{describe_members(membership.members)}\n{describe_progress(peers)}"
+            tracker.switch(_apply_command(tracker.members, command), last_index)
+            peers = {id_: peer.status() for id_, peer in tracker.peers.items()}
+            actual = f"{describe_members(tracker.members)}\n{describe_progress(peers)}"
         except ChangeRefused as error:
             actual = error.message
 

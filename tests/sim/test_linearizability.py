@@ -1,4 +1,4 @@
-"""The checker of histories: right on known ones, and as an exhaustive search says on small ones."""
+"""The linearizability checker, on known histories and against an exhaustive search."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def swap(
         [write(1, 0, 1, key="a"), write(2, 0, 1, key="b"), read(1, 2, 3), read(2, 2, 3, key="b")],
     ],
 )
-def test_explicable_histories_pass(history: list[Operation]) -> None:
+def test_linearizable_histories_pass(history: list[Operation]) -> None:
     assert check(history) is None
 
 
@@ -66,50 +66,50 @@ def test_explicable_histories_pass(history: list[Operation]) -> None:
         [write(1, 0, 1, key="b"), read(1, 2, 3)],
     ],
 )
-def test_impossible_histories_are_found(history: list[Operation]) -> None:
-    """Lost updates, stale reads, values out of nowhere, split brains."""
+def test_violations_are_detected(history: list[Operation]) -> None:
+    """The cases are lost updates, stale reads, values that were never written, and split brain."""
     assert isinstance(check(history), Violation)
 
 
-def test_violation_names_the_register_and_what_happened_there() -> None:
+def test_violation_names_the_register_and_its_operations() -> None:
     stale = [write(1, 0, 1, key="b"), read(0, 2, 3, key="b")]
 
-    found = check([write(9, 0, 1), *stale])
+    violation = check([write(9, 0, 1), *stale])
 
-    assert found is not None
-    assert "b" == found.key
-    assert set(stale) == set(found.operations)
+    assert violation is not None
+    assert "b" == violation.key
+    assert set(stale) == set(violation.operations)
 
 
-def test_search_that_takes_too_long_is_given_up() -> None:
+def test_search_over_the_limit_raises_undecided() -> None:
     with pytest.raises(Undecided):
         check([write(value, 0, 100) for value in range(1, 30)] + [read(99, 1, 100)], limit=1000)
 
 
 def brute_force(history: list[Operation]) -> bool:
-    """Tell whether some order explains the history, by trying all."""
-    must = [each for each in history if each.end != NEVER]
-    may = [each for each in history if each.end == NEVER]
-    chosen = (
-        must + list(some)
-        for count in range(len(may) + 1)
-        for some in itertools.combinations(may, count)
+    """Return whether any order explains the history, by trying all orders."""
+    completed = [operation for operation in history if operation.end != NEVER]
+    unknown = [operation for operation in history if operation.end == NEVER]
+    candidates = (
+        completed + list(subset)
+        for count in range(len(unknown) + 1)
+        for subset in itertools.combinations(unknown, count)
     )
     return any(
-        explains(order) for operations in chosen for order in itertools.permutations(operations)
+        explains(order) for operations in candidates for order in itertools.permutations(operations)
     )
 
 
 def explains(order: tuple[Operation, ...]) -> bool:
-    """Tell whether an order keeps to real time and to what a register does."""
+    """Return whether an order respects real time and the semantics of a register."""
     state = 0
     latest_begin = float("-inf")
     for operation in order:
-        following = operation.after(state)
-        if operation.end < latest_begin or following is None:
+        next_state = operation.after(state)
+        if operation.end < latest_begin or next_state is None:
             return False
         latest_begin = max(latest_begin, operation.begin)
-        state = following
+        state = next_state
     return True
 
 
@@ -132,19 +132,19 @@ def operations(draw: st.DrawFn) -> Operation:
 
 @settings(max_examples=scaled(300))
 @given(st.lists(operations(), max_size=6))
-def test_small_histories_are_judged_as_by_trying_everything(history: list[Operation]) -> None:
+def test_checker_agrees_with_brute_force_on_small_histories(history: list[Operation]) -> None:
     assert brute_force(history) == (check(history) is None)
 
 
 @settings(max_examples=scaled(100))
 @given(st.lists(st.tuples(operations(), st.floats(0, 1.5), st.floats(0, 1.5)), max_size=30))
-def test_what_really_happened_in_some_order_always_passes(
+def test_history_of_a_sequential_execution_always_passes(
     drawn: list[tuple[Operation, float, float]],
 ) -> None:
     """Operations take effect one after another, but seem to begin earlier and end later."""
     state, history = 0, []
-    for moment, (operation, before, behind) in enumerate(drawn):
-        begin, end = moment - before, moment + behind
+    for time, (operation, before, after) in enumerate(drawn):
+        begin, end = time - before, time + after
         match operation.kind:
             case "read":
                 history.append(read(state, begin, end))
@@ -152,8 +152,10 @@ def test_what_really_happened_in_some_order_always_passes(
                 history.append(write(operation.value, begin, end))
                 state = operation.value
             case "swap":
-                can = state == operation.expected
-                history.append(swap(operation.expected, operation.value, begin, end, is_done=can))
-                state = operation.value if can else state
+                matches = state == operation.expected
+                history.append(
+                    swap(operation.expected, operation.value, begin, end, is_done=matches)
+                )
+                state = operation.value if matches else state
 
     assert check(history) is None

@@ -1,4 +1,4 @@
-"""Quorum arithmetic as in the public tables: committed indexes and votes."""
+"""Quorum arithmetic against etcd's test data: committed indexes and votes."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def _voters(command: Command, key: str) -> tuple[int, ...]:
     return () if command.value(key, "") == "zero" else command.numbers(key)
 
 
-def _given(command: Command, key: str) -> dict[int, str]:
+def _values_by_voter(command: Command, key: str) -> dict[int, str]:
     """Return the values given to each voter, in the order in which voters are first named."""
     voters = dict.fromkeys(_voters(command, "cfg") + _voters(command, "cfgj"))
     values = command.values.get(key, ())
@@ -36,7 +36,7 @@ def _given(command: Command, key: str) -> dict[int, str]:
 
 
 def _committed(command: Command) -> str:
-    matched = {id_: int(value) for id_, value in _given(command, "idx").items()}
+    matched = {id_: int(value) for id_, value in _values_by_voter(command, "idx").items()}
     voters, outgoing = _voters(command, "cfg"), _voters(command, "cfgj")
     index = joint_committed_index(voters, outgoing, lambda id_: matched.get(id_, 0))
     if "cfgj" not in command.values:
@@ -45,7 +45,7 @@ def _committed(command: Command) -> str:
 
 
 def _vote(command: Command) -> str:
-    votes = {id_: value == "y" for id_, value in _given(command, "votes").items()}
+    votes = {id_: value == "y" for id_, value in _values_by_voter(command, "votes").items()}
     voters, outgoing = _voters(command, "cfg"), _voters(command, "cfgj")
     outcome = joint_vote_result(voters, outgoing, votes)
     if "cfgj" not in command.values:
@@ -53,10 +53,10 @@ def _vote(command: Command) -> str:
     return _VERDICTS[outcome]
 
 
-@pytest.mark.skipif(not _SHARED.is_dir(), reason="the public scenarios are not at hand")
+@pytest.mark.skipif(not _SHARED.is_dir(), reason="the public scenarios are not available")
 @pytest.mark.parametrize("path", sorted(_SHARED.glob("*.txt")), ids=lambda path: path.stem)
-def test_quorum_is_as_in_the_public_table(path: Path) -> None:
-    """The last line of an outcome is its value; the drawing above repeats the input."""
+def test_quorum_matches_the_etcd_table(path: Path) -> None:
+    """The last line of the output is the result; the drawing above it repeats the input."""
     for command in read_commands(path):
         actual = _committed(command) if command.name == "committed" else _vote(command)
 

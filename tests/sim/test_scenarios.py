@@ -1,6 +1,6 @@
-"""Interaction traces: each command's outcome, value by value.
+"""Interaction traces: compare each command's output with the recorded one.
 
-Source: the scenarios of etcd's raft where they are at hand, and this project's own stories.
+Source: the scenarios of etcd's raft if they are available, and this project's own scripts.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ def _play(path: Path) -> None:
         assert comparable(command.expected) == comparable(actual), f"{path.name}:{command.line}"
 
 
-@pytest.mark.skipif(not _SHARED.is_dir(), reason="the public scenarios are not at hand")
+@pytest.mark.skipif(not _SHARED.is_dir(), reason="the public scenarios are not available")
 @pytest.mark.parametrize("path", sorted(_SHARED.glob("*.txt")), ids=lambda path: path.stem)
-def test_core_acts_as_in_the_public_scenario(path: Path) -> None:
-    """A trusted core's record, step by step: messages, hard state, entries, progress."""
+def test_core_matches_the_etcd_trace(path: Path) -> None:
+    """Messages, hard state, entries and progress must match at every step."""
     _play(path)
 
 
 @pytest.mark.parametrize("path", sorted(SCRIPTS.glob("*.txt")), ids=lambda path: path.stem)
-def test_story_goes_as_recorded(path: Path) -> None:
-    """A golden trace changes only when behaviour is meant to."""
+def test_script_matches_its_recorded_output(path: Path) -> None:
+    """A golden trace changes only with an intended change of behavior."""
     _play(path)

@@ -1,4 +1,4 @@
-"""Thousands of steps under faults keep Raft's promises, and broken promises are noticed."""
+"""Raft's invariants hold over thousands of steps with faults, and mutations are detected."""
 
 from __future__ import annotations
 
@@ -6,37 +6,37 @@ import os
 
 import pytest
 
-from tests.sim.broken import BREAKS, Break
+from tests.sim.broken import MUTATIONS, Mutation
 from tests.sim.schedule.cluster import Cluster
-from tests.sim.schedule.plan import harsh_plan_of, plan_of
+from tests.sim.schedule.plan import harsh_plan_for_seed, plan_for_seed
 
-# How many seeds a run of the suite takes; `make sim SEEDS=...` runs as many as you like.
+# The number of seeds in the test suite; `make sim SEEDS=...` runs any number.
 SEEDS = int(os.environ.get("SKEP_SIM_SEEDS", "200"))
-_PART = 25
-# A broken rule needs the right misfortune to show; all of them show well before this many seeds.
-_PATIENCE = 1000
+_SEEDS_PER_TEST = 25
+# A mutation shows only under certain faults; all of them show well before this many seeds.
+_MAX_SEEDS_PER_MUTATION = 1000
 
 
-@pytest.mark.parametrize("first", range(1, SEEDS + 1, _PART))
-def test_schedule_keeps_every_rule(first: int) -> None:
-    """See tests/sim/schedule/oracle.py for the rules; a failing seed replays exactly."""
-    for seed in range(first, first + _PART):
+@pytest.mark.parametrize("first", range(1, SEEDS + 1, _SEEDS_PER_TEST))
+def test_invariants_hold_in_random_schedules(first: int) -> None:
+    """tests/sim/schedule/oracle.py has the invariants; a failing seed replays exactly."""
+    for seed in range(first, first + _SEEDS_PER_TEST):
         try:
-            Cluster(seed, plan_of(seed)).run()
+            Cluster(seed, plan_for_seed(seed)).run()
         except Exception as error:
             error.add_note(f"make sim FIRST={seed} SEEDS=1")
             raise
 
 
-@pytest.mark.parametrize("broken", BREAKS, ids=lambda broken: broken.__name__)
-def test_broken_consensus_is_noticed(broken: Break, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A simulation that finds nothing wrong with these would prove nothing."""
-    assert any(_fails(seed, broken, monkeypatch) for seed in range(1, _PATIENCE))
+@pytest.mark.parametrize("mutation", MUTATIONS, ids=lambda mutation: mutation.__name__)
+def test_mutation_is_detected(mutation: Mutation, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A simulation that missed these bugs would prove nothing."""
+    assert any(_fails(seed, mutation, monkeypatch) for seed in range(1, _MAX_SEEDS_PER_MUTATION))
 
 
 def test_equal_seeds_give_equal_runs() -> None:
-    """What a seed found can be found again."""
-    runs = [Cluster(7, plan_of(7)) for _ in range(2)]
+    """A failure can be reproduced from its seed."""
+    runs = [Cluster(7, plan_for_seed(7)) for _ in range(2)]
     for run in runs:
         run.run()
 
@@ -44,9 +44,9 @@ def test_equal_seeds_give_equal_runs() -> None:
     assert runs[0].oracle.last_committed > 100
 
 
-def _fails(seed: int, broken: Break, patch: pytest.MonkeyPatch) -> bool:
-    with patch.context() as within:
-        plan = broken(within, harsh_plan_of(seed))
+def _fails(seed: int, mutation: Mutation, patch: pytest.MonkeyPatch) -> bool:
+    with patch.context() as scoped:
+        plan = mutation(scoped, harsh_plan_for_seed(seed))
         try:
             Cluster(seed, plan).run()
         except Exception:

@@ -1,7 +1,7 @@
-"""Reading scripts of commands with the outcome that each is to have.
+"""Read data-driven test scripts: commands with their expected output.
 
-Shape of one block: a line with the command and its arguments, lines of input, `----`, the
-expected output up to an empty line. Lines that begin with # are comments.
+A block has a line with the command and its arguments, lines of input, `----`, and the expected
+output up to an empty line. Lines that start with # are comments.
 """
 
 from __future__ import annotations
@@ -47,41 +47,41 @@ class Command:
 def read_commands(path: Path) -> Iterator[Command]:
     """Yield the blocks of a script."""
     lines = path.read_text().splitlines()
-    at = 0
-    while at < len(lines):
-        if not lines[at].strip() or lines[at].startswith("#"):
-            at += 1
+    position = 0
+    while position < len(lines):
+        if not lines[position].strip() or lines[position].startswith("#"):
+            position += 1
             continue
-        start = at
+        start = position
         divider = lines.index("----", start)
         end = divider + 1
         while end < len(lines) and lines[end].strip():
             end += 1
-        yield _command(start + 1, lines[start:divider], lines[divider + 1 : end])
-        at = end
+        yield _parse_command(start + 1, lines[start:divider], lines[divider + 1 : end])
+        position = end
 
 
 def comparable(output: str) -> list[str]:
-    """Return the lines that are values: without log lines, and without "ok" for no output."""
+    """Return the lines to compare: without log lines, and without "ok" for no output."""
     lines = [line.rstrip() for line in output.splitlines()]
     return [line for line in lines if line and line != "ok" and not _LOG_LINE.match(line)]
 
 
 def rewrite(path: Path, outputs: list[str]) -> str:
-    """Return a script's text with new outcomes, one for each block."""
+    """Return a script's text with new outputs, one for each block."""
     lines = path.read_text().splitlines()
     result: list[str] = []
-    at = 0
+    position = 0
     for command, output in zip(read_commands(path), outputs, strict=True):
         divider = lines.index("----", command.line - 1)
-        result += [*lines[at : divider + 1], *output.splitlines()]
-        at = divider + 1
-        while at < len(lines) and lines[at].strip():
-            at += 1
-    return "\n".join(result + lines[at:]) + "\n"
+        result += [*lines[position : divider + 1], *output.splitlines()]
+        position = divider + 1
+        while position < len(lines) and lines[position].strip():
+            position += 1
+    return "\n".join(result + lines[position:]) + "\n"
 
 
-def _command(line: int, head: list[str], expected: list[str]) -> Command:
+def _parse_command(line: int, head: list[str], expected: list[str]) -> Command:
     name, _, rest = head[0].partition(" ")
     names: list[str] = []
     values: dict[str, tuple[str, ...]] = {}

@@ -37,7 +37,7 @@ class Container:
 class Agent:
     """A node. Its containers outlive its session.
 
-    crashes: tells whether the tasks of an image fail. errors: what the manager did wrong.
+    crashes: returns whether an image's tasks fail. errors: the manager's mistakes seen so far.
     """
 
     def __init__(self, node_id: str, crashes: Callable[[str], bool]) -> None:
@@ -59,7 +59,7 @@ class Agent:
             self._session = leader.clock.create_task(self._run_session(leader))
 
     def disconnect(self) -> None:
-        """Fall silent."""
+        """End the session without notifying the manager."""
         self.check()
         if self._session is not None:
             self._session.cancel()
@@ -79,23 +79,30 @@ class Agent:
     async def _run_session(self, leader: Leader) -> None:
         with suppress(SkepError):  # the term has ended
             description = NodeDescription(Hostname=f"host-{self.node_id}")
-            arrival = Registration(description=description, address=f"10.9.0.{self.node_id[1:]}")
-            session_id = await leader.sessions.register(self.node_id, arrival)
-            parts = self._beat, self._take_assignments, self._take_overlays, self._report
+            registration = Registration(
+                description=description, address=f"10.9.0.{self.node_id[1:]}"
+            )
+            session_id = await leader.sessions.register(self.node_id, registration)
+            parts = (
+                self._send_heartbeats,
+                self._receive_assignments,
+                self._receive_overlays,
+                self._report,
+            )
             await wait_first(*(part(leader, session_id) for part in parts))
 
-    async def _beat(self, leader: Leader, session_id: str) -> None:
+    async def _send_heartbeats(self, leader: Leader, session_id: str) -> None:
         while True:
             await leader.clock.sleep(leader.sessions.heartbeat(self.node_id, session_id))
 
-    async def _take_overlays(self, leader: Leader, session_id: str) -> None:
+    async def _receive_overlays(self, leader: Leader, session_id: str) -> None:
         async for update in leader.overlays.changes(self.node_id, session_id):
             if update.is_complete:
                 self.overlays = NodeView()
             for network in update.networks:
                 self.overlays.apply(network)
 
-    async def _take_assignments(self, leader: Leader, session_id: str) -> None:
+    async def _receive_assignments(self, leader: Leader, session_id: str) -> None:
         async for change, is_complete in leader.dispatch.assignments(self.node_id, session_id):
             if is_complete:
                 self._assigned.clear()
@@ -141,9 +148,9 @@ class Agent:
             **{r.ConfigName: (AssignedConfig, r.ConfigID) for r in container.Configs},
         }
         networks = [(ClusterNetwork, attachment.Target) for attachment in task.Spec.Networks]
-        given = [(ClusterNetwork, attachment.NetworkID) for attachment in task.Networks]
+        assigned = [(ClusterNetwork, attachment.NetworkID) for attachment in task.Networks]
         # Host names put a service without networks on the ingress network.
-        if networks != [key for key in given if not self._assigned[key].Spec.Ingress]:
+        if networks != [key for key in assigned if not self._assigned[key].Spec.Ingress]:
             self.errors.append(f"task {task.ID} of {task.ServiceName} is on other networks")
         if missing := [key for key in (*keys.values(), *networks) if key not in self._assigned]:
             self.errors.append(f"task {task.ID} of {task.ServiceName} starts without {missing}")
@@ -158,14 +165,14 @@ class Agent:
             container.timer.cancel()
         container.state, container.timer = state, None
         if state is S.RUNNING and then is None:
-            then = self._end_of(self._assigned[AssignedTask, task_id])
+            then = self._planned_exit(self._assigned[AssignedTask, task_id])
         if then is not None:
             loop = asyncio.get_running_loop()
             container.timer = loop.call_later(then[0], self._enter, task_id, then[1])
         self._unreported[task_id] = None
         self._has_reports.set()
 
-    def _end_of(self, task: AssignedTask) -> tuple[float, TaskState] | None:
+    def _planned_exit(self, task: AssignedTask) -> tuple[float, TaskState] | None:
         if self._crashes(task.Spec.ContainerSpec.Image):
             return _CRASH_S, S.FAILED
         return None if task.JobIteration is None else (_JOB_S, S.COMPLETE)

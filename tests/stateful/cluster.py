@@ -85,7 +85,7 @@ class Cluster:
         self.call(self._lead())
 
     def cut_off(self, node_id: str, *, loses_power: bool) -> None:
-        """Make a node unreachable. Its containers go on, unless it loses power."""
+        """Make a node unreachable. Its containers keep running, unless it loses power."""
         agent = self.agents[node_id]
         agent.is_cut_off = True
         agent.disconnect()
@@ -100,7 +100,7 @@ class Cluster:
             agent.connect(self.leader)
 
     def close(self) -> None:
-        """End all tasks, and close the event loop."""
+        """Cancel all asyncio tasks, and close the event loop."""
         while tasks := asyncio.all_tasks(self.clock):
             for task in tasks:
                 task.cancel()

@@ -1,4 +1,4 @@
-"""What the nodes' gateways must have been told, and the requests that they would count."""
+"""Invariants of the routes that the nodes' gateways receive, and simulated request counts."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def send_requests(cluster: Cluster, failing_images: set[str], sent: Counter) -> 
 
 
 def check_routes(cluster: Cluster) -> None:
-    """Check that routes follow the labels and the rollout, and lead only to running tasks."""
+    """Check that routes follow the labels and the rollout, and target only running tasks."""
     view = cluster.view
     for agent in cluster.agents.values():
         owners = {}
@@ -71,8 +71,8 @@ def check_routes(cluster: Cluster) -> None:
             assert (split is None) == (rollout is None)
             if split is not None:
                 # The only node of a global service has no old task beside the new one.
-                is_alone = rollout.is_single_node and {*endpoint.targets} == {*split.canaries}
-                assert split.share == rollout.share or (is_alone and split.share == 100)
+                is_canary_only = rollout.is_single_node and {*endpoint.targets} == {*split.canaries}
+                assert split.share == rollout.share or (is_canary_only and split.share == 100)
                 new = image_of(service.spec.TaskTemplate)
                 if new != image_of(stable_template(view, service)):
                     assert {*split.canaries} == {t.id for t in tasks if image_of(t.spec) == new}
@@ -88,7 +88,7 @@ def check_addresses(cluster: Cluster) -> None:
 
 
 def check_hosts_served(cluster: Cluster) -> None:
-    """Check, at rest, that every node leads each host name to all tasks that serve it."""
+    """Check, at rest, that every node routes each host name to all tasks that serve it."""
     for service in cluster.services:
         if HOST not in service.spec.Labels:
             continue

@@ -47,7 +47,7 @@ def live_tasks(view: View, service: Service) -> list[Task]:
 
 
 def check_references_exist(cluster: Cluster) -> None:
-    """Check that whatever a running task or a way back needs exists."""
+    """Check that the objects exist that running tasks and possible rollbacks need."""
     view = cluster.view
     for service in cluster.services:
         templates = [service.spec.TaskTemplate, *(task.spec for task in live_tasks(view, service))]
@@ -83,13 +83,13 @@ def _check_shares(view: View, service: Service, tasks: list[Task]) -> None:
     on_new_side = {_is_on_new_side(task.spec, new, stable) for task in tasks}
     if rollout.share == 0 and not rollout.is_single_node:
         assert True not in on_new_side, f"the new side of {service.spec.Name} has traffic at 0 %"
-    if rollout.share == 100:  # the old side stands in only while the new one has no task
+    if rollout.share == 100:  # the old side serves only while the new one has no task
         assert len(on_new_side) < 2, f"the old side of {service.spec.Name} has traffic at 100 %"
 
 
 def _is_on_new_side(template: TaskSpec, new: TaskSpec, stable: TaskSpec) -> bool:
-    def release(of: TaskSpec) -> object:
-        return image_of(of), [*content_ids(of)], of.Networks
+    def release(spec: TaskSpec) -> object:
+        return image_of(spec), [*content_ids(spec)], spec.Networks
 
     return template == new or release(template) == release(new) != release(stable)
 
@@ -124,15 +124,15 @@ def check_converged(cluster: Cluster, service: Service) -> None:
         files = cluster.agents[task.node_id].containers[task.id].files
         assert {key: int(data) for key, data in files.items()} == content_values(view, task.spec)
     mode = service.spec.Mode
-    wanted = len(NODES) if mode.Replicated is None else mode.Replicated.Replicas
+    desired = len(NODES) if mode.Replicated is None else mode.Replicated.Replicas
     # In a global service's rollout, each node has one task, of either side.
     full_set = [task for task in tasks if mode.Global or task.spec == (stable or new)]
-    places = [task.slot or task.node_id for task in full_set]
-    assert (len(places), len(set(places))) == (wanted, wanted), f"{name} has tasks in {places}"
-    assert len(tasks) <= 2 * wanted
+    slots = [task.slot or task.node_id for task in full_set]
+    assert (len(slots), len(set(slots))) == (desired, desired), f"{name} has tasks in {slots}"
+    assert len(tasks) <= 2 * desired
     if mode.Global and has_two_images(view, service) and rollout.reason.startswith(GATE):
         share = rollout.steps[rollout.step].share
-        expected = min(max(ceil(share * wanted / 100), 1), wanted - 1)
+        expected = min(max(ceil(share * desired / 100), 1), desired - 1)
         assert sum(task.spec == new for task in tasks) == expected, f"{name} is not at {share} %"
     if service.id in view.rollouts:
         assert view.rollouts.need(service.id).notifications == []
@@ -145,6 +145,6 @@ def _check_job_completed(view: View, service: Service) -> None:
         for task in view.tasks.by(service=service.id)
         if task.job_iteration == service.job.iteration and task.status.State is S.COMPLETE
     }
-    wanted = len(NODES) if mode is None else mode.TotalCompletions
-    assert len(completed) == wanted, f"{service.spec.Name} has completed only in {completed}"
+    desired = len(NODES) if mode is None else mode.TotalCompletions
+    assert len(completed) == desired, f"{service.spec.Name} has completed only in {completed}"
     assert live_tasks(view, service) == []

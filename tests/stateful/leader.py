@@ -76,8 +76,8 @@ class Leader(SmallCluster):
         other = Leader(self.clock)
         other._snapshot = self._snapshot
         if self._snapshot is not None:
-            pieces, other.log.index = self._snapshot
-            other.store.load(pieces)(other.log.index)
+            chunks, other.log.index = self._snapshot
+            other.store.load(chunks)(other.log.index)
             gc.unfreeze()  # the store expects to live as long as the process
         for _, data in self.log.entries:
             other.log.commit(data)

@@ -1,4 +1,4 @@
-"""The state machine: what users do to a cluster, what happens to it, and what must hold.
+"""The Hypothesis state machine: user operations, faults, and the invariants of the cluster.
 
 To add an operation, write a `@rule` that passes it to `self.attempt` with the errors that may
 refuse it. To add a property, write an `@invariant`. A kind of service is a row of `specs.KINDS`.
@@ -56,14 +56,14 @@ from tests.stateful.specs import (
 )
 from tests.unit.manager.core.orchestrator.world import replicas
 
-_MOST_SERVICES = 3
+_MAX_SERVICES = 3
 _CONVERGE_S = 400
 _QUIET_S = 20
 
 kinds = st.sampled_from([*KINDS])
 nodes = st.sampled_from(NODES)
 # Services are drawn by position, so that the printed steps of a failing example can be run again.
-picks = st.integers(0, _MOST_SERVICES - 1)
+picks = st.integers(0, _MAX_SERVICES - 1)
 # The time after an operation: long enough to settle, within a task's start, or none.
 pauses = st.sampled_from([8, 0.3, 0])
 hosts = st.sampled_from(["shop.test", "blog.test", "", None])
@@ -71,16 +71,16 @@ has_services = precondition(lambda self: self.cluster.services)
 
 
 class ClusterMachine(RuleBasedStateMachine):
-    """A cluster, and what its users were promised.
+    """A cluster, and the model of the guarantees to its users.
 
     least_values: by service and name, the oldest value of a secret or config that it may still use.
-    completed: by job, the places with a completed task, and the tasks that they had at that time.
+    completed: by job, the slots with a completed task, and the tasks that they had at that time.
     """
 
     def __init__(self) -> None:
         super().__init__()
         self.cluster = Cluster()
-        self.least_values: dict[str, dict[str, int]] = {}
+        self.min_values: dict[str, dict[str, int]] = {}
         self.completed: dict[str, dict[int | str, set[str]]] = {}
         self.earlier_runs: set[str] = set()
         self.numbers = count(1)
@@ -135,7 +135,7 @@ class ClusterMachine(RuleBasedStateMachine):
         self.update_image(0, crashes=False, pause_s=0)
         self.create(second, pause_s=2)
 
-    @precondition(lambda self: len(self.cluster.services) < _MOST_SERVICES)
+    @precondition(lambda self: len(self.cluster.services) < _MAX_SERVICES)
     @rule(kind=kinds, pause_s=pauses)
     def create(self, kind: str, pause_s: float) -> None:
         spec = replace(KINDS[kind], Name=f"{kind}-{next(self.numbers)}")
@@ -181,13 +181,13 @@ class ClusterMachine(RuleBasedStateMachine):
     @precondition(lambda self: any(not r.is_over for r in self.cluster.view.rollouts))
     @rule(
         pick=picks,
-        verb=st.sampled_from([RolloutCommand.PROMOTE, RolloutCommand.ABORT, *RolloutCommand]),
+        command=st.sampled_from([RolloutCommand.PROMOTE, RolloutCommand.ABORT, *RolloutCommand]),
         pause_s=pauses,
     )
-    def steer(self, pick: int, verb: RolloutCommand, pause_s: float) -> None:
+    def steer(self, pick: int, command: RolloutCommand, pause_s: float) -> None:
         rollouts = [rollout for rollout in self.cluster.view.rollouts if not rollout.is_over]
         service_id = rollouts[pick % len(rollouts)].id
-        self.attempt(control_rollout(self.cluster.env, service_id, verb), Conflict, NotFound)
+        self.attempt(control_rollout(self.cluster.env, service_id, command), Conflict, NotFound)
         self.cluster.wait(pause_s)
 
     @precondition(lambda self: self.cluster.services and len(self.cluster.view.rollouts))
@@ -204,7 +204,7 @@ class ClusterMachine(RuleBasedStateMachine):
         is_abort = invariants.rollout_of(self.cluster.view, service) is not None
         operation = roll_back_service(self.cluster.env, service.id, service.meta.version_index)
         if self.attempt(operation, NoPreviousSpec, ReferencesMissing, HostTaken) and not is_abort:
-            self.least_values.pop(service.id, None)
+            self.min_values.pop(service.id, None)
             self.expect_new_run(service)
         self.cluster.wait(pause_s)
 
@@ -215,7 +215,7 @@ class ClusterMachine(RuleBasedStateMachine):
         revision = revisions_of(self.cluster.view, service.id)[-back - 1 :][0]
         operation = return_to_revision(self.cluster.env, service.id, revision.number, "")
         if self.attempt(operation, ReferencesMissing):
-            self.least_values.pop(service.id, None)
+            self.min_values.pop(service.id, None)
             self.expect_new_run(service)
         self.cluster.wait(pause_s)
 
@@ -277,7 +277,7 @@ class ClusterMachine(RuleBasedStateMachine):
                 stable = invariants.stable_template(cluster.view, service)
                 values = content_values(cluster.view, stable)
                 assert values.get(name, value) == value, "the rotation missed the stable side"
-                self.least_values.setdefault(service.id, {})[name] = value
+                self.min_values.setdefault(service.id, {})[name] = value
         cluster.wait(pause_s)
 
     @rule()
@@ -352,7 +352,7 @@ class ClusterMachine(RuleBasedStateMachine):
             invariants.check_converged(cluster, service)
             if service.job is None and invariants.rollout_of(cluster.view, service) is None:
                 values = content_values(cluster.view, service.spec.TaskTemplate)
-                self.least_values[service.id] = values
+                self.min_values[service.id] = values
 
     def _continue_paused(self, finishes_rollouts: bool) -> None:
         """Act as the user that a paused update or rollout waits for."""
@@ -363,12 +363,12 @@ class ClusterMachine(RuleBasedStateMachine):
                 if status is not None and "paused" in status.State and not status.CompletedAt:
                     self.update(service, service.spec)
             elif invariants.waits_for_user(service, rollout) and finishes_rollouts:
-                verb = (
+                command = (
                     RolloutCommand.ABORT
                     if invariants.has_no_replicas(service)
                     else RolloutCommand.PROMOTE
                 )
-                self.cluster.call(control_rollout(self.cluster.env, service.id, verb))
+                self.cluster.call(control_rollout(self.cluster.env, service.id, command))
 
     # Properties
 
@@ -384,20 +384,20 @@ class ClusterMachine(RuleBasedStateMachine):
     def _check_rotations_last(self) -> None:
         for service in self.cluster.services:
             values = content_values(self.cluster.view, service.spec.TaskTemplate)
-            for name, least in self.least_values.get(service.id, {}).items():
-                assert values.get(name, least) >= least, f"{service.spec.Name} lost a rotation"
+            for name, minimum in self.min_values.get(service.id, {}).items():
+                assert values.get(name, minimum) >= minimum, f"{service.spec.Name} lost a rotation"
 
     def _check_jobs_stay_completed(self) -> None:
         for service in self.cluster.services:
-            places: dict[int | str, set[str]] = {}
+            tasks_by_slot: dict[int | str, set[str]] = {}
             tasks = self.cluster.view.tasks.by(service=service.id)
             tasks = [task for task in tasks if task.id not in self.earlier_runs]
             for task in tasks:
-                places.setdefault(task.slot or task.node_id, set()).add(task.id)
+                tasks_by_slot.setdefault(task.slot or task.node_id, set()).add(task.id)
             completed = self.completed.setdefault(service.id, {})
             for task in tasks:
                 if task.status.State is task.desired_state is TaskState.COMPLETE:
-                    place = task.slot or task.node_id
-                    completed.setdefault(place, places[place])
-            for place, known in completed.items():
-                assert places.get(place, set()) <= known, f"{service.spec.Name} runs again"
+                    slot = task.slot or task.node_id
+                    completed.setdefault(slot, tasks_by_slot[slot])
+            for slot, task_ids in completed.items():
+                assert tasks_by_slot.get(slot, set()) <= task_ids, f"{service.spec.Name} runs again"

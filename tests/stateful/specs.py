@@ -23,9 +23,9 @@ PORT, HOST = "skep.http.port", "skep.http.host"
 
 
 def _rollout(**labels: str) -> ServiceSpec:
-    named = {f"skep.rollout.{key.replace('_', '-')}": value for key, value in labels.items()}
+    prefixed = {f"skep.rollout.{key.replace('_', '-')}": value for key, value in labels.items()}
     common = {"skep.rollout.bake": "10s", "skep.rollout.notify": "http://receiver"}
-    return replace(spec(replicas(2)), Labels=common | named)
+    return replace(spec(replicas(2)), Labels=common | prefixed)
 
 
 KINDS = {
@@ -70,9 +70,11 @@ def toggle_reference(view: View, service: ServiceSpec, name: str) -> ServiceSpec
         network = view.networks.find(name=name)
         if network is None:
             return service
-        kept = [old for old in template.Networks if old.Target != network.id]
-        added = [NetworkAttachmentConfig(Target=network.id)] if kept == template.Networks else []
-        return replace(service, TaskTemplate=replace(template, Networks=[*kept, *added]))
+        remaining = [old for old in template.Networks if old.Target != network.id]
+        added = (
+            [NetworkAttachmentConfig(Target=network.id)] if remaining == template.Networks else []
+        )
+        return replace(service, TaskTemplate=replace(template, Networks=[*remaining, *added]))
     container = template.ContainerSpec
     secrets = [old for old in container.Secrets if old.SecretName != name]
     configs = [old for old in container.Configs if old.ConfigName != name]

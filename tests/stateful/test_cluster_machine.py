@@ -1,4 +1,4 @@
-"""Features keep their promises in any sequence of operations and faults."""
+"""The cluster's invariants hold in any sequence of operations and faults."""
 
 from __future__ import annotations
 

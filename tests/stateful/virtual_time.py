@@ -7,7 +7,7 @@ import math
 import selectors
 
 _EPOCH_NS = 1_700_000_000 * 10**9
-_MOST_TURNS = 100_000
+_MAX_TURNS = 100_000
 
 
 class _SkippingSelector(selectors.SelectSelector):
@@ -20,7 +20,7 @@ class _SkippingSelector(selectors.SelectSelector):
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         if timeout == 0:
             self._turns += 1
-            assert self._turns < _MOST_TURNS, "a task spins without waiting for anything"
+            assert self._turns < _MAX_TURNS, "a task spins without waiting for anything"
             return []
         self._turns = 0
         if self.idle is not None:
@@ -33,7 +33,7 @@ class _SkippingSelector(selectors.SelectSelector):
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
-    """An event loop without I/O, which also fulfils `Clock`."""
+    """An event loop without I/O, which also implements `Clock`."""
 
     def __init__(self) -> None:
         self._skipping = _SkippingSelector()

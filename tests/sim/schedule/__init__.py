@@ -1,1 +1,1 @@
-"""Seeded schedules: cores on simulated clocks, network and disks, under faults."""
+"""Seeded random schedules: Raft cores on simulated clocks, network and disks, with faults."""

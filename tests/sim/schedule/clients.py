@@ -1,4 +1,4 @@
-"""Clients: they propose, read, change the membership and move the leadership, anywhere."""
+"""Simulated clients: they send proposals, reads, configuration changes and leader transfers."""
 
 from __future__ import annotations
 
@@ -16,34 +16,38 @@ from manager.core.raft.messages import (
 from manager.core.raft.status import RaftRole
 from tests.sim.schedule.member import Member
 from tests.sim.schedule.oracle import Oracle
-from tests.sim.schedule.plan import Chances
+from tests.sim.schedule.plan import Probabilities
 
 
 class Clients:
-    """All of them; `refused` are the keys of proposals that certainly were not taken."""
+    """All clients; `refused` are the keys of proposals that were certainly not accepted."""
 
     def __init__(
-        self, chance: Random, chances: Chances, oracle: Oracle, new_member: Callable[[], int]
+        self,
+        random: Random,
+        probabilities: Probabilities,
+        oracle: Oracle,
+        new_member: Callable[[], int],
     ) -> None:
-        self._chance = chance
-        self._chances = chances
+        self._random = random
+        self._probabilities = probabilities
         self._oracle = oracle
         self._new_member = new_member
-        self._asked = 0
+        self._request_count = 0
         self.refused: set[bytes] = set()
 
-    def ask(self, up: list[Member]) -> None:
-        """Do what this unit of time brings; `up` are the members that run."""
-        if self._happens(self._chances.proposal):
-            self.propose(self._chance.choice(up), b"x" * self._chance.randrange(120))
-        if self._happens(self._chances.read):
-            self._read(self._chance.choice(up))
-        if self._happens(self._chances.change):
-            self._change(self._chance.choice(up))
-        if self._happens(self._chances.transfer):
+    def send_requests(self, up: list[Member]) -> None:
+        """Send this time unit's random requests; `up` are the running members."""
+        if self._happens(self._probabilities.proposal):
+            self.propose(self._random.choice(up), b"x" * self._random.randrange(120))
+        if self._happens(self._probabilities.read):
+            self._read(self._random.choice(up))
+        if self._happens(self._probabilities.change):
+            self._change(self._random.choice(up))
+        if self._happens(self._probabilities.transfer):
             for member in up:
                 if member.raft is not None and member.role is RaftRole.LEADER:
-                    member.raft.transfer_leader(self._chance.choice(up).number)
+                    member.raft.transfer_leader(self._random.choice(up).number)
 
     def propose(self, member: Member, data: bytes) -> bytes | None:
         """Propose; return the key, None if it was refused."""
@@ -68,32 +72,32 @@ class Clients:
 
     def _change(self, member: Member) -> None:
         assert member.raft is not None
-        count = self._chance.choice([1, 1, 1, 2])
+        count = self._random.choice([1, 1, 1, 2])
         conf = member.machine.conf
-        steps = tuple(self._step(conf) for _ in range(count))
+        steps = tuple(self._random_change_step(conf) for _ in range(count))
         if len({step.id for step in steps}) < count:
             return
-        transition = self._chance.choice([Transition.AUTO, Transition.IMPLICIT])
+        transition = self._random.choice([Transition.AUTO, Transition.IMPLICIT])
         key = self._next_key()
         try:
             member.raft.propose_conf_change(ConfChange(steps, transition), key)
         except (ProposalDropped, ChangeRefused):
             self.refused.add(key)
 
-    def _step(self, conf: ConfState) -> ConfChangeSingle:
+    def _random_change_step(self, conf: ConfState) -> ConfChangeSingle:
         voters, learners = conf.voters, conf.learners
         if len(voters) > 1 and self._happens(0.4):
-            return ConfChangeSingle(ChangeKind.REMOVE, self._chance.choice(voters))
+            return ConfChangeSingle(ChangeKind.REMOVE, self._random.choice(voters))
         if learners and self._happens(0.6):
-            return ConfChangeSingle(ChangeKind.ADD_VOTER, self._chance.choice(learners))
+            return ConfChangeSingle(ChangeKind.ADD_VOTER, self._random.choice(learners))
         if len(voters) > 2 and self._happens(0.2):
-            return ConfChangeSingle(ChangeKind.ADD_LEARNER, self._chance.choice(voters))
+            return ConfChangeSingle(ChangeKind.ADD_LEARNER, self._random.choice(voters))
         kind = ChangeKind.ADD_LEARNER if self._happens(0.5) else ChangeKind.ADD_VOTER
         return ConfChangeSingle(kind, self._new_member())
 
     def _next_key(self) -> bytes:
-        self._asked += 1
-        return b"%d" % self._asked
+        self._request_count += 1
+        return b"%d" % self._request_count
 
-    def _happens(self, chance: float) -> bool:
-        return self._chance.random() < chance
+    def _happens(self, probability: float) -> bool:
+        return self._random.random() < probability

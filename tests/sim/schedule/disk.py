@@ -1,4 +1,4 @@
-"""A disk that keeps what was synced, and of the rest as much as a crash leaves."""
+"""A simulated disk: synced writes are durable, and a crash keeps a prefix of the others."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ class DiskFailed(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Dump:
-    """The applied state that a member wrote down by itself, and how many entries it keeps."""
+class LocalSnapshot:
+    """A snapshot that a member took of its own applied state, and how many entries it retains."""
 
     index: int
     conf: ConfState
@@ -31,26 +31,26 @@ class Write:
     hard_state: HardState | None = None
     snapshot: Snapshot | None = None
     entries: tuple[Entry, ...] = ()
-    dump: Dump | None = None
+    local_snapshot: LocalSnapshot | None = None
 
 
 def apply_write(log: MemoryLog, write: Write) -> None:
-    """Do to a log what a transaction says."""
+    """Apply a transaction to a log."""
     if write.snapshot is not None:
         log.apply_snapshot(write.snapshot)
     log.append(write.entries)
     if write.hard_state is not None:
         log.set_hard_state(write.hard_state)
-    dump = write.dump
-    if dump is not None and dump.index > log.snapshot().meta.index:
-        log.create_snapshot(dump.index, dump.conf, dump.data)
-        cut = dump.index - dump.keep_entries
+    local_snapshot = write.local_snapshot
+    if local_snapshot is not None and local_snapshot.index > log.snapshot().meta.index:
+        log.create_snapshot(local_snapshot.index, local_snapshot.conf, local_snapshot.data)
+        cut = local_snapshot.index - local_snapshot.keep_entries
         if cut >= log.first_index():
             log.compact(cut)
 
 
 def copy_log(log: MemoryLog) -> MemoryLog:
-    """Return a log that is equal and lives on its own."""
+    """Return an independent copy of a log."""
     hard_state, _ = log.initial_state()
     first, last = log.first_index(), log.last_index()
     entries = log.entries(first, last + 1, NO_LIMIT) if last >= first else []
@@ -62,7 +62,7 @@ def copy_log(log: MemoryLog) -> MemoryLog:
 
 
 class Disk:
-    """Transactions in order; `sync` makes all of them safe, a crash keeps some of the others."""
+    """Transactions in order; `sync` makes all of them durable, and a crash keeps some unsynced."""
 
     def __init__(self, first: Snapshot | None = None) -> None:
         self._durable = MemoryLog()
@@ -79,25 +79,25 @@ class Disk:
         return len(self._pending)
 
     def write(self, write: Write) -> None:
-        """Take a transaction. Errors: DiskFailed."""
+        """Buffer a transaction. Errors: DiskFailed."""
         if self.failing:
             raise DiskFailed
         self._pending.append(write)
 
     def sync(self) -> None:
-        """Make every transaction safe. Errors: DiskFailed, with the transactions still unsafe."""
+        """Make every transaction durable. Errors: DiskFailed, which leaves them unsynced."""
         if self.failing:
             raise DiskFailed
         self._keep(len(self._pending))
 
-    def crash(self, kept: int) -> None:
-        """Lose the transactions that were not synced, but for the first `kept`."""
-        self._keep(kept)
+    def crash(self, surviving: int) -> None:
+        """Lose the unsynced transactions, except the first `surviving`."""
+        self._keep(surviving)
         self._pending.clear()
         self.failing = False
 
     def read(self) -> MemoryLog:
-        """Return what a member finds when it starts."""
+        """Return the log that a member reads at startup."""
         assert not self._pending, "read only after a crash"
         return copy_log(self._durable)
 

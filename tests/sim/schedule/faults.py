@@ -1,35 +1,35 @@
-"""Misfortune: crashes, failing disks, cut links and bad weather."""
+"""Fault injection: crashes, disk failures, partitions and an unreliable network."""
 
 from __future__ import annotations
 
 from random import Random
 
 from tests.sim.schedule.member import Member
-from tests.sim.schedule.network import FAIR, Network, Weather
+from tests.sim.schedule.network import RELIABLE, Network, NetworkConditions
 from tests.sim.schedule.plan import Plan
 
 
 class Faults:
-    """What befalls a cluster, one unit of time after the other."""
+    """Injects random faults into a cluster, one unit of time at a time."""
 
     def __init__(
-        self, chance: Random, plan: Plan, network: Network, members: dict[int, Member]
+        self, random: Random, plan: Plan, network: Network, members: dict[int, Member]
     ) -> None:
-        self._chance = chance
-        self._chances = plan.chances
-        self._usual = plan.weather
+        self._random = random
+        self._probabilities = plan.probabilities
+        self._usual = plan.conditions
         self._network = network
         self._members = members
 
-    def strike(self) -> None:
-        """Do what this unit of time brings."""
+    def inject(self) -> None:
+        """Inject this time unit's faults."""
         self._crash_some()
         self._restart_some()
         self._change_network()
 
     def end(self) -> None:
-        """Make peace: whole links, sound disks, everybody up."""
-        self._network.weather, self._network.cut = FAIR, set()
+        """Repair all links and disks, and restart all members."""
+        self._network.conditions, self._network.cut = RELIABLE, set()
         for member in self._members.values():
             member.disk.failing = False
             if not member.is_up:
@@ -37,48 +37,48 @@ class Faults:
 
     def _crash_some(self) -> None:
         numbers = list(self._members)
-        struck: list[int] = []
-        if self._happens(self._chances.crash):
-            struck = [self._chance.choice(numbers)]
-        if self._happens(self._chances.crash / 8):
-            struck = numbers
-        for number in struck:
+        victims: list[int] = []
+        if self._happens(self._probabilities.crash):
+            victims = [self._random.choice(numbers)]
+        if self._happens(self._probabilities.crash / 8):
+            victims = numbers
+        for number in victims:
             member = self._members[number]
-            member.crash(self._chance.randrange(member.disk.unsynced + 1))
-        if self._happens(self._chances.disk_failure):
-            self._members[self._chance.choice(numbers)].disk.failing = True
+            member.crash(self._random.randrange(member.disk.unsynced + 1))
+        if self._happens(self._probabilities.disk_failure):
+            self._members[self._random.choice(numbers)].disk.failing = True
 
     def _restart_some(self) -> None:
         for member in self._members.values():
-            if not member.is_up and self._happens(self._chances.restart):
+            if not member.is_up and self._happens(self._probabilities.restart):
                 member.disk.failing = False
                 member.start()
 
     def _change_network(self) -> None:
-        if self._happens(self._chances.partition):
-            self._part()
-        if self._happens(self._chances.heal):
+        if self._happens(self._probabilities.partition):
+            self._partition()
+        if self._happens(self._probabilities.heal):
             self._network.cut = set()
-        if self._happens(self._chances.storm):
-            self._network.weather = Weather(
-                loss=self._chance.choice([0.0, 0.1, 0.3]),
-                doubling=self._chance.choice([0.0, 0.2]),
-                delay=self._chance.choice([3, 20, 60]),
-                straggling=self._chance.choice([0.0, 0.05]),
+        if self._happens(self._probabilities.storm):
+            self._network.conditions = NetworkConditions(
+                loss=self._random.choice([0.0, 0.1, 0.3]),
+                duplication=self._random.choice([0.0, 0.2]),
+                delay=self._random.choice([3, 20, 60]),
+                reordering=self._random.choice([0.0, 0.05]),
             )
-        elif self._happens(self._chances.heal):
-            self._network.weather = self._usual
+        elif self._happens(self._probabilities.heal):
+            self._network.conditions = self._usual
 
-    def _part(self) -> None:
-        """Part the members in two, in both directions or in one; or take single links away."""
+    def _partition(self) -> None:
+        """Split the members in two, in one or both directions, or cut single links."""
         side = {number for number in self._members if self._happens(0.5)}
         others = set(self._members) - side
-        cut = {(one, other) for one in side for other in others}
+        cut = {(inside, outside) for inside in side for outside in others}
         if self._happens(0.6):
-            cut |= {(other, one) for one in side for other in others}
+            cut |= {(outside, inside) for inside in side for outside in others}
         if self._happens(0.2):
             cut = {pair for pair in sorted(cut) if self._happens(0.5)}
         self._network.cut = cut
 
-    def _happens(self, chance: float) -> bool:
-        return self._chance.random() < chance
+    def _happens(self, probability: float) -> bool:
+        return self._random.random() < probability

@@ -25,43 +25,43 @@ from manager.core.raft.messages import (
 from manager.core.raft.raft import Raft
 from manager.core.raft.ready import Ready
 from manager.core.raft.status import RaftRole
-from tests.sim.schedule.disk import Disk, DiskFailed, Dump, Write, apply_write, copy_log
+from tests.sim.schedule.disk import Disk, DiskFailed, LocalSnapshot, Write, apply_write, copy_log
 from tests.sim.schedule.machine import Machine
 from tests.sim.schedule.oracle import Oracle
 
 
 @dataclass(frozen=True, slots=True)
-class Habits:
-    """How the driver works. The last two are wrong when false: the checks must notice."""
+class DriverOptions:
+    """Options of the driver. False for the last two is a bug that the checks must detect."""
 
     is_async: bool = False
-    dump_every: int = 20
+    snapshot_every: int = 20
     keep_entries: int = 5
     persists_votes: bool = True
     syncs_before_sending: bool = True
 
 
 class Member:
-    """A process: `start`, `crash`, and in between ticks, messages and pieces of work."""
+    """A simulated process that handles ticks, messages and work between `start` and `crash`."""
 
     def __init__(
         self,
         number: int,
         disk: Disk,
-        habits: Habits,
+        driver: DriverOptions,
         oracle: Oracle,
-        chance: Random,
+        random: Random,
         send: Callable[[Message], None],
     ) -> None:
         self.number = number
         self.disk = disk
         self.machine = Machine()
-        self.habits = habits
+        self.driver = driver
         self.role = RaftRole.FOLLOWER
         self.own_keys: set[bytes] = set()
         self.reads: dict[bytes, int] = {}
         self._oracle = oracle
-        self._chance = chance
+        self._random = random
         self._send = send
         self._raft: Raft | None = None
         self._may_have_work = False
@@ -75,7 +75,7 @@ class Member:
 
     @property
     def raft(self) -> Raft | None:
-        """The core, None when the process does not run; who takes it may give it work."""
+        """The core, or None if the process is down. Any access may give the core new work."""
         self._may_have_work = True
         return self._raft
 
@@ -85,11 +85,11 @@ class Member:
         return self._raft is not None
 
     def start(self) -> None:
-        """Read the disk and go on from there."""
+        """Start from the state on disk."""
         self._stable = self.disk.read()
         self._view = copy_log(self._stable)
         hard_state, conf = self._stable.initial_state()
-        self._oracle.restarted(self.number, hard_state)
+        self._oracle.check_restart(self.number, hard_state)
         self._term, self._commit = hard_state.term, hard_state.commit
         snapshot = self._stable.snapshot()
         self.machine = Machine()
@@ -97,20 +97,20 @@ class Member:
         self.role = RaftRole.FOLLOWER
         config = MemberConfig(
             id=self.number,
-            random_below=self._chance.randrange,
+            random_below=self._random.randrange,
             applied=snapshot.meta.index,
             max_message_bytes=200,
             max_inflight_messages=4,
-            is_async_storage=self.habits.is_async,
+            is_async_storage=self.driver.is_async,
             steps_down_on_removal=False,
         )
         self._raft = Raft(config, self._stable)
         self._may_have_work = True
 
-    def crash(self, kept: int) -> None:
-        """Lose memory, and what the disk had not synced but for `kept` transactions."""
+    def crash(self, surviving: int) -> None:
+        """Lose all memory, and the unsynced transactions except the first `surviving`."""
         self._raft = None
-        self.disk.crash(kept)
+        self.disk.crash(surviving)
         self._work = None
         self._is_written = False
         self._appends.clear()
@@ -119,7 +119,7 @@ class Member:
         self.reads.clear()
 
     def tick(self) -> None:
-        """Let time pass; a leader that was removed hands over.
+        """Advance by one tick; a leader that was removed transfers leadership.
 
         If it stepped down at once, a voter that has not heard of the commit could depend on the
         vote of this member, whose log may be longer.
@@ -129,10 +129,10 @@ class Member:
         self.raft.tick()
         voters = self.machine.conf.voters
         if self.role is RaftRole.LEADER and voters and self.number not in voters:
-            self.raft.transfer_leader(self._chance.choice(voters))
+            self.raft.transfer_leader(self._random.choice(voters))
 
     def deliver(self, message: Message) -> None:
-        """Take a message in; one that a correct member would not send changes nothing."""
+        """Process a message; an invalid one changes nothing."""
         if self.raft is None:
             return
         before = _terms_of(self.raft) if message.kind is MessageKind.APPEND else None
@@ -141,33 +141,33 @@ class Member:
         except (MessageRefused, ProposalDropped):
             return
         if before is not None:
-            self._oracle.truncated(message, before, self.raft.status().last_index)
+            self._oracle.check_truncation(message, before, self.raft.status().last_index)
 
     def work(self) -> None:
-        """Do one piece of what is due; a crash may come before the next piece.
+        """Do one step of the pending work; a crash may come before the next step.
 
-        A core that has no work gets none by itself: it is not asked again until somebody had it.
+        An idle core creates no work by itself, so it is not polled again until `raft` is accessed.
         """
         if self._raft is None or not self._may_have_work:
             return
         try:
-            if self.habits.is_async:
+            if self.driver.is_async:
                 self._may_have_work = self._work_async(self._raft)
             else:
                 if self._work is None:
                     self._may_have_work = self._raft.has_ready()
-                    self._work = self._pieces(self._raft) if self._may_have_work else None
+                    self._work = self._process_ready(self._raft) if self._may_have_work else None
                 if self._work is not None and next(self._work, self) is self:
                     self._work = None
         except DiskFailed:
-            self.crash(self._chance.randrange(self.disk.unsynced + 1))
+            self.crash(self._random.randrange(self.disk.unsynced + 1))
 
-    # --- storage by the driver itself
+    # --- synchronous storage
 
-    def _pieces(self, raft: Raft) -> Iterator[None]:
+    def _process_ready(self, raft: Raft) -> Iterator[None]:
         ready = raft.ready()
-        write = self._noted(ready)
-        if not self.habits.syncs_before_sending:
+        write = self._record_ready(ready)
+        if not self.driver.syncs_before_sending:
             self._send_all(ready.messages)
         if write != Write():
             self.disk.write(write)
@@ -176,30 +176,30 @@ class Member:
                 self.disk.sync()
                 yield
             apply_write(self._stable, write)
-        if self.habits.syncs_before_sending:
+        if self.driver.syncs_before_sending:
             self._send_all(ready.messages)
             yield
         self._restore(ready.snapshot)
         self._apply_all(raft, ready.committed)
         raft.advance()
-        self._dump_if_due()
+        self._snapshot_if_due()
 
-    # --- storage by workers
+    # --- asynchronous storage
 
     def _work_async(self, raft: Raft) -> bool:
-        """Do a piece of what one of the workers has to do; False when none has anything."""
+        """Do one step of a random worker; return False if all are idle."""
         choices = [self._append_one] if self._appends else []
         if self._applies:
             choices.append(self._apply_one)
         if raft.has_ready():
-            choices.append(self._hand_out)
+            choices.append(self._dispatch_ready)
         if choices:
-            self._chance.choice(choices)(raft)
+            self._random.choice(choices)(raft)
         return bool(choices)
 
-    def _hand_out(self, raft: Raft) -> None:
+    def _dispatch_ready(self, raft: Raft) -> None:
         ready = raft.ready()
-        self._noted(ready)
+        self._record_ready(ready)
         for message in ready.messages:
             if message.to == LOCAL_APPEND:
                 self._appends.append(message)
@@ -209,16 +209,16 @@ class Member:
                 self._send_all((message,))
 
     def _append_one(self, raft: Raft) -> None:
-        """Write what is next, or sync what was written and then say so."""
+        """Write the next message, or sync the written one and then respond."""
         message = self._appends[0]
         hard_state = None
         if message.term:
-            hard_state = HardState(message.term, self._kept(message.vote), message.commit)
+            hard_state = HardState(message.term, self._stored_vote(message.vote), message.commit)
         write = Write(hard_state, message.snapshot, message.entries)
         if not self._is_written:
             self._is_written = True
             self.disk.write(write)
-            if not self.habits.syncs_before_sending:
+            if not self.driver.syncs_before_sending:
                 self._respond(raft, message)
             return
         self._is_written = False
@@ -227,14 +227,14 @@ class Member:
             self.disk.sync()
         apply_write(self._stable, write)
         self._restore(message.snapshot)
-        if self.habits.syncs_before_sending:
+        if self.driver.syncs_before_sending:
             self._respond(raft, message)
 
     def _apply_one(self, raft: Raft) -> None:
         message = self._applies.popleft()
         self._apply_all(raft, message.entries)
         self._respond(raft, message)
-        self._dump_if_due()
+        self._snapshot_if_due()
 
     def _respond(self, raft: Raft, message: Message) -> None:
         for response in message.responses:
@@ -244,65 +244,71 @@ class Member:
             else:
                 self._send_all((response,))
 
-    # --- what both have in common
+    # --- shared by both
 
-    def _kept(self, vote: int) -> int:
-        return vote if self.habits.persists_votes else 0
+    def _stored_vote(self, vote: int) -> int:
+        return vote if self.driver.persists_votes else 0
 
-    def _noted(self, ready: Ready) -> Write:
-        """Tell the oracle what a member took over; return what must be written."""
+    def _record_ready(self, ready: Ready) -> Write:
+        """Report a Ready to the oracle; return the write that it needs."""
         hard_state = ready.hard_state
         if hard_state is not None:
-            hard_state = HardState(hard_state.term, self._kept(hard_state.vote), hard_state.commit)
+            hard_state = HardState(
+                hard_state.term, self._stored_vote(hard_state.vote), hard_state.commit
+            )
         write = Write(hard_state, ready.snapshot, ready.entries)
         apply_write(self._view, write)
-        self._oracle.wrote(self._view, ready.entries)
+        self._oracle.check_written(self._view, ready.entries)
         if hard_state is not None:
             self._term = hard_state.term
-            self._oracle.commit_index(self.number, self._commit, hard_state.commit, self._view)
+            self._oracle.check_commit_index(
+                self.number, self._commit, hard_state.commit, self._view
+            )
             self._commit = hard_state.commit
-        self._oracle.committed(self.number, self._term, ready.committed)
+        self._oracle.check_committed(self.number, self._term, ready.committed)
         if ready.soft_state is not None:
             self.role = ready.soft_state.role
         if self.role is RaftRole.LEADER:
-            self._oracle.leads(self.number, self._term, self._view)
+            self._oracle.check_leader(self.number, self._term, self._view)
         for read in ready.read_states:
-            self._oracle.read(self.reads.pop(read.context, 0), read.index)
+            self._oracle.check_read(self.reads.pop(read.context, 0), read.index)
         return write
 
     def _send_all(self, messages: Sequence[Message]) -> None:
         for message in messages:
-            self._oracle.sent(message)
+            self._oracle.record_sent(message)
             self._send(message)
 
     def _restore(self, snapshot: Snapshot | None) -> None:
         if snapshot is not None:
             self.machine.restore(snapshot.data, snapshot.meta.conf)
-            self._oracle.applied(self.number, self.machine.state)
+            self._oracle.check_applied(self.number, self.machine.state)
 
     def _apply_all(self, raft: Raft, entries: Sequence[Entry]) -> None:
         for entry in entries:
             if entry.index <= self.machine.state.index:
-                continue  # handed out before a snapshot came that holds it
+                continue  # a snapshot that covers it arrived meanwhile
             self.machine.apply(entry)
             if entry.kind is EntryKind.CHANGE:
                 self.machine.conf = raft.apply_conf_change(decode_change(entry.data))
-                self._oracle.changed(entry.index, self.machine.conf)
+                self._oracle.check_conf_change(entry.index, self.machine.conf)
             if entry.key in self.own_keys:
                 self._oracle.acknowledged.add(entry.key)
         if entries:
-            self._oracle.applied(self.number, self.machine.state)
+            self._oracle.check_applied(self.number, self.machine.state)
 
-    def _dump_if_due(self) -> None:
-        """Write the state down every so often, and whenever the membership is another one.
+    def _snapshot_if_due(self) -> None:
+        """Take a snapshot periodically, and whenever the configuration has changed.
 
-        A snapshot from before a member was added is of no use to that member: it refuses it.
+        A member ignores a snapshot from before it was added.
         """
         index, meta = self.machine.state.index, self._stable.snapshot().meta
-        if index - meta.index < self.habits.dump_every and self.machine.conf == meta.conf:
+        if index - meta.index < self.driver.snapshot_every and self.machine.conf == meta.conf:
             return
-        dump = Dump(index, self.machine.conf, self.machine.dump(), self.habits.keep_entries)
-        write = Write(dump=dump)
+        local_snapshot = LocalSnapshot(
+            index, self.machine.conf, self.machine.encode(), self.driver.keep_entries
+        )
+        write = Write(local_snapshot=local_snapshot)
         self.disk.write(write)
         self.disk.sync()
         apply_write(self._stable, write)

@@ -1,4 +1,4 @@
-"""A network that loses, doubles, delays and cuts."""
+"""A simulated network that drops, duplicates, delays and partitions messages."""
 
 from __future__ import annotations
 
@@ -10,53 +10,53 @@ from manager.core.raft.messages import Message, MessageKind
 
 
 @dataclass(frozen=True, slots=True)
-class Weather:
-    """How bad it is: chances from 0 to 1, delays in units of time."""
+class NetworkConditions:
+    """Fault probabilities from 0 to 1, and the delay in units of time."""
 
     loss: float = 0.0
-    doubling: float = 0.0
+    duplication: float = 0.0
     delay: int = 3
-    straggling: float = 0.0  # chance of a delay many times longer, which reorders
+    reordering: float = 0.0  # the probability of a much longer delay
 
 
-FAIR = Weather()
+RELIABLE = NetworkConditions()
 
 
 class Network:
-    """Messages on their way, by the time they arrive."""
+    """Messages in flight, by arrival time."""
 
-    def __init__(self, chance: Random, weather: Weather) -> None:
-        self._chance = chance
-        self._under_way: list[tuple[int, int, Message]] = []
+    def __init__(self, random: Random, conditions: NetworkConditions) -> None:
+        self._random = random
+        self._in_flight: list[tuple[int, int, Message]] = []
         self._count = 0
-        self.weather = weather
+        self.conditions = conditions
         self.cut: set[tuple[int, int]] = set()
 
     def send(self, now: int, message: Message) -> bool:
-        """Put a message on its way; False if the sender may notice that it is lost."""
+        """Send a message; return False if the sender may notice that it is lost."""
         if (message.sender, message.to) in self.cut:
             return False
-        weather = self.weather
-        if self._chance.random() < weather.loss:
+        conditions = self.conditions
+        if self._random.random() < conditions.loss:
             return False
-        # a proposal that came twice would be two proposals: the transport must not resend one
-        may_double = message.kind is not MessageKind.PROPOSE
-        copies = 2 if may_double and self._chance.random() < weather.doubling else 1
+        # A duplicated proposal would be two proposals, so the transport must never resend one.
+        may_duplicate = message.kind is not MessageKind.PROPOSE
+        copies = 2 if may_duplicate and self._random.random() < conditions.duplication else 1
         for _ in range(copies):
-            delay = 1 + self._chance.randrange(weather.delay)
-            if self._chance.random() < weather.straggling:
+            delay = 1 + self._random.randrange(conditions.delay)
+            if self._random.random() < conditions.reordering:
                 delay *= 20
             self._count += 1
-            heapq.heappush(self._under_way, (now + delay, self._count, message))
+            heapq.heappush(self._in_flight, (now + delay, self._count, message))
         return True
 
     def arrived(self, now: int) -> list[Message]:
-        """Return what arrives by now, or is lost on the way: see `reaches`."""
+        """Return the messages that are due; `reaches` decides whether each is delivered."""
         messages: list[Message] = []
-        while self._under_way and self._under_way[0][0] <= now:
-            messages.append(heapq.heappop(self._under_way)[2])
+        while self._in_flight and self._in_flight[0][0] <= now:
+            messages.append(heapq.heappop(self._in_flight)[2])
         return messages
 
     def reaches(self, message: Message) -> bool:
-        """Tell whether a message comes through to the receiver: not if the link is cut by now."""
+        """Return whether a message reaches its receiver: the link may have been cut meanwhile."""
         return (message.sender, message.to) not in self.cut

@@ -1,17 +1,17 @@
-"""What a seed may do."""
+"""Plans of simulation runs: cluster size, driver options and fault probabilities."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from random import Random
 
-from tests.sim.schedule.member import Habits
-from tests.sim.schedule.network import FAIR, Weather
+from tests.sim.schedule.member import DriverOptions
+from tests.sim.schedule.network import RELIABLE, NetworkConditions
 
 
 @dataclass(frozen=True, slots=True)
-class Chances:
-    """How likely something is in a unit of time."""
+class Probabilities:
+    """The probability of each event per unit of time."""
 
     proposal: float = 0.08
     change: float = 0.004
@@ -25,57 +25,57 @@ class Chances:
     storm: float = 0.002
 
 
-_SPARED = ("change", "crash", "partition", "storm", "disk_failure", "transfer")
+_OPTIONAL_EVENTS = ("change", "crash", "partition", "storm", "disk_failure", "transfer")
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """A cluster's size, its drivers, what may befall it, and the weather between storms."""
+    """A cluster's size, its driver options, fault probabilities, and usual network conditions."""
 
     members: int = 3
     units: int = 3_000
-    habits: Habits = field(default_factory=Habits)
-    chances: Chances = field(default_factory=Chances)
-    weather: Weather = FAIR
+    driver: DriverOptions = field(default_factory=DriverOptions)
+    probabilities: Probabilities = field(default_factory=Probabilities)
+    conditions: NetworkConditions = RELIABLE
 
 
-def plan_of(seed: int) -> Plan:
-    """Return a plan: sizes, drivers and kinds of misfortune differ from seed to seed."""
-    chance = Random(f"plan {seed}")
-    habits = Habits(
-        is_async=chance.random() < 0.5,
-        dump_every=chance.choice([8, 20, 60]),
-        keep_entries=chance.choice([0, 3, 10]),
+def plan_for_seed(seed: int) -> Plan:
+    """Return a plan: the size, the driver and the kinds of faults vary by seed."""
+    random = Random(f"plan {seed}")
+    driver = DriverOptions(
+        is_async=random.random() < 0.5,
+        snapshot_every=random.choice([8, 20, 60]),
+        keep_entries=random.choice([0, 3, 10]),
     )
-    spared = {name: 0.0 for name in _SPARED if chance.random() < 0.25}
+    disabled = {name: 0.0 for name in _OPTIONAL_EVENTS if random.random() < 0.25}
     return Plan(
-        members=chance.choice([1, 2, 3, 3, 3, 4, 5, 5]),
-        habits=habits,
-        chances=replace(Chances(), **spared),
+        members=random.choice([1, 2, 3, 3, 3, 4, 5, 5]),
+        driver=driver,
+        probabilities=replace(Probabilities(), **disabled),
     )
 
 
-def harsh_plan_of(seed: int) -> Plan:
-    """Return a short plan full of what brings broken rules to light: lost leaders, old messages."""
-    chance = Random(f"harsh {seed}")
+def harsh_plan_for_seed(seed: int) -> Plan:
+    """Return a short plan with many faults that expose mutations: lost leaders, stale messages."""
+    random = Random(f"harsh {seed}")
     return Plan(
-        members=chance.choice([3, 5]),
+        members=random.choice([3, 5]),
         units=1_500,
-        habits=Habits(
-            is_async=chance.random() < 0.5,
-            dump_every=chance.choice([5, 1000]),
-            keep_entries=chance.choice([0, 3]),
+        driver=DriverOptions(
+            is_async=random.random() < 0.5,
+            snapshot_every=random.choice([5, 1000]),
+            keep_entries=random.choice([0, 3]),
         ),
-        chances=Chances(
+        probabilities=Probabilities(
             proposal=0.15,
-            change=chance.choice([0.0, 0.0, 0.01]),
+            change=random.choice([0.0, 0.0, 0.01]),
             read=0.05,
-            transfer=chance.choice([0.0, 0.01]),
-            crash=chance.choice([0.003, 0.01]),
+            transfer=random.choice([0.0, 0.01]),
+            crash=random.choice([0.003, 0.01]),
             restart=0.03,
             disk_failure=0.0,
-            partition=chance.choice([0.01, 0.02]),
-            heal=chance.choice([0.008, 0.02]),
-            storm=chance.choice([0.01, 0.03]),
+            partition=random.choice([0.01, 0.02]),
+            heal=random.choice([0.008, 0.02]),
+            storm=random.choice([0.01, 0.03]),
         ),
     )

@@ -16,13 +16,13 @@ from manager.core.store.query import View
 from manager.core.store.state import empty_state
 from manager.core.store.transaction import Transaction
 from tests.unit.manager.core.scheduler.samples import (
-    changed,
+    assigned_nodes,
     decide,
+    new_scheduler,
     node,
-    places,
     reasons,
-    scheduler,
     tasks,
+    with_state,
 )
 
 OLD = node("old")
@@ -45,13 +45,13 @@ def test_what_uses_nothing_new_goes_out_in_the_first_version() -> None:
 
 
 def test_tasks_go_where_they_are_read() -> None:
-    made = scheduler([OLD, NEW], [*tasks("web", 2, spec=NEWER)])
+    made = new_scheduler([OLD, NEW], [*tasks("web", 2, spec=NEWER)])
 
-    assert {"web.1": "new", "web.2": "new"} == places(decide(made))
+    assert {"web.1": "new", "web.2": "new"} == assigned_nodes(decide(made))
 
 
 def test_a_task_that_no_node_reads_says_why_it_waits() -> None:
-    made = scheduler([OLD], tasks("web", 1, spec=NEWER))
+    made = new_scheduler([OLD], tasks("web", 1, spec=NEWER))
 
     expected = "no suitable node (this task is too new for the Skep version of 1 node)"
     assert {"web.1": expected} == reasons(decide(made))
@@ -59,7 +59,7 @@ def test_a_task_that_no_node_reads_says_why_it_waits() -> None:
 
 def test_a_node_that_was_taken_back_loses_what_it_cannot_read() -> None:
     running = [
-        changed(each, TaskState.RUNNING)
+        with_state(each, TaskState.RUNNING)
         for each in (
             *tasks("new", 1, spec=NEWER, node_id="old"),
             *tasks("plain", 1, spec=PLAIN, node_id="old"),
@@ -77,7 +77,7 @@ def test_a_node_is_never_told_of_a_task_that_it_cannot_read() -> None:
     tx = Transaction(draft, 1)
     for service, spec in (("new", NEWER), ("plain", PLAIN)):
         for each in tasks(service, 1, spec=spec, node_id="old"):
-            tx.tasks.create(changed(each, TaskState.ASSIGNED))
+            tx.tasks.create(with_state(each, TaskState.ASSIGNED))
     view = View(draft.freeze(version=1, sequence=1))
 
     def told(version: int) -> list[str]:

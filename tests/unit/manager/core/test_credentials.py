@@ -29,11 +29,11 @@ PEM = Authority().certificate.public_bytes(Encoding.PEM)
         (b"s3cret\nX-Scope-OrgID:shop", (*BEARER, ("X-Scope-OrgID", "shop"))),
     ],
 )
-def test_headers_are_read_in_each_spelling(data: bytes, expected: tuple) -> None:
+def test_headers_are_parsed_in_every_accepted_form(data: bytes, expected: tuple) -> None:
     assert parse_credentials(data).headers == expected
 
 
-def test_certificates_may_stand_beside_headers_and_notes() -> None:
+def test_certificates_can_be_mixed_with_headers_and_openssl_notes() -> None:
     data = b"subject=CN = root\n" + PEM.replace(b"\n", b"\r\n") + b"s3cret" + PEM
 
     credentials = parse_credentials(data)

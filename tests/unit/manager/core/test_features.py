@@ -28,7 +28,7 @@ FIRST_LABELS = {
     "skep.ingress.health-port", "skep.ingress.policy", "skep.overlay.key-rotation",
     "skep.overlay.port", "skep.rebalance",
 }  # fmt: skip
-# Managers write these labels; no request asks for anything by them.
+# Managers write these labels; they enable no feature in a request.
 OWN_LABELS = {"skep.replaced-at", "skep.version-of"}
 
 
@@ -63,7 +63,7 @@ def test_first_schema_lacks_features_that_a_request_uses(write, expected):
     assert find_missing_feature(write, CLUSTER_SCHEMA) is None
 
 
-def test_feature_is_recognized_by_its_own_test():
+def test_feature_is_detected_by_its_is_used_predicate():
     forced = Feature(name="forced", schema=2, is_used=lambda s: s.TaskTemplate.ForceUpdate > 0)
     spec = ServiceSpec(TaskTemplate=TaskSpec(ForceUpdate=1))
 
@@ -77,10 +77,10 @@ def test_manual_has_a_row_for_each_feature() -> None:
     page = (Path(manager.__file__).parents[1] / "docs/formats.md").read_text()
     rows = re.findall(r"^\| ([^|]+) \| [^|]+ \| (\d+) \| [\d.]+ \|$", page, re.MULTILINE)
 
-    assert rows == [(each.name, str(each.schema)) for each in FEATURES]
+    assert rows == [(feature.name, str(feature.schema)) for feature in FEATURES]
 
 
-def test_every_writing_route_after_the_first_release_has_a_row():
+def test_every_write_route_after_the_first_release_has_a_row():
     paths = {
         re.sub(r"\{.*?\}", "x", route.path)
         for module in _ROUTES
@@ -89,11 +89,15 @@ def test_every_writing_route_after_the_first_release_has_a_row():
     }
     added = {path for path in paths if not FIRST_ROUTES.fullmatch(path)}
 
-    assert {path for path in added if not any(each.has_route(path) for each in FEATURES)} == set()
+    assert {
+        path for path in added if not any(feature.has_route(path) for feature in FEATURES)
+    } == set()
 
 
 def test_every_label_after_the_first_release_has_a_row():
     sources = "".join(path.read_text() for path in Path(manager.__file__).parent.rglob("*.py"))
     added = set(re.findall(r'"(skep\.[a-z][a-z_.-]*)"', sources)) - FIRST_LABELS - OWN_LABELS
 
-    assert {key for key in added if not any(each.has_label(key) for each in FEATURES)} == set()
+    assert {
+        key for key in added if not any(feature.has_label(key) for feature in FEATURES)
+    } == set()

@@ -1,4 +1,4 @@
-"""Leaders' clocks differ, and are set: what waits for a moment must not wait for minutes more."""
+"""Leader time: clock skew between leaders, or a clock that is set back, must not delay timers."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ S = 10**9
 NOON = 1_700_000_000 * S
 
 
-def test_time_goes_on_from_the_last_stamp_where_the_own_clock_is_behind() -> None:
+def test_time_continues_from_last_timestamp_when_local_clock_is_behind() -> None:
     time = LeaderTime()
     time.note(NOON + 300 * S)
 
@@ -16,7 +16,7 @@ def test_time_goes_on_from_the_last_stamp_where_the_own_clock_is_behind() -> Non
     assert NOON + 309 * S < time.at(NOON + 10 * S) < NOON + 310 * S
 
 
-def test_time_does_not_fall_back_with_the_clock() -> None:
+def test_time_does_not_go_backwards_with_the_clock() -> None:
     time = LeaderTime()
     time.at(NOON)
 
@@ -24,16 +24,16 @@ def test_time_does_not_fall_back_with_the_clock() -> None:
     assert NOON + 9 * S < time.at(NOON - 290 * S)
 
 
-def test_time_comes_to_be_that_of_the_own_clock_again() -> None:
+def test_time_converges_to_the_local_clock() -> None:
     time = LeaderTime()
     time.note(NOON + 60 * S)
-    seen = [time.at(NOON + second * S) for second in range(1200)]
+    times = [time.at(NOON + second * S) for second in range(1200)]
 
-    assert seen == sorted(seen)
-    assert NOON + 1199 * S == seen[-1]
+    assert times == sorted(times)
+    assert NOON + 1199 * S == times[-1]
 
 
-def test_a_clock_that_was_years_ahead_is_not_followed() -> None:
+def test_timestamp_far_in_the_future_is_ignored() -> None:
     time = LeaderTime()
     time.note(NOON + 10**8 * S)
 

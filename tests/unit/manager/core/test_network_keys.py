@@ -1,4 +1,4 @@
-"""Keys of encrypted networks: three of them, changed one at a time, with clocks that only grow."""
+"""The keyring of encrypted networks: three keys, rotated one at a time, with increasing clocks."""
 
 from __future__ import annotations
 
@@ -29,85 +29,83 @@ def secrets(first: int) -> list[bytes]:
 
 
 def clocks(cluster: Cluster) -> list[int]:
-    """Return the clocks of its keys."""
-    return [each.clock for each in keys_of(cluster)]
+    """Return the clocks of a cluster's keys."""
+    return [key.clock for key in keys_of(cluster)]
 
 
-def labelled(text: str) -> SwarmSpec:
+def spec_with_rotation(text: str) -> SwarmSpec:
     """Return a spec with a time between rotations."""
     return SwarmSpec(Labels={ROTATION_LABEL: text})
 
 
-def test_a_cluster_without_encrypted_networks_has_no_keys() -> None:
-    """And loses those that it had."""
+def test_keys_are_removed_without_encrypted_networks() -> None:
     empty = Cluster(id="c")
-    had = rotate_keys(empty, 5, secrets(1), is_needed=True)
+    with_keys = rotate_keys(empty, 5, secrets(1), is_needed=True)
 
     assert due_ns(empty, is_needed=False) == NEVER_NS
-    assert due_ns(had, is_needed=False) == 0
-    assert clocks(rotate_keys(had, 6, secrets(4), is_needed=False)) == []
+    assert due_ns(with_keys, is_needed=False) == 0
+    assert clocks(rotate_keys(with_keys, 6, secrets(4), is_needed=False)) == []
 
 
-def test_the_first_encrypted_network_brings_three_keys() -> None:
-    """So that a node can receive by the next one from the beginning."""
+def test_first_encrypted_network_creates_three_keys() -> None:
+    """Nodes can then decrypt with the next key from the start."""
     cluster = Cluster(id="c")
 
-    made = rotate_keys(cluster, 5, secrets(1), is_needed=True)
+    with_keys = rotate_keys(cluster, 5, secrets(1), is_needed=True)
 
     assert due_ns(cluster, is_needed=True) == 0
-    assert clocks(made) == [3, 2, 1]
-    assert len({each.key for each in keys_of(made)}) == 3
+    assert clocks(with_keys) == [3, 2, 1]
+    assert len({key.key for key in keys_of(with_keys)}) == 3
 
 
-def test_a_rotation_brings_one_key_and_drops_the_oldest() -> None:
-    """What was the next is the current one, which all nodes receive by already."""
-    made = rotate_keys(Cluster(id="c"), 5, secrets(1), is_needed=True)
+def test_rotation_adds_one_key_and_drops_the_oldest() -> None:
+    """The next key becomes the current one, which all nodes can already decrypt with."""
+    with_keys = rotate_keys(Cluster(id="c"), 5, secrets(1), is_needed=True)
 
-    rotated = rotate_keys(made, 12 * HOUR_NS, secrets(7), is_needed=True)
+    rotated = rotate_keys(with_keys, 12 * HOUR_NS, secrets(7), is_needed=True)
 
-    assert due_ns(made, is_needed=True) == 5 + 12 * HOUR_NS
+    assert due_ns(with_keys, is_needed=True) == 5 + 12 * HOUR_NS
     assert clocks(rotated) == [4, 3, 2]
-    assert keys_of(rotated)[1:] == keys_of(made)[:2]
+    assert keys_of(rotated)[1:] == keys_of(with_keys)[:2]
     assert due_ns(rotated, is_needed=True) == 24 * HOUR_NS
 
 
-def test_keys_that_a_node_has_used_up_change_before_their_time() -> None:
-    """But not before all nodes may have the next one."""
-    made = rotate_keys(Cluster(id="c"), 5, secrets(1), is_needed=True)
+def test_worn_keys_rotate_early() -> None:
+    """The rotation still waits until all nodes can have the next key."""
+    with_keys = rotate_keys(Cluster(id="c"), 5, secrets(1), is_needed=True)
 
-    assert due_ns(made, is_needed=True, is_worn=True) == 5 + 60 * 10**9
+    assert due_ns(with_keys, is_needed=True, is_worn=True) == 5 + 60 * 10**9
     assert due_ns(Cluster(id="c"), is_needed=False, is_worn=True) == NEVER_NS
 
 
-def test_a_clock_is_never_given_twice() -> None:
-    """Not even when the keys were gone in between."""
-    had = rotate_keys(Cluster(id="c"), 5, secrets(1), is_needed=True)
-    gone = rotate_keys(had, 6, secrets(4), is_needed=False)
+def test_key_clock_is_never_reused_after_keys_were_removed() -> None:
+    with_keys = rotate_keys(Cluster(id="c"), 5, secrets(1), is_needed=True)
+    without_keys = rotate_keys(with_keys, 6, secrets(4), is_needed=False)
 
-    assert clocks(rotate_keys(gone, 7, secrets(7), is_needed=True)) == [6, 5, 4]
+    assert clocks(rotate_keys(without_keys, 7, secrets(7), is_needed=True)) == [6, 5, 4]
 
 
-def test_the_time_between_rotations_is_a_label_of_the_swarm() -> None:
-    """What is no time, or too short for nodes to follow, is refused."""
-    cluster = Cluster(id="c", spec=labelled("90s"))
-    made = rotate_keys(cluster, 0, secrets(1), is_needed=True)
+def test_rotation_interval_comes_from_a_swarm_label() -> None:
+    """Invalid durations, and those too short for nodes to follow, are rejected."""
+    cluster = Cluster(id="c", spec=spec_with_rotation("90s"))
+    with_keys = rotate_keys(cluster, 0, secrets(1), is_needed=True)
 
-    assert due_ns(made, is_needed=True) == 90 * 10**9
-    check_rotation(labelled("6h"))
+    assert due_ns(with_keys, is_needed=True) == 90 * 10**9
+    check_rotation(spec_with_rotation("6h"))
     for text in ("1s", "often", "-5m", "²h", "9999999h", "5"):
         with pytest.raises(InvalidSpec, match=ROTATION_LABEL):
-            check_rotation(labelled(text))
+            check_rotation(spec_with_rotation(text))
 
 
-def test_keys_are_not_shown() -> None:
-    """An object may get into a log line."""
-    made = rotate_keys(Cluster(id="c"), 5, [b"s3cret" * 6] * 3, is_needed=True)
+def test_repr_hides_keys() -> None:
+    """An object may appear in a log line."""
+    with_keys = rotate_keys(Cluster(id="c"), 5, [b"s3cret" * 6] * 3, is_needed=True)
 
-    assert "s3cret" not in repr(made.network_keys)
+    assert "s3cret" not in repr(with_keys.network_keys)
 
 
-def test_a_network_is_encrypted_by_its_option() -> None:
-    """Whatever its value is, as with Docker."""
+def test_encrypted_option_enables_encryption() -> None:
+    """As in Docker, the option's value does not matter."""
     spec = NetworkSpec(
         Name="n", DriverConfiguration=Driver(Name="overlay", Options={"encrypted": ""})
     )

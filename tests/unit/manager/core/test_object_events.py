@@ -1,4 +1,4 @@
-"""What `docker events` shows of changes in the cluster."""
+"""Events of scope swarm for `docker events`."""
 
 from __future__ import annotations
 
@@ -33,27 +33,29 @@ SPEC = ServiceSpec(
 SERVICE = Service(id="s", spec=SPEC)
 
 
-def told(kind: str, action: Action, new: Any, old: Any = None) -> ObjectEvent | None:
-    """Return what is told of a change."""
+def event_for(kind: str, action: Action, new: Any, old: Any = None) -> ObjectEvent | None:
+    """Return the event for a change."""
     return to_object_event(StoreEvent(kind=kind, action=action, object=new, old=old, version=1))
 
 
-def update(kind: str, new: Any, old: Any) -> dict[str, str] | None:
-    """Return the attributes of an update, None when nothing is told."""
-    event = told(kind, Action.UPDATE, new, old)
+def update_attributes(kind: str, new: Any, old: Any) -> dict[str, str] | None:
+    """Return the attributes of an update event; None if there is no event."""
+    event = event_for(kind, Action.UPDATE, new, old)
     return None if event is None else event.Attributes
 
 
-def test_coming_and_going_are_told_by_name() -> None:
+def test_create_and_remove_events_have_the_name() -> None:
     secret = Secret(id="x", spec=SecretSpec(Name="pw", Data=b"hunter2"))
 
-    assert ObjectEvent("secret", "create", "x", {"name": "pw"}) == told(
+    assert ObjectEvent("secret", "create", "x", {"name": "pw"}) == event_for(
         "secret", Action.CREATE, secret
     )
-    assert ObjectEvent("secret", "remove", "x", {"name": "pw"}) == told(
+    assert ObjectEvent("secret", "remove", "x", {"name": "pw"}) == event_for(
         "secret", Action.REMOVE, secret, secret
     )
-    assert ObjectEvent("node", "create", "n", {"name": "host"}) == told("node", Action.CREATE, NODE)
+    assert ObjectEvent("node", "create", "n", {"name": "host"}) == event_for(
+        "node", Action.CREATE, NODE
+    )
 
 
 @pytest.mark.parametrize(
@@ -71,36 +73,38 @@ def test_coming_and_going_are_told_by_name() -> None:
         (replace(NODE, spec=NodeSpec(Availability="active", Labels={"a": "b"})), {}),
     ],
 )
-def test_an_update_of_a_node_says_what_changed(changed: Node, expected: dict[str, str]) -> None:
-    assert {"name": "host", **expected} == update("node", changed, NODE)
+def test_node_update_event_has_old_and_new_values(changed: Node, expected: dict[str, str]) -> None:
+    assert {"name": "host", **expected} == update_attributes("node", changed, NODE)
 
 
-def test_what_nobody_sees_is_not_told() -> None:
-    """Agents register anew all the time."""
-    assert update("node", replace(NODE, data_path_address="10.0.0.1"), NODE) is None
-    assert update("service", replace(SERVICE, spec_version=7), SERVICE) is None
+def test_invisible_changes_cause_no_event() -> None:
+    """Agents register again frequently."""
+    assert update_attributes("node", replace(NODE, data_path_address="10.0.0.1"), NODE) is None
+    assert update_attributes("service", replace(SERVICE, spec_version=7), SERVICE) is None
 
 
-def test_an_update_of_a_service_says_what_changed() -> None:
+def test_service_update_event_has_old_and_new_values() -> None:
     scaled = replace(SPEC, Mode=ServiceMode(Replicated=ReplicatedService(Replicas=3)))
     other = replace(SPEC, TaskTemplate=TaskSpec(ContainerSpec=ContainerSpec(Image="b")))
     updating = replace(SERVICE, update_status=UpdateStatus(State="updating"))
 
-    assert {"name": "web", "replicas.old": "1", "replicas.new": "3"} == update(
+    assert {"name": "web", "replicas.old": "1", "replicas.new": "3"} == update_attributes(
         "service", replace(SERVICE, spec=scaled), SERVICE
     )
-    assert {"name": "web", "image.old": "a", "image.new": "b"} == update(
+    assert {"name": "web", "image.old": "a", "image.new": "b"} == update_attributes(
         "service", replace(SERVICE, spec=other), SERVICE
     )
-    assert {"name": "web", "updatestate.new": "updating"} == update("service", updating, SERVICE)
+    assert {"name": "web", "updatestate.new": "updating"} == update_attributes(
+        "service", updating, SERVICE
+    )
 
 
-def test_a_service_that_ends_is_removed_once() -> None:
-    """It goes from the store only with its last task."""
+def test_removed_service_causes_one_remove_event() -> None:
+    """The service stays in the store until its last task has ended."""
     ending = replace(SERVICE, is_removed=True)
 
-    assert ObjectEvent("service", "remove", "s", {"name": "web"}) == told(
+    assert ObjectEvent("service", "remove", "s", {"name": "web"}) == event_for(
         "service", Action.UPDATE, ending, SERVICE
     )
-    assert told("service", Action.UPDATE, ending, ending) is None
-    assert told("service", Action.REMOVE, ending, ending) is None
+    assert event_for("service", Action.UPDATE, ending, ending) is None
+    assert event_for("service", Action.REMOVE, ending, ending) is None

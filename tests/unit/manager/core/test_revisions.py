@@ -1,4 +1,4 @@
-"""A service's history: what its tasks were made from."""
+"""A service's revision history."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from manager.core.revisions import MAX_REVISIONS, delete_revisions, record_revis
 from manager.core.store.query import View
 from manager.core.store.state import StoreState
 from manager.core.store.transaction import Transaction
-from tests.unit.manager.core.store.builders import after, service, task
+from tests.unit.manager.core.store.builders import service, state_after, task
 
 WEB = service("s1", "web")
-NEW = after(lambda tx: tx.raise_schema(2))
+NEW = state_after(lambda tx: tx.raise_schema(2))
 
 
 def images(state: StoreState) -> list[str]:
-    found = revisions_of(View(state), "s1")
-    return [each.spec.TaskTemplate.ContainerSpec.Image for each in found]
+    revisions = revisions_of(View(state), "s1")
+    return [revision.spec.TaskTemplate.ContainerSpec.Image for revision in revisions]
 
 
 def update(tx: Transaction, image: str, **spec) -> None:
@@ -35,43 +35,45 @@ def create(tx: Transaction) -> None:
     record_revision(tx, None, tx.services.create(WEB), "ann@host")
 
 
-def test_what_makes_new_tasks_is_a_revision_and_scaling_is_none() -> None:
+def test_template_change_creates_a_revision_but_scaling_does_not() -> None:
     more = ServiceMode(Replicated=ReplicatedService(Replicas=5))
 
-    state = after(create, state=NEW)
-    state = after(lambda tx: update(tx, "busybox", Mode=more), state=state, index=2)
-    state = after(lambda tx: update(tx, "web:2"), state=state, index=3)
+    state = state_after(create, state=NEW)
+    state = state_after(lambda tx: update(tx, "busybox", Mode=more), state=state, index=2)
+    state = state_after(lambda tx: update(tx, "web:2"), state=state, index=3)
 
     assert ["busybox", "web:2"] == images(state)
 
 
-def test_a_service_from_before_begins_with_what_it_was() -> None:
-    state = after(lambda tx: tx.services.create(WEB), state=NEW)
+def test_service_without_history_records_its_previous_spec_first() -> None:
+    state = state_after(lambda tx: tx.services.create(WEB), state=NEW)
 
-    state = after(lambda tx: update(tx, "web:2"), state=state, index=2)
+    state = state_after(lambda tx: update(tx, "web:2"), state=state, index=2)
 
     assert ["busybox", "web:2"] == images(state)
-    assert ["", "ann@host"] == [each.author for each in revisions_of(View(state), "s1")]
+    assert ["", "ann@host"] == [revision.author for revision in revisions_of(View(state), "s1")]
 
 
-def test_the_last_ten_are_kept_and_those_that_tasks_are_of() -> None:
-    state = after(create, lambda tx: tx.tasks.create(task("t1", WEB)), state=NEW)
+def test_last_ten_revisions_and_those_in_use_are_kept() -> None:
+    state = state_after(create, lambda tx: tx.tasks.create(task("t1", WEB)), state=NEW)
 
     for number in range(2 * MAX_REVISIONS):
-        state = after(lambda tx, n=number: update(tx, f"web:{n}"), state=state, index=number + 2)
+        state = state_after(
+            lambda tx, n=number: update(tx, f"web:{n}"), state=state, index=number + 2
+        )
 
     assert ["busybox", *(f"web:{n}" for n in range(MAX_REVISIONS, 2 * MAX_REVISIONS))] == images(
         state
     )
 
 
-def test_nothing_is_kept_while_an_older_manager_could_not_read_it() -> None:
-    assert [] == images(after(create))
+def test_no_revision_is_stored_before_the_schema_is_raised() -> None:
+    assert [] == images(state_after(create))
 
 
-def test_the_history_goes_with_its_service() -> None:
-    state = after(create, state=NEW)
+def test_revisions_are_deleted_with_their_service() -> None:
+    state = state_after(create, state=NEW)
 
-    state = after(lambda tx: delete_revisions(tx, "s1"), state=state, index=2)
+    state = state_after(lambda tx: delete_revisions(tx, "s1"), state=state, index=2)
 
     assert [] == images(state)

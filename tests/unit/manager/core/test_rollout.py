@@ -30,19 +30,19 @@ SECOND = 10**9
 
 
 def policy(**labels: str):
-    named = {f"skep.rollout.{key.replace('_', '-')}": text for key, text in labels.items()}
-    validate_labels(named, {})
-    return policy_of(ServiceSpec(Name="web", Labels=named))
+    prefixed = {f"skep.rollout.{key.replace('_', '-')}": text for key, text in labels.items()}
+    validate_labels(prefixed, {})
+    return policy_of(ServiceSpec(Name="web", Labels=prefixed))
 
 
 def test_steps_are_shares_with_a_time_or_a_gate() -> None:
-    found = policy(strategy="canary", steps="10:5m, 50:pause").steps
+    steps = policy(strategy="canary", steps="10:5m, 50:pause").steps
 
-    assert (Step(10, 300 * SECOND), Step(50), Step(100)) == found
+    assert (Step(10, 300 * SECOND), Step(50), Step(100)) == steps
 
 
 @pytest.mark.parametrize(
-    ("labels", "why"),
+    ("labels", "message"),
     [
         ({"strategy": "fast"}, "expected rolling or canary or blue-green, not 'fast'"),
         ({"strategy": "canary", "steps": "50,10"}, "each share must be larger"),
@@ -62,16 +62,14 @@ def test_steps_are_shares_with_a_time_or_a_gate() -> None:
         ({"strategy": "canary", "prometheus": "file:///etc"}, "is not an address"),
     ],
 )
-def test_what_cannot_be_obeyed_is_refused_by_the_name_of_its_label(
-    labels: dict[str, str], why: str
-) -> None:
-    with pytest.raises(InvalidSpec, match=why.replace("(", r"\(")):
+def test_invalid_label_is_rejected_by_name(labels: dict[str, str], message: str) -> None:
+    with pytest.raises(InvalidSpec, match=message.replace("(", r"\(")):
         policy(**labels)
 
 
 @given(share=st.integers(1, 99), canaries=st.integers(1, 40), stables=st.integers(1, 100))
 def test_weights_give_each_side_its_share(share: int, canaries: int, stables: int) -> None:
-    """Within a percentage point, and in few enough slots for the nodes' tables."""
+    """The error is within a percentage point, and the weights fit the nodes' tables."""
     new, old = side_weights(share, canaries, stables)
     total = new * canaries + old * stables
 
@@ -80,30 +78,33 @@ def test_weights_give_each_side_its_share(share: int, canaries: int, stables: in
 
 
 @pytest.mark.parametrize(
-    ("given_", "expected"),
+    ("arguments", "expected"),
     [((0, 3, 5), (0, 1)), ((100, 3, 5), (1, 0)), ((50, 0, 5), (0, 1)), ((50, 2, 0), (1, 0))],
 )
-def test_a_side_that_is_alone_gets_all(
-    given_: tuple[int, int, int], expected: tuple[int, int]
+def test_only_side_with_tasks_or_share_gets_all_traffic(
+    arguments: tuple[int, int, int], expected: tuple[int, int]
 ) -> None:
-    assert expected == side_weights(*given_)
+    assert expected == side_weights(*arguments)
 
 
 STEPS = [Step(10, 60 * SECOND), Step(50), Step(100)]
-BEGUN = Rollout(id="s1", steps=STEPS, bake_ns=60 * SECOND, deadline_ns=600 * SECOND)
+STARTED = Rollout(id="s1", steps=STEPS, bake_ns=60 * SECOND, deadline_ns=600 * SECOND)
 
 
-def test_new_tasks_are_as_many_as_the_share_and_at_least_one() -> None:
-    steps = [replace(BEGUN, step=number) for number in range(3)]
+def test_canary_count_follows_the_share_and_is_at_least_one() -> None:
+    steps = [replace(STARTED, step=number) for number in range(3)]
 
-    assert [1, 2, 4] == [desired_canaries(each, 4) for each in steps]
-    assert 4 == desired_canaries(replace(BEGUN, canaries=FULL), 4)
+    assert [1, 2, 4] == [desired_canaries(rollout, 4) for rollout in steps]
+    assert 4 == desired_canaries(replace(STARTED, canaries=FULL), 4)
 
 
-def test_a_canary_that_is_never_ready_is_given_up() -> None:
-    late, _ = advance(BEGUN, TaskCounts(replicas=4, ready=0), 600 * SECOND)
+def test_rollout_aborts_when_canaries_miss_the_deadline() -> None:
+    timed_out, _ = advance(STARTED, TaskCounts(replicas=4, ready=0), 600 * SECOND)
 
-    assert (S.ABORTED, "only 0 of 1 new tasks became ready in time") == (late.state, late.reason)
+    assert (S.ABORTED, "only 0 of 1 new tasks became ready in time") == (
+        timed_out.state,
+        timed_out.reason,
+    )
 
 
 @given(
@@ -120,11 +121,11 @@ def test_a_canary_that_is_never_ready_is_given_up() -> None:
         max_size=40,
     )
 )
-def test_whatever_happens_traffic_goes_to_new_tasks_only_while_they_are_there(
+def test_share_rises_only_when_enough_canaries_are_ready(
     events: list[RolloutCommand | TaskCounts],
 ) -> None:
-    """And it always comes to an end, once the tasks are ready and somebody opens the gates."""
-    rollout, now_ns = BEGUN, 0
+    """The rollout also always ends, once the tasks are ready and a user promotes it."""
+    rollout, now_ns = STARTED, 0
     for event in events:
         now_ns += 20 * SECOND
         if isinstance(event, RolloutCommand):
@@ -147,7 +148,7 @@ def test_whatever_happens_traffic_goes_to_new_tasks_only_while_they_are_there(
     assert rollout.is_over
 
 
-def test_a_side_without_tasks_is_nobody_in_a_query() -> None:
+def test_placeholder_of_an_empty_side_matches_no_task() -> None:
     task = Task(id="t1", service_name="web", slot=2)
 
     assert 'a{t=~"web[.]2[.]t1"} - a{t=~"[.]"}' == with_tasks(

@@ -1,4 +1,4 @@
-"""Whatever is done in whatever order: the store agrees with a dictionary, and managers agree."""
+"""Model-based test: the store matches a dictionary after any operations, and replicas agree."""
 
 from __future__ import annotations
 
@@ -27,17 +27,17 @@ NAMES = st.sampled_from(["web", "WEB", "db", "cache"])
 STATES = st.sampled_from([TaskState.NEW, TaskState.RUNNING, TaskState.SHUTDOWN])
 
 
-class Broken(Exception):
+class ChangeFailed(Exception):
     """A change that fails after it wrote."""
 
 
 class StoreModel(RuleBasedStateMachine):
-    """Services and tasks in a dictionary, beside an entry in the making and two replicas."""
+    """A dictionary of services and tasks, compared with a pending entry and two replicas."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.state = self.other = empty_state()
-        self.reader, self.other_reader = FieldReader(), FieldReader()
+        self.state = self.replica = empty_state()
+        self.reader, self.replica_reader = FieldReader(), FieldReader()
         self.index = 0
         self.pending: dict[tuple[str, str], Any] = {}
         self.begin()
@@ -48,7 +48,7 @@ class StoreModel(RuleBasedStateMachine):
 
     @rule(object_id=IDS, name=NAMES)
     def create_service(self, object_id: str, name: str) -> None:
-        taken = any(
+        is_taken = any(
             kind == "service" and item.spec.Name.lower() == name.lower()
             for (kind, _), item in self.pending.items()
         )
@@ -58,9 +58,9 @@ class StoreModel(RuleBasedStateMachine):
         try:
             self.builder.run(lambda tx: tx.services.create(item))
         except SkepError:
-            assert taken
+            assert is_taken
         else:
-            assert not taken
+            assert not is_taken
             self.pending["service", object_id] = item
 
     @rule(object_id=IDS, service_id=IDS, slot=st.integers(1, 3))
@@ -73,8 +73,8 @@ class StoreModel(RuleBasedStateMachine):
     @rule(object_id=IDS, state=STATES, node_id=st.sampled_from(["", "n1", "n2"]))
     def update_task(self, object_id: str, state: TaskState, node_id: str) -> None:
         def change(tx: Transaction) -> None:
-            found = tx.tasks.need(object_id)
-            tx.tasks.update(replace(found, desired_state=state, node_id=node_id))
+            stored = tx.tasks.need(object_id)
+            tx.tasks.update(replace(stored, desired_state=state, node_id=node_id))
 
         if (old := self.pending.get(("task", object_id))) is not None:
             self.builder.run(change)
@@ -113,11 +113,11 @@ class StoreModel(RuleBasedStateMachine):
                     tx.tasks.remove(object_id)
                 else:
                     tx.tasks.create(task(object_id, service("b1", "any"), 2))
-            raise Broken
+            raise ChangeFailed
 
         try:
             self.builder.run(change)
-        except Broken:
+        except ChangeFailed:
             return
         raise AssertionError
 
@@ -129,21 +129,23 @@ class StoreModel(RuleBasedStateMachine):
         applied = apply(self.state, decode_command(data), self.index, self.reader)
         assert adopted == applied
         self.state = applied.state if adopted is None else adopted.state
-        self.other = apply(self.other, decode_command(data), self.index, self.other_reader).state
+        self.replica = apply(
+            self.replica, decode_command(data), self.index, self.replica_reader
+        ).state
         self.begin()
 
     @rule()
-    def drop(self) -> None:
+    def discard_entry(self) -> None:
         self.pending = dict(self.model)
         self.begin()
 
     @rule()
-    def restore_the_other(self) -> None:
-        self.other_reader = FieldReader()
-        self.other = decode_snapshot(list(encode_snapshot(self.other)), self.other_reader)
+    def restore_replica_from_snapshot(self) -> None:
+        self.replica_reader = FieldReader()
+        self.replica = decode_snapshot(list(encode_snapshot(self.replica)), self.replica_reader)
 
     @invariant()
-    def committed_objects_are_those_of_the_model(self) -> None:
+    def committed_objects_match_the_model(self) -> None:
         view = View(self.state)
         for kind, rows in (("service", view.services), ("task", view.tasks)):
             expected = {i: item for (k, i), item in self.model.items() if k == kind}
@@ -152,19 +154,19 @@ class StoreModel(RuleBasedStateMachine):
             }
 
     @invariant()
-    def indexes_find_what_a_scan_finds(self) -> None:
+    def indexes_match_a_full_scan(self) -> None:
         for table in self.state.tables.values():
             for name, index in table.table.indexes.items():
-                found = {key: set(table.ids(name, key)) for key in table.indexes[name]}
+                actual = {key: set(table.ids(name, key)) for key in table.indexes[name]}
                 expected: dict[str, set[str]] = {}
                 for item in table.all():
                     for key in index.keys(item):
                         expected.setdefault(key, set()).add(item.id)
-                assert expected == found
+                assert expected == actual
 
     @invariant()
-    def managers_have_the_same_bytes(self) -> None:
-        assert list(encode_snapshot(self.state)) == list(encode_snapshot(self.other))
+    def replicas_have_equal_snapshots(self) -> None:
+        assert list(encode_snapshot(self.state)) == list(encode_snapshot(self.replica))
 
 
 StoreModel.TestCase.settings = settings(max_examples=scaled(60), stateful_step_count=40)

@@ -1,4 +1,4 @@
-"""The cluster's spec at an init, and under updates."""
+"""Defaults of the swarm spec, and merging of updates."""
 
 from __future__ import annotations
 
@@ -9,23 +9,23 @@ from manager.core.swarm_spec import DEFAULTS, merge_spec
 
 
 def test_empty_spec_gives_dockers_defaults() -> None:
-    """What `docker swarm init` shows with a current Docker."""
-    shown = msgspec.to_builtins(merge_spec(SwarmSpec(), DEFAULTS))
+    """The values match those of `docker swarm init` with a current Docker."""
+    spec = msgspec.to_builtins(merge_spec(SwarmSpec(), DEFAULTS))
 
-    assert "default" == shown["Name"]
-    assert {"TaskHistoryRetentionLimit": 5} == shown["Orchestration"]
+    assert "default" == spec["Name"]
+    assert {"TaskHistoryRetentionLimit": 5} == spec["Orchestration"]
     assert {
         "SnapshotInterval": 10000,
         "KeepOldSnapshots": 0,
         "LogEntriesForSlowFollowers": 500,
         "ElectionTick": 10,
         "HeartbeatTick": 1,
-    } == shown["Raft"]
-    assert {"HeartbeatPeriod": 5000000000} == shown["Dispatcher"]
-    assert {"NodeCertExpiry": 7776000000000000} == shown["CAConfig"]
+    } == spec["Raft"]
+    assert {"HeartbeatPeriod": 5000000000} == spec["Dispatcher"]
+    assert {"NodeCertExpiry": 7776000000000000} == spec["CAConfig"]
 
 
-def test_what_an_update_leaves_out_stays() -> None:
+def test_omitted_values_are_kept() -> None:
     before = merge_spec(SwarmSpec(Raft=RaftConfig(SnapshotInterval=7)), DEFAULTS)
 
     after = merge_spec(SwarmSpec(Raft=RaftConfig(ElectionTick=20)), before)
@@ -33,8 +33,8 @@ def test_what_an_update_leaves_out_stays() -> None:
     assert (7, 20) == (after.Raft.SnapshotInterval, after.Raft.ElectionTick)
 
 
-def test_labels_are_those_of_the_last_update() -> None:
-    """Else none could be taken away. Source: POST /swarm/update, which takes the whole spec."""
+def test_update_replaces_all_labels() -> None:
+    """Otherwise no label could be removed. Source: POST /swarm/update takes the whole spec."""
     before = merge_spec(SwarmSpec(Labels={"a": "b", "c": "d"}), DEFAULTS)
 
     assert [{"a": "b"}, {}] == [
@@ -42,20 +42,20 @@ def test_labels_are_those_of_the_last_update() -> None:
     ]
 
 
-def test_history_of_zero_tasks_is_set() -> None:
-    wanted = SwarmSpec(Orchestration=OrchestrationConfig(TaskHistoryRetentionLimit=0))
+def test_task_history_limit_can_be_set_to_zero() -> None:
+    update = SwarmSpec(Orchestration=OrchestrationConfig(TaskHistoryRetentionLimit=0))
 
-    assert 0 == merge_spec(wanted, DEFAULTS).Orchestration.TaskHistoryRetentionLimit
+    assert 0 == merge_spec(update, DEFAULTS).Orchestration.TaskHistoryRetentionLimit
 
 
 def test_signing_certificate_is_not_kept_by_the_next_update() -> None:
-    """It asks for a rotation once; the authority itself is in the cluster's state."""
+    """It requests one rotation; the CA itself is in the cluster's state."""
     before = merge_spec(SwarmSpec(CAConfig=CAConfig(SigningCACert="x", SigningCAKey="y")), DEFAULTS)
 
     assert "" == merge_spec(SwarmSpec(), before).CAConfig.SigningCACert
 
 
-def test_locking_is_switched_off_by_an_update_without_it() -> None:
+def test_update_without_autolock_turns_it_off() -> None:
     before = merge_spec(
         SwarmSpec(EncryptionConfig=EncryptionConfig(AutoLockManagers=True)), DEFAULTS
     )

@@ -21,7 +21,7 @@ from manager.core.store.watch import WatchFilter
 from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
 from manager.store.replicated_store import ReplicatedStore
 from tests.fakes.proposer import FakeProposer
-from tests.unit.manager.core.store.builders import NOW_NS, entry, service
+from tests.unit.manager.core.store.builders import NOW_NS, encode_entry, service
 
 
 class StoreHarness:
@@ -168,7 +168,7 @@ async def test_change_on_an_outdated_state_is_retried(
     update = asyncio.create_task(harness.store.update(rename("a", "ours")))
     await harness.log.arrived.wait()
 
-    harness.log.commit(entry(base, rename("a", "theirs"), create("b")))
+    harness.log.commit(encode_entry(base, rename("a", "theirs"), create("b")))
     harness.log.release()
     await update
 
@@ -181,7 +181,7 @@ async def test_read_only_change_returns_only_after_a_read_barrier(harness: Store
     update = asyncio.create_task(harness.store.update(rename("a", "ours")))
     await harness.log.arrived.wait()
 
-    harness.log.commit(entry(harness.store._state, create("a")))
+    harness.log.commit(encode_entry(harness.store._state, create("a")))
     harness.log.release()
     await update
 

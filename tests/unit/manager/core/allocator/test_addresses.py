@@ -1,4 +1,4 @@
-"""Addresses of the cluster's networks: nobody has another's, and none is given again at once."""
+"""Address allocation: addresses are unique, and released ones are reused last."""
 
 from __future__ import annotations
 
@@ -14,18 +14,17 @@ from manager.core.objects.network import Network
 
 def network(*subnets: str, gateway: str = "") -> Network:
     """Return a network with these subnets."""
-    configs = [ClusterIPAMConfig(Subnet=each, Gateway=gateway) for each in subnets]
+    configs = [ClusterIPAMConfig(Subnet=subnet, Gateway=gateway) for subnet in subnets]
     return Network(id="n", spec=NetworkSpec(Name="net"), ipam=IPAMOptions(Configs=configs))
 
 
 @given(st.lists(st.tuples(st.sampled_from("abcdef"), st.booleans()), max_size=40))
 def test_no_two_owners_share_an_address(steps: list[tuple[str, bool]]) -> None:
-    """Whatever comes and goes."""
     addresses = AddressAllocator([network("10.0.1.0/29", gateway="10.0.1.1")])
     owned: dict[str, str] = {}
 
-    for owner, is_wanted in steps:
-        if is_wanted:
+    for owner, is_allocation in steps:
+        if is_allocation:
             try:
                 (owned[owner],) = addresses.allocate(owner, "n")
             except AddressesExhausted:
@@ -37,8 +36,8 @@ def test_no_two_owners_share_an_address(steps: list[tuple[str, bool]]) -> None:
         assert "10.0.1.1/29" not in owned.values()
 
 
-def test_a_free_address_is_given_again_after_all_others() -> None:
-    """It may still be in the tables of a node that was not reached."""
+def test_released_address_is_reused_last() -> None:
+    """It may still be in the tables of an unreachable node."""
     addresses = AddressAllocator([network("10.0.1.0/29", gateway="10.0.1.1")])
 
     addresses.allocate("a", "n")
@@ -47,18 +46,18 @@ def test_a_free_address_is_given_again_after_all_others() -> None:
     assert addresses.allocate("b", "n") == ["10.0.1.3/29"]
 
 
-def test_both_families_and_a_second_subnet_when_the_first_is_full() -> None:
-    """As many subnets of a family as there are count as one pool."""
+def test_dual_stack_allocation_overflows_into_the_second_subnet() -> None:
+    """All subnets of one family count as one pool."""
     addresses = AddressAllocator([network("10.0.1.0/30", "10.0.2.0/30", "fd00::/64")])
 
-    found = [addresses.allocate(owner, "n") for owner in "abc"]
+    allocated = [addresses.allocate(owner, "n") for owner in "abc"]
 
-    assert [each[0] for each in found] == ["10.0.1.1/30", "10.0.1.2/30", "10.0.2.1/30"]
-    assert [each[1] for each in found] == ["fd00::1/64", "fd00::2/64", "fd00::3/64"]
+    assert [pair[0] for pair in allocated] == ["10.0.1.1/30", "10.0.1.2/30", "10.0.2.1/30"]
+    assert [pair[1] for pair in allocated] == ["fd00::1/64", "fd00::2/64", "fd00::3/64"]
 
 
-def test_an_owner_keeps_what_it_has() -> None:
-    """Also when it asks again, as after a change of the leader."""
+def test_owner_keeps_its_address_when_allocating_again() -> None:
+    """A new leader may allocate for the same owner again."""
     addresses = AddressAllocator([network("10.0.1.0/24")])
     addresses.reserve("a", {"n": ["10.0.1.77/24"]})
 
@@ -67,8 +66,8 @@ def test_an_owner_keeps_what_it_has() -> None:
         addresses.allocate("a", "other")
 
 
-def test_an_address_that_was_asked_for_is_given_once() -> None:
-    """In or out of the range that others are chosen from; the gateway is nobody's."""
+def test_requested_address_is_allocated_only_once() -> None:
+    """It may be outside the dynamic range, but it cannot be the gateway."""
     addresses = AddressAllocator([network("10.0.1.0/24", gateway="10.0.1.1")])
 
     assert addresses.allocate("a", "n", ["10.0.1.77"]) == ["10.0.1.77/24"]

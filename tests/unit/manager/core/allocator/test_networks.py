@@ -1,4 +1,4 @@
-"""What a new network is given: subnets that overlap nothing, and VXLAN ids of its own."""
+"""Network allocation: subnets that do not overlap, and unique VXLAN ids."""
 
 from __future__ import annotations
 
@@ -24,33 +24,35 @@ from manager.core.objects.network import Network
 CLUSTER = Cluster(id="c1", address_pools=["10.0.0.0/8"], subnet_size=24)
 
 
-def new(name: str, *subnets: str, **fields: object) -> Network:
-    """Return a network that nothing was given to yet."""
-    configs = [ClusterIPAMConfig(Subnet=each) for each in subnets]
+def new_network(name: str, *subnets: str, **fields: object) -> Network:
+    """Return a network without allocations."""
+    configs = [ClusterIPAMConfig(Subnet=subnet) for subnet in subnets]
     ipam = IPAMOptions(Configs=configs) if configs else None
     return Network(id=name, spec=NetworkSpec(Name=name, IPAMOptions=ipam, **fields))  # type: ignore[arg-type]  # the caller names fields
 
 
-def test_networks_follow_one_another_in_the_pools_and_in_vxlan_ids() -> None:
-    """The ingress network comes first in Docker's swarm mode: 10.0.0.0/24 and 4096 and so on."""
-    made: list[Network] = []
+def test_subnets_and_vxlan_ids_are_allocated_in_sequence() -> None:
+    """As in Docker's swarm mode, the ingress network comes first and gets 10.0.0.0/24."""
+    networks: list[Network] = []
     for name in ("ingress", "a", "b"):
-        made.append(allocate_network(new(name, Ingress=name == "ingress"), made, CLUSTER))
+        networks.append(
+            allocate_network(new_network(name, Ingress=name == "ingress"), networks, CLUSTER)
+        )
 
-    ipv4 = [each for each in subnets_of(made) if "." in each]
+    ipv4 = [subnet for subnet in subnets_of(networks) if "." in subnet]
     assert ipv4 == ["10.0.0.0/24", "10.0.1.0/24", "10.0.2.0/24"]
-    assert [vnis_of(each) for each in made] == [[4097, 4098], [4099], [4100]]
-    assert made[1].ipam is not None
-    assert made[1].ipam.Configs[0].Gateway == "10.0.1.1"
+    assert [vnis_of(network) for network in networks] == [[4097, 4098], [4099], [4100]]
+    assert networks[1].ipam is not None
+    assert networks[1].ipam.Configs[0].Gateway == "10.0.1.1"
 
 
-def test_what_was_let_go_is_not_given_again_at_once() -> None:
-    """Nodes may have it still; what was asked for changes nothing of the order."""
+def test_released_subnets_and_vxlan_ids_are_not_reused_immediately() -> None:
+    """Nodes may still use them. A requested subnet does not affect the sequence."""
     cluster, last = CLUSTER, []
     for name, subnets in (("a", ()), ("b", ("10.77.0.0/24",)), ("c", ()), ("d", ())):
-        made = allocate_network(new(name, *subnets), [], cluster)
-        cluster = record_last_allocated(cluster, made)
-        last.append((*subnets_of([made]), *vnis_of(made)))
+        network = allocate_network(new_network(name, *subnets), [], cluster)
+        cluster = record_last_allocated(cluster, network)
+        last.append((*subnets_of([network]), *vnis_of(network)))
 
     assert last == [
         ("10.0.0.0/24", 4097),
@@ -60,53 +62,55 @@ def test_what_was_let_go_is_not_given_again_at_once() -> None:
     ]
 
 
-def test_the_ingress_network_has_both_families_whatever_was_asked_for() -> None:
-    """Published ports are reached at the nodes' addresses of either."""
+def test_ingress_network_is_always_dual_stack() -> None:
+    """Published ports must be reachable at the nodes' IPv4 and IPv6 addresses."""
     for subnets in ([], ["10.9.0.0/24"], ["fd09::/64"]):
-        made = allocate_network(new("ingress", *subnets, Ingress=True), [], CLUSTER)
+        network = allocate_network(new_network("ingress", *subnets, Ingress=True), [], CLUSTER)
 
-        found = subnets_of([made])
-        assert [4, 6] == sorted(ip_network(each).version for each in found)
-        assert set(subnets) <= set(found)
-        assert made.spec.IPv6Enabled
+        allocated = subnets_of([network])
+        assert [4, 6] == sorted(ip_network(subnet).version for subnet in allocated)
+        assert set(subnets) <= set(allocated)
+        assert network.spec.IPv6Enabled
 
 
-def test_a_subnet_for_each_family_and_a_vxlan_for_each_subnet() -> None:
-    """Dual stack, and several subnets that were asked for."""
-    dual = allocate_network(new("dual", IPv6Enabled=True), [], CLUSTER)
-    several = allocate_network(new("several", "10.9.0.0/24", "10.9.1.0/24"), [dual], CLUSTER)
+def test_each_family_gets_a_subnet_and_each_subnet_a_vxlan_id() -> None:
+    dual = allocate_network(new_network("dual", IPv6Enabled=True), [], CLUSTER)
+    several = allocate_network(
+        new_network("several", "10.9.0.0/24", "10.9.1.0/24"), [dual], CLUSTER
+    )
 
     first, second = subnets_of([dual])
     assert (first, second[:2], second[-4:]) == ("10.0.0.0/24", "fd", "::/64"[-4:])
     assert subnets_of([several]) == ["10.9.0.0/24", "10.9.1.0/24"]
-    assert [vnis_of(each) for each in (dual, several)] == [[4097, 4098], [4099, 4100]]
+    assert [vnis_of(network) for network in (dual, several)] == [[4097, 4098], [4099, 4100]]
 
 
-def test_what_overlaps_or_is_exhausted_is_refused() -> None:
-    """Nothing is given then."""
-    first = allocate_network(new("first", "10.9.0.0/16"), [], CLUSTER)
+def test_overlapping_subnet_and_exhausted_pool_are_rejected() -> None:
+    first = allocate_network(new_network("first", "10.9.0.0/16"), [], CLUSTER)
 
     with pytest.raises(SubnetOverlaps):
-        allocate_network(new("second", "10.9.7.0/24"), [first], CLUSTER)
+        allocate_network(new_network("second", "10.9.7.0/24"), [first], CLUSTER)
     with pytest.raises(PoolsExhausted):
-        allocate_network(new("third"), [first], replace(CLUSTER, address_pools=["10.9.0.0/16"]))
+        allocate_network(
+            new_network("third"), [first], replace(CLUSTER, address_pools=["10.9.0.0/16"])
+        )
 
 
-def test_a_vxlan_id_that_was_asked_for_is_given_once() -> None:
-    """Others go round it."""
+def test_requested_vxlan_id_is_allocated_only_once() -> None:
+    """Automatic allocation skips it."""
     driver = Driver(Name="overlay", Options={OPTION: "4098"})
-    first = allocate_network(new("first", DriverConfiguration=driver), [], CLUSTER)
+    first = allocate_network(new_network("first", DriverConfiguration=driver), [], CLUSTER)
 
     assert vnis_of(first) == [4098]
     assert allocate_vnis(2, [], [first]) == [4097, 4099]
     with pytest.raises(VniTaken):
-        allocate_network(new("second", DriverConfiguration=driver), [first], CLUSTER)
+        allocate_network(new_network("second", DriverConfiguration=driver), [first], CLUSTER)
 
 
-def test_vxlan_ids_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    """There are 24 bits of them; here two."""
+def test_vxlan_ids_wrap_around_and_can_be_exhausted(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The 24-bit range is reduced to two ids here."""
     monkeypatch.setattr(vnis, "LAST", vnis.FIRST + 1)
-    full = [allocate_network(new("a"), [], CLUSTER)]
+    full = [allocate_network(new_network("a"), [], CLUSTER)]
     assert allocate_vnis(2, [], [], after=vnis.LAST - 1) == [vnis.LAST, vnis.FIRST]
 
     assert allocate_vnis(1, [], full) == [vnis.FIRST + 1]
@@ -114,10 +118,10 @@ def test_vxlan_ids_end(monkeypatch: pytest.MonkeyPatch) -> None:
         allocate_vnis(2, [], full)
 
 
-def test_networks_of_other_drivers_need_nothing() -> None:
-    """They are each node's own affair."""
-    wanted = new("local", DriverConfiguration=Driver(Name="macvlan"), Scope="swarm")
+def test_networks_of_other_drivers_get_no_allocation() -> None:
+    """Each node manages them locally."""
+    unallocated = new_network("local", DriverConfiguration=Driver(Name="macvlan"), Scope="swarm")
 
-    made = allocate_network(wanted, [], CLUSTER)
+    network = allocate_network(unallocated, [], CLUSTER)
 
-    assert (made.driver_state.Name, made.ipam) == ("macvlan", None)
+    assert (network.driver_state.Name, network.ipam) == ("macvlan", None)

@@ -1,4 +1,4 @@
-"""From one root to the next: what a spec asks for, who has to renew yet, what is left then."""
+"""Root rotation: the step that a spec requests, the nodes that must renew, and the result."""
 
 from __future__ import annotations
 
@@ -36,62 +36,66 @@ STEADY = RootCA(
     last_forced=3,
 )
 ROTATING = start_rotation(STEADY, "B", "b", "B by A", 4)
-OUTSIDE = replace(STEADY, key="")
-KEPT = CAConfig(ForceRotate=3)
+EXTERNAL = replace(STEADY, key="")
+UNCHANGED = CAConfig(ForceRotate=3)
 
 
-def given(certificate: str, key: str = "", *external: ExternalCA) -> CAConfig:
+def ca_config(certificate: str, key: str = "", *external: ExternalCA) -> CAConfig:
     """Return a spec that names a root."""
     return CAConfig(
         SigningCACert=certificate, SigningCAKey=key, ForceRotate=3, ExternalCAs=list(external)
     )
 
 
-AT_B = ExternalCA(URL="https://b", CACert="B")
-AT_A = ExternalCA(URL="https://a")
+CA_FOR_B = ExternalCA(URL="https://b", CACert="B")
+CA_FOR_A = ExternalCA(URL="https://a")
 
 
 @pytest.mark.parametrize(
-    ("root", "wanted", "expected"),
+    ("root", "config", "expected"),
     [
-        (STEADY, KEPT, KeepRoot()),
+        (STEADY, UNCHANGED, KeepRoot()),
         (STEADY, CAConfig(ForceRotate=4), StartRotation()),
-        (STEADY, given("A"), KeepRoot()),
-        (STEADY, given("A\n", "a"), KeepRoot()),
-        (STEADY, given("A", "a2"), CancelRotation("a2")),
-        (STEADY, given("B", "b"), StartRotation("B", "b")),
-        (STEADY, given("B", "", AT_B), StartRotation("B", "")),
-        (OUTSIDE, replace(KEPT, ExternalCAs=[AT_A]), KeepRoot()),
+        (STEADY, ca_config("A"), KeepRoot()),
+        (STEADY, ca_config("A\n", "a"), KeepRoot()),
+        (STEADY, ca_config("A", "a2"), CancelRotation("a2")),
+        (STEADY, ca_config("B", "b"), StartRotation("B", "b")),
+        (STEADY, ca_config("B", "", CA_FOR_B), StartRotation("B", "")),
+        (EXTERNAL, replace(UNCHANGED, ExternalCAs=[CA_FOR_A]), KeepRoot()),
         (ROTATING, CAConfig(ForceRotate=4), KeepRoot()),
         (ROTATING, CAConfig(ForceRotate=5), StartRotation()),
-        (ROTATING, given("B"), KeepRoot()),
-        (ROTATING, given("B", "b2"), ContinueRotation("b2")),
-        (ROTATING, given("A"), CancelRotation("a")),
-        (ROTATING, given("C", "c"), StartRotation("C", "c")),
+        (ROTATING, ca_config("B"), KeepRoot()),
+        (ROTATING, ca_config("B", "b2"), ContinueRotation("b2")),
+        (ROTATING, ca_config("A"), CancelRotation("a")),
+        (ROTATING, ca_config("C", "c"), StartRotation("C", "c")),
     ],
 )
-def test_plan_follows_the_spec(root: RootCA, wanted: CAConfig, expected: RotationPlan) -> None:
-    assert expected == plan(root, wanted)
+def test_plan_follows_the_spec(root: RootCA, config: CAConfig, expected: RotationPlan) -> None:
+    assert expected == plan(root, config)
 
 
 @pytest.mark.parametrize(
-    ("root", "wanted", "which"),
+    ("root", "config", "which"),
     [
-        (STEADY, given("B"), "desired"),
-        (STEADY, given("B", "", AT_A), "desired"),
-        (OUTSIDE, KEPT, "current"),
-        (OUTSIDE, given("A"), "desired"),
-        (start_rotation(STEADY, "B", "", "x", 3), replace(KEPT, ExternalCAs=[AT_A]), "next"),
+        (STEADY, ca_config("B"), "desired"),
+        (STEADY, ca_config("B", "", CA_FOR_A), "desired"),
+        (EXTERNAL, UNCHANGED, "current"),
+        (EXTERNAL, ca_config("A"), "desired"),
+        (
+            start_rotation(STEADY, "B", "", "x", 3),
+            replace(UNCHANGED, ExternalCAs=[CA_FOR_A]),
+            "next",
+        ),
     ],
 )
-def test_root_that_nobody_could_sign_for_is_refused(
-    root: RootCA, wanted: CAConfig, which: str
+def test_root_without_key_or_external_ca_is_rejected(
+    root: RootCA, config: CAConfig, which: str
 ) -> None:
     with pytest.raises(InvalidSpec, match=f"external CA corresponding to the {which} CA"):
-        plan(root, wanted)
+        plan(root, config)
 
 
-def test_new_root_signs_at_once_and_the_old_one_is_trusted_on() -> None:
+def test_new_root_signs_immediately_and_old_root_stays_trusted() -> None:
     signer = signer_of(ROTATING)
 
     assert ("B", "b", "B by A") == (signer.certificate, signer.key, signer.cross_signed)
@@ -99,17 +103,17 @@ def test_new_root_signs_at_once_and_the_old_one_is_trusted_on() -> None:
     assert ("wa", "ma") == (ROTATING.worker_token, ROTATING.manager_token)
 
 
-def test_other_root_takes_the_place_of_the_one_that_was_to_come() -> None:
+def test_second_rotation_replaces_the_pending_root() -> None:
     again = start_rotation(ROTATING, "C", "c", "C by A", 5)
 
     assert ("A", "C") == trusted_roots(again)
     assert "C by A" == signer_of(again).cross_signed
 
 
-def test_rotation_is_taken_back() -> None:
-    back = cancel_rotation(ROTATING, "a", 5)
+def test_rotation_can_be_cancelled() -> None:
+    cancelled = cancel_rotation(ROTATING, "a", 5)
 
-    assert replace(STEADY, last_forced=5) == back
+    assert replace(STEADY, last_forced=5) == cancelled
 
 
 def test_key_of_the_next_root_changes() -> None:
@@ -123,11 +127,11 @@ def test_finished_rotation_leaves_the_new_root_and_no_old_token() -> None:
     assert RootCA(certificate="B", key="b", digest="db", last_forced=4) == after
 
 
-def node(name: str, told: bytes, state: IssuanceState = IssuanceState.ISSUED) -> Node:
-    """Return a node that told whose certificate it holds; what it was given is its name's."""
+def node(name: str, issuer_key: bytes, state: IssuanceState = IssuanceState.ISSUED) -> Node:
+    """Return a node that reported its certificate's issuer; the certificate is the node's name."""
     return Node(
         id=name,
-        description=NodeDescription(TLSInfo=TLSInfo(CertIssuerPublicKey=told)),
+        description=NodeDescription(TLSInfo=TLSInfo(CertIssuerPublicKey=issuer_key)),
         certificate=NodeCertificate(state=state, certificate=name.encode()),
     )
 
@@ -138,22 +142,24 @@ def node(name: str, told: bytes, state: IssuanceState = IssuanceState.ISSUED) ->
         ([], RotationProgress()),
         ([node("old", b"A")], RotationProgress(("old",), ("old",))),
         ([node("old", b"A", IssuanceState.RENEW)], RotationProgress((), ("old",))),
-        ([node("given", b"A")], RotationProgress((), ("given",))),
+        ([node("issued", b"A")], RotationProgress((), ("issued",))),
         ([node("old", b"B")], RotationProgress()),
-        ([node("given", b"")], RotationProgress()),
+        ([node("issued", b"")], RotationProgress()),
         ([node("old", b"")], RotationProgress(("old",), ("old",))),
-        ([node("given", b"B"), node("old", b"A")], RotationProgress(("old",), ("old",))),
+        ([node("issued", b"B"), node("old", b"A")], RotationProgress(("old",), ("old",))),
     ],
-    ids=["none", "old", "asked", "given", "told", "silent", "silent-old", "mixed"],
+    ids=["none", "old", "renewing", "issued", "reported", "silent", "silent-old", "mixed"],
 )
-def test_progress_waits_for_what_nodes_tell(nodes: list[Node], expected: RotationProgress) -> None:
-    """A node that was given a certificate may have crashed before it kept it."""
-    found = check_progress(nodes, b"B", lambda each: each.id == "given")
+def test_progress_waits_until_nodes_report_the_new_issuer(
+    nodes: list[Node], expected: RotationProgress
+) -> None:
+    """A node that was issued a certificate may have crashed before it stored it."""
+    progress = check_progress(nodes, b"B", lambda candidate: candidate.id == "issued")
 
-    assert expected == found
+    assert expected == progress
 
 
-def test_node_that_is_asked_keeps_its_certificate() -> None:
+def test_renewal_request_keeps_the_node_certificate() -> None:
     before = node("old", b"A")
 
     after = request_renewal(before)
@@ -163,14 +169,14 @@ def test_node_that_is_asked_keeps_its_certificate() -> None:
 
 
 @pytest.mark.parametrize(
-    "shown",
+    "value",
     [signer_of(ROTATING), CancelRotation("a"), ContinueRotation("b"), StartRotation("B", "b")],
 )
-def test_keys_are_in_no_repr(shown: object) -> None:
-    assert "key" not in repr(shown)
+def test_repr_hides_keys(value: object) -> None:
+    assert "key" not in repr(value)
 
 
-def test_cluster_with_all_its_secrets_prints_none_of_them() -> None:
+def test_cluster_repr_hides_all_secrets() -> None:
     config = CAConfig(SigningCAKey="s3cret")
     cluster = Cluster(
         id="c1",

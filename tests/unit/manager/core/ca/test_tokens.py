@@ -1,4 +1,4 @@
-"""What a join token is good for."""
+"""Validation of join tokens."""
 
 from __future__ import annotations
 
@@ -27,6 +27,6 @@ def test_other_tokens_are_refused(token: str) -> None:
 
 
 @pytest.mark.parametrize("token", ["", " "])
-def test_no_token_opens_a_cluster_without_tokens(token: str) -> None:
+def test_empty_token_is_rejected_when_the_cluster_has_no_tokens(token: str) -> None:
     with pytest.raises(InvalidJoinToken):
         role_of_token(token, RootCA())

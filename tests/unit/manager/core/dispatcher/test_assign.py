@@ -1,4 +1,4 @@
-"""What a node is told: its tasks, and just what they need."""
+"""A node's assignments: its tasks, and only their dependencies."""
 
 from __future__ import annotations
 
@@ -57,29 +57,29 @@ def task(
     )
 
 
-def test_slots_of_jobs_are_shown_from_0() -> None:
-    """The CLI's progress looks for them there: it never ended for slots from 1."""
+def test_job_slots_are_shown_from_0() -> None:
+    """The CLI's progress display expects this, and never finishes with slots from 1."""
     job = replace(task(1), slot=3, job_iteration=0)
 
-    shown = [each.shown_slot for each in (job, replace(job, job_iteration=None), task(2))]
+    slots = [slotted.shown_slot for slotted in (job, replace(job, job_iteration=None), task(2))]
 
-    assert [2, 3, 0] == shown
+    assert [2, 3, 0] == slots
 
 
 def view(*objects: StoredObject) -> View:
     draft = StoreDraft(empty_state())
     tx = Transaction(draft, 1)
-    for each in (*OTHERS, *objects):
+    for item in (*OTHERS, *objects):
         rows = {Task: tx.tasks, Secret: tx.secrets, Config: tx.configs, Service: tx.services}
-        rows[type(each)].create(each)  # type: ignore[attr-defined]  # rows of the object's own kind
+        rows[type(item)].create(item)  # type: ignore[attr-defined]  # rows of the object's own kind
     return View(draft.freeze(version=1, sequence=1))
 
 
 def ids(items: Iterable[object]) -> list[str]:
-    return [each.ID for each in items]  # type: ignore[attr-defined]  # all items have one
+    return [item.ID for item in items]  # type: ignore[attr-defined]  # all items have one
 
 
-def test_all_is_the_nodes_tasks_after_what_they_need() -> None:
+def test_complete_set_has_dependencies_before_tasks() -> None:
     change = NodeAssignments("n1").all(
         view(task(1), task(2, S.RUNNING), task(3, node_id="n2"), task(4, S.PENDING))
     )
@@ -88,7 +88,7 @@ def test_all_is_the_nodes_tasks_after_what_they_need() -> None:
     assert [] == change.removed
 
 
-def test_secret_holds_its_data_and_does_not_show_it() -> None:
+def test_assigned_secret_has_its_data_but_repr_hides_it() -> None:
     change = NodeAssignments("n1").all(view(task(1)))
 
     secret = change.items[0]
@@ -113,65 +113,65 @@ def test_image_is_pulled_with_the_credentials_of_the_tasks_own_spec() -> None:
 
     change = NodeAssignments("n1").all(view(service, *tasks))
 
-    found = {each.ID: each for each in change.items if isinstance(each, AssignedTask)}
-    assert ("new", "old") == (found["t1"].RegistryAuth, found["t2"].RegistryAuth)
+    assigned = {item.ID: item for item in change.items if isinstance(item, AssignedTask)}
+    assert ("new", "old") == (assigned["t1"].RegistryAuth, assigned["t2"].RegistryAuth)
 
 
-def test_ended_task_stays_and_its_secrets_go() -> None:
-    told = NodeAssignments("n1")
-    told.all(view(task(1, S.RUNNING)))
+def test_ended_task_stays_assigned_and_its_secrets_are_removed() -> None:
+    assignments = NodeAssignments("n1")
+    assignments.all(view(task(1, S.RUNNING)))
 
-    change = told.change(["t1"], view(task(1, S.SHUTDOWN, desired=S.SHUTDOWN)))
+    change = assignments.change(["t1"], view(task(1, S.SHUTDOWN, desired=S.SHUTDOWN)))
 
     assert ["t1"] == ids(change.items)
     assert {(AssignedSecret, "s1"), (AssignedConfig, "c1")} == set(change.removed)
 
 
 def test_secrets_stay_for_the_other_task_that_needs_them() -> None:
-    told = NodeAssignments("n1")
-    told.all(view(task(1), task(2)))
+    assignments = NodeAssignments("n1")
+    assignments.all(view(task(1), task(2)))
 
-    change = told.change(["t1"], view(task(2)))
+    change = assignments.change(["t1"], view(task(2)))
 
     assert [(AssignedTask, "t1")] == change.removed
     assert [] == change.items
 
 
 def test_replacement_in_one_change_keeps_the_secret() -> None:
-    told = NodeAssignments("n1")
-    told.all(view(task(1)))
+    assignments = NodeAssignments("n1")
+    assignments.all(view(task(1)))
 
-    change = told.change(["t1", "t2"], view(task(2)))
+    change = assignments.change(["t1", "t2"], view(task(2)))
 
     assert ["t2"] == ids(change.items)
     assert [(AssignedTask, "t1")] == change.removed
 
 
-def test_reports_of_the_node_are_not_told_back() -> None:
-    told = NodeAssignments("n1")
-    told.all(view(task(1)))
+def test_status_reports_are_not_sent_back_to_the_node() -> None:
+    assignments = NodeAssignments("n1")
+    assignments.all(view(task(1)))
 
-    assert not told.change(["t1"], view(task(1, S.RUNNING)))
+    assert not assignments.change(["t1"], view(task(1, S.RUNNING)))
 
 
-def test_nodes_own_network_comes_along() -> None:
-    alone = replace(
+def test_node_local_network_is_sent_with_its_task() -> None:
+    on_host = replace(
         task(1, spec=TaskSpec(ContainerSpec=ContainerSpec(Image="a"))),
         networks=[TaskNetwork(network_id="host")],
     )
 
-    change = NodeAssignments("n1").all(view(alone))
+    change = NodeAssignments("n1").all(view(on_host))
 
     network, _ = change.items
     assert isinstance(network, ClusterNetwork)
     assert "true" == network.Spec.Labels["com.docker.swarm.predefined"]
 
 
-def test_what_concerns_a_node() -> None:
+def test_concerns_node_selects_changes_that_must_be_sent() -> None:
     update = Action.UPDATE
     assert concerns_node(task(1, S.PENDING, ""), task(1), update)
     assert concerns_node(task(1), task(1, desired=S.SHUTDOWN), update)
     assert concerns_node(task(1), task(1), Action.REMOVE)
-    assert concerns_node(task(1, S.RUNNING), task(1, S.FAILED), update), "its secrets go"
+    assert concerns_node(task(1, S.RUNNING), task(1, S.FAILED), update), "its secrets are removed"
     assert not concerns_node(task(1), task(1, S.RUNNING), update)
     assert not concerns_node(task(1, S.NEW, ""), task(1, S.PENDING, ""), update)

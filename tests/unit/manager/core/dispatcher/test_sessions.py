@@ -12,8 +12,8 @@ def _table() -> SessionTable:
     return SessionTable(period_s=5, lost_grace_s=2)
 
 
-def test_who_could_not_be_heard_is_given_the_time() -> None:
-    """A manager that was stopped, or had too much to do, must not take all nodes for dead."""
+def test_extend_deadlines_delays_expiry() -> None:
+    """A manager that was stopped or overloaded must not mark all nodes as down."""
     sessions = SessionTable(5.0, 2.0)
     sessions.register("a", "s1", 0.0)
     sessions.register("b", "s2", 0.0)
@@ -27,7 +27,7 @@ def test_who_could_not_be_heard_is_given_the_time() -> None:
 
 
 def test_node_is_down_after_three_missed_heartbeats() -> None:
-    """One that is merely slow is not: Docker gives three periods as well."""
+    """A slow node is not down: Docker also allows three periods."""
     sessions = _table()
     sessions.register("n", "s", 0)
     sessions.heartbeat("n", "s", 4)
@@ -56,7 +56,7 @@ def test_agent_that_restarts_within_the_grace_is_not_down() -> None:
     assert sessions.is_current("n", "new")
 
 
-def test_heartbeat_says_that_the_node_lives_although_its_stream_broke() -> None:
+def test_heartbeat_cancels_the_grace_timer_of_a_broken_stream() -> None:
     sessions = _table()
     sessions.register("n", "s", 0)
     sessions.mark_disconnected("n", "s", 1)
@@ -65,8 +65,8 @@ def test_heartbeat_says_that_the_node_lives_although_its_stream_broke() -> None:
     assert [] == sessions.expire(10)
 
 
-def test_broken_connection_of_an_older_session_means_nothing() -> None:
-    """A new stream may stand before the old one is found broken."""
+def test_broken_connection_of_an_older_session_is_ignored() -> None:
+    """A new stream may be open before the old one is detected as broken."""
     sessions = _table()
     sessions.register("n", "old", 0)
     sessions.register("n", "new", 1)
@@ -75,8 +75,8 @@ def test_broken_connection_of_an_older_session_means_nothing() -> None:
     assert [] == sessions.expire(10)
 
 
-def test_agent_that_said_that_it_pauses_has_the_time_of_its_heartbeats() -> None:
-    """A daemon that is restarted in order, however slowly, keeps its tasks; a dead one does not."""
+def test_paused_agent_expires_only_after_missed_heartbeats() -> None:
+    """A daemon that restarts cleanly, even slowly, keeps its tasks; a dead one does not."""
     sessions = _table()
     sessions.register("n", "s", 0)
 
@@ -88,7 +88,7 @@ def test_agent_that_said_that_it_pauses_has_the_time_of_its_heartbeats() -> None
     assert not sessions.pause("n", "s", 19)
 
 
-def test_shorter_period_does_not_end_those_who_have_not_heard_of_it() -> None:
+def test_shorter_period_does_not_expire_nodes_still_on_the_old_one() -> None:
     """`docker swarm update --dispatcher-heartbeat 5s` must not replace the tasks of all nodes."""
     sessions = _table()
     sessions.change_period(60)
@@ -111,8 +111,8 @@ def test_pause_ends_with_the_session() -> None:
     assert ["n"] == sessions.expire(5)
 
 
-def test_nodes_are_not_to_blame_when_many_connections_break_at_once() -> None:
-    """A manager without a processor or a network must not replace the tasks of a whole cluster."""
+def test_mass_disconnect_does_not_mark_nodes_down() -> None:
+    """A manager that lacks CPU time or network must not replace the tasks of the whole cluster."""
     sessions = _table()
     nodes = [f"n{number:02}" for number in range(16)]
     for node in nodes:
@@ -128,8 +128,8 @@ def test_nodes_are_not_to_blame_when_many_connections_break_at_once() -> None:
     assert ["n00"] == sessions.expire(7)
 
 
-def test_heartbeats_of_many_that_are_connected_were_not_heard_for_lack_of_time() -> None:
-    """A manager under load gets round to calls late; connections are tended to without it."""
+def test_mass_heartbeat_timeout_on_open_connections_does_not_mark_nodes_down() -> None:
+    """An overloaded manager handles calls late, while gRPC keeps the connections alive."""
     sessions = _table()
     nodes = [f"n{number}" for number in range(8)]
     for node in nodes:
@@ -145,7 +145,7 @@ def test_heartbeats_of_many_that_are_connected_were_not_heard_for_lack_of_time()
     assert nodes[:3] == sessions.expire(48)
 
 
-def test_many_that_are_silent_for_good_are_down_when_their_heartbeats_are_missed() -> None:
+def test_mass_disconnect_still_expires_after_missed_heartbeats() -> None:
     sessions = _table()
     nodes = [f"n{number}" for number in range(6)]
     for node in nodes:
@@ -157,7 +157,7 @@ def test_many_that_are_silent_for_good_are_down_when_their_heartbeats_are_missed
     assert nodes == sorted(sessions.expire(15))
 
 
-def test_a_few_of_a_large_cluster_are_not_many() -> None:
+def test_mass_failure_threshold_grows_with_the_cluster() -> None:
     sessions = _table()
     nodes = [f"n{number:02}" for number in range(40)]
     for node in nodes:
@@ -168,15 +168,15 @@ def test_a_few_of_a_large_cluster_are_not_many() -> None:
     assert nodes[:10] == sessions.expire(3)
 
 
-def test_another_nodes_session_takes_no_heartbeat() -> None:
+def test_heartbeat_with_the_session_of_another_node_is_rejected() -> None:
     sessions = _table()
     sessions.register("n", "s", 0)
 
     assert not sessions.heartbeat("other", "s", 1)
 
 
-def test_awaited_node_that_never_comes_is_down() -> None:
-    """After a change of leaders every node must come to the new one."""
+def test_awaited_node_that_never_registers_is_down() -> None:
+    """After a change of leader, every node must register with the new one."""
     sessions = _table()
     sessions.wait_for("gone", 0)
     sessions.wait_for("back", 0)
@@ -185,8 +185,8 @@ def test_awaited_node_that_never_comes_is_down() -> None:
     assert ["gone"] == sessions.expire(15)
 
 
-def test_awaited_node_whose_manager_is_silent_is_not_awaited_for_long() -> None:
-    """The leader died with its node: both are gone, and its tasks must run elsewhere."""
+def test_suspected_node_expires_after_the_grace_time() -> None:
+    """The old leader died with its node, so that node's tasks must be rescheduled."""
     sessions = _table()
     for node in ("dead", "slow"):
         sessions.wait_for(node, 0)
@@ -197,8 +197,8 @@ def test_awaited_node_whose_manager_is_silent_is_not_awaited_for_long() -> None:
     assert ["dead"] == sessions.expire(3)
 
 
-def test_awaited_node_that_paused_is_not_doubted() -> None:
-    """Its manager is silent because it ended with its daemon, in order."""
+def test_paused_node_is_not_suspected() -> None:
+    """Its manager is silent because it stopped cleanly with its daemon."""
     sessions = _table()
     sessions.wait_for("n", 0, is_paused=True)
     sessions.suspect({"n"}, 1)
@@ -207,7 +207,7 @@ def test_awaited_node_that_paused_is_not_doubted() -> None:
     assert ["n"] == sessions.expire(15.1)
 
 
-def test_doubts_do_not_touch_a_node_that_came() -> None:
+def test_registered_node_is_not_suspected() -> None:
     sessions = _table()
     sessions.register("n", "s", 0)
     sessions.suspect({"n"}, 1)
@@ -225,8 +225,8 @@ def test_nothing_expires_in_an_empty_table() -> None:
         max_size=40,
     )
 )
-def test_what_expires_is_due_at_the_time_that_was_told(steps: list[tuple[str, str]]) -> None:
-    """A loop that sleeps until then misses nobody."""
+def test_no_session_expires_before_next_expiry(steps: list[tuple[str, str]]) -> None:
+    """A loop that sleeps until then misses no expiry."""
     sessions = _table()
     for now_s, (kind, node) in enumerate(steps):
         due_s = sessions.next_expiry_s()

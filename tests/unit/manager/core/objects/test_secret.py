@@ -1,4 +1,4 @@
-"""What is secret is in no log line and no traceback, whoever prints an object."""
+"""A secret's data never appears in a log line or traceback."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from api.types.secrets import SecretSpec
 from manager.core.objects.secret import Secret
 
 
-def test_a_secret_does_not_show_what_it_holds() -> None:
+def test_repr_hides_the_data() -> None:
     secret = Secret(id="s1", spec=SecretSpec(Name="password", Data=b"hunter2"))
 
     for text in (repr(secret), str(secret), f"{[secret]}"):

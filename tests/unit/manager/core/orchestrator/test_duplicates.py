@@ -11,7 +11,7 @@ from tests.unit.manager.core.orchestrator.world import World, replicas, spec
 S = TaskState
 
 
-def test_a_node_that_comes_back_stops_what_was_replaced() -> None:
+def test_replaced_task_is_stopped_when_its_node_returns() -> None:
     world = World(spec(replicas(3)))
     world.settle()
     world.set_node("a", state="down")
@@ -28,7 +28,7 @@ def test_a_node_that_comes_back_stops_what_was_replaced() -> None:
     ]
 
 
-def test_doubled_tasks_are_stopped() -> None:
+def test_duplicate_task_in_a_slot_is_stopped() -> None:
     world = World(spec(replicas(1)))
     world.settle()
     first = world.running()[0]

@@ -1,4 +1,4 @@
-"""Remove tasks from nodes that no longer fit."""
+"""The constraint enforcer."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from tests.unit.manager.core.orchestrator.world import World, replicas, spec
 from tests.unit.manager.core.scheduler.samples import reserve
 
 
-def test_a_node_that_no_longer_fits_loses_its_tasks() -> None:
-    """Constraints, and reservations of which the oldest tasks keep theirs."""
+def test_tasks_are_rejected_when_node_fails_constraints_or_reservations() -> None:
+    """When resources are short, the oldest tasks keep their reservations."""
     world = World(
         spec(
             replicas(2),
@@ -25,24 +25,24 @@ def test_a_node_that_no_longer_fits_loses_its_tasks() -> None:
     tasks = world.running()
 
     world.set_node("a", cpus=4)
-    smaller = enforce(world.nodes["a"], tasks, of_world(world))
+    smaller = enforce(world.nodes["a"], tasks, service_getter(world))
     world.set_node("a", labels={"disk": "hdd"})
-    unfit = enforce(world.nodes["a"], tasks, of_world(world))
+    unfit = enforce(world.nodes["a"], tasks, service_getter(world))
 
-    assert [tasks[1].id] == [each.task_id for each in smaller]
-    assert {UNFIT} == {each.reason for each in unfit}
+    assert [tasks[1].id] == [action.task_id for action in smaller]
+    assert {UNFIT} == {action.reason for action in unfit}
     assert 2 == len(unfit)
 
 
-def of_world(world: World) -> Callable[[str], Service | None]:
-    """Return what finds the world's one service."""
+def service_getter(world: World) -> Callable[[str], Service | None]:
+    """Return a function that returns the world's only service."""
     return lambda _: world.service
 
 
-def test_constraints_that_a_service_gave_up_are_not_enforced() -> None:
-    """Its task stayed where it was, for the node meets the new ones too; then the label goes."""
-    wanted = spec(replicas(1), Placement=Placement(Constraints=["node.labels.a==1"]))
-    world = World(wanted, names="n")
+def test_removed_constraints_are_not_enforced() -> None:
+    """The node meets the new constraints too, so the task stays; then the old label is removed."""
+    service_spec = spec(replicas(1), Placement=Placement(Constraints=["node.labels.a==1"]))
+    world = World(service_spec, names="n")
     world.set_node("n", labels={"a": "1", "b": "1"})
     world.settle()
     tasks = world.running()
@@ -52,7 +52,7 @@ def test_constraints_that_a_service_gave_up_are_not_enforced() -> None:
     world.set_node("n", labels={"b": "1"})
 
     assert tasks == world.running()
-    assert [] == enforce(world.nodes["n"], tasks, of_world(world))
+    assert [] == enforce(world.nodes["n"], tasks, service_getter(world))
 
 
 def test_a_paused_node_that_no_longer_fits_keeps_its_tasks_until_it_is_active() -> None:
@@ -62,10 +62,10 @@ def test_a_paused_node_that_no_longer_fits_keeps_its_tasks_until_it_is_active() 
     tasks = world.running()
 
     world.set_node("n", availability="pause")
-    paused = enforce(world.nodes["n"], tasks, of_world(world))
+    paused = enforce(world.nodes["n"], tasks, service_getter(world))
     world.set_node("n")
 
     assert [] == paused
     assert [tasks[0].id] == [
-        each.task_id for each in enforce(world.nodes["n"], tasks, of_world(world))
+        action.task_id for action in enforce(world.nodes["n"], tasks, service_getter(world))
     ]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from api.types.tasks import Placement, TaskState
-from tests.unit.manager.core.orchestrator.world import GLOBAL, World, ended, spec
+from tests.unit.manager.core.orchestrator.world import GLOBAL, World, end_task, spec
 
 S = TaskState
 
@@ -29,12 +29,12 @@ def test_a_global_service_leaves_nodes_that_no_longer_fit() -> None:
     world.set_node("b", availability="drain")
     del world.nodes["c"]
     world.settle()
-    gone = list(world.running())
+    running_before = list(world.running())
     world.set_node("a")
     world.set_node("b")
     world.settle()
 
-    assert [] == gone
+    assert [] == running_before
     assert ["a", "b"] == sorted(task.node_id for task in world.running())
 
 
@@ -42,8 +42,8 @@ def test_a_failed_task_of_a_global_service_is_replaced_on_its_node() -> None:
     world = World(spec(GLOBAL))
     world.settle()
 
-    task = ended(world)
+    task = end_task(world)
     world.settle()
 
-    assert ["a", "b", "c"] == sorted(each.node_id for each in world.running())
-    assert task.id not in {each.id for each in world.running()}
+    assert ["a", "b", "c"] == sorted(running.node_id for running in world.running())
+    assert task.id not in {running.id for running in world.running()}

@@ -12,24 +12,24 @@ def completed(world: World) -> int:
     return sum(task.status.State is S.COMPLETE for task in world.tasks.values())
 
 
-def test_a_job_runs_so_many_at_once_and_so_many_in_all() -> None:
+def test_job_respects_max_concurrent_and_total_completions() -> None:
     world = World(spec(job(2, 5)), history_limit=0)
-    most = 0
+    peak = 0
 
     for _ in range(100):
         world.round()
-        most = max(most, sum(S.NEW <= t.status.State <= S.RUNNING for t in world.tasks.values()))
+        peak = max(peak, sum(S.NEW <= t.status.State <= S.RUNNING for t in world.tasks.values()))
 
-    assert (2, 5) == (most, completed(world))
+    assert (2, 5) == (peak, completed(world))
     assert [] == world.orchestrate()
 
 
-def test_a_job_runs_once_by_default_and_as_often_as_at_once() -> None:
+def test_total_completions_defaults_to_max_concurrent_or_one() -> None:
     assert [1, 3] == [completed(_settled(mode)) for mode in (job(None), job(3))]
 
 
-def test_a_job_of_none_at_once_waits() -> None:
-    """As with Docker: an explicit 0 is no default, and lets nothing begin until it is changed."""
+def test_job_with_max_concurrent_zero_starts_no_task() -> None:
+    """As in Docker, an explicit 0 is not the default: nothing starts until it is changed."""
     world = World(spec(job(0, 3)))
     world.settle()
     assert not world.tasks
@@ -41,12 +41,12 @@ def test_a_job_of_none_at_once_waits() -> None:
 
 
 def _settled(mode: object) -> World:
-    world = World(spec(mode))  # type: ignore[arg-type] # a ServiceMode, made by the caller
+    world = World(spec(mode))  # type: ignore[arg-type] # a ServiceMode, from the caller
     world.settle()
     return world
 
 
-def test_failed_tasks_of_a_job_are_tried_again_as_the_policy_says() -> None:
+def test_failed_job_tasks_are_retried_by_the_restart_policy() -> None:
     world = World(spec(job(1, 1), restart=RestartPolicy(Delay=0, MaxAttempts=2)))
     world.fails = lambda task: task.attempt < 2
 
@@ -55,7 +55,7 @@ def test_failed_tasks_of_a_job_are_tried_again_as_the_policy_says() -> None:
     assert 1 == completed(world)
 
 
-def test_a_job_that_cannot_succeed_comes_to_an_end() -> None:
+def test_failing_job_stops_after_max_attempts() -> None:
     world = World(spec(job(1, 3), restart=RestartPolicy(Delay=0, MaxAttempts=1)))
     world.fails = lambda _: True
 
@@ -66,8 +66,8 @@ def test_a_job_that_cannot_succeed_comes_to_an_end() -> None:
     }
 
 
-def test_a_changed_job_runs_again_and_keeps_what_ran_before() -> None:
-    """The log of last night is read in the morning, when the job has been sent off once more."""
+def test_updated_job_runs_again_and_keeps_earlier_tasks() -> None:
+    """The logs of the previous run stay readable."""
     world = World(spec(job(2, 2)))
     world.settle()
 
@@ -78,7 +78,7 @@ def test_a_changed_job_runs_again_and_keeps_what_ran_before() -> None:
     assert 4 == completed(world)
 
 
-def test_runs_of_a_job_are_kept_up_to_the_historys_limit() -> None:
+def test_earlier_runs_are_kept_up_to_the_history_limit() -> None:
     world = World(spec(job(1, 1)), history_limit=2)
     for image in "bcdef":
         world.settle()
@@ -88,7 +88,7 @@ def test_runs_of_a_job_are_kept_up_to_the_historys_limit() -> None:
     assert ["d", "e", "f"] == sorted(world.image(task) for task in world.tasks.values())
 
 
-def test_a_changed_job_gives_up_what_still_runs() -> None:
+def test_updated_job_removes_running_tasks_of_the_previous_run() -> None:
     world = World(spec(job(1, 1), restart=RestartPolicy(Delay=0)))
     for _ in range(3):
         world.orchestrate()
@@ -115,7 +115,7 @@ def test_a_global_job_runs_once_on_every_node() -> None:
     )
 
 
-def test_a_global_job_begins_again_on_a_node_that_was_away() -> None:
+def test_global_job_starts_again_on_a_node_that_was_down() -> None:
     world = World(spec(GLOBAL_JOB))
     for _ in range(3):
         world.orchestrate()
@@ -134,7 +134,7 @@ def test_global_job_retries_a_failed_task_once_its_drained_node_is_active() -> N
     world = World(spec(GLOBAL_JOB))
     world.orchestrate()
     world.schedule()
-    world.see(next(task.id for task in world.tasks.values() if task.node_id == "a"), S.FAILED)
+    world.set_state(next(task.id for task in world.tasks.values() if task.node_id == "a"), S.FAILED)
     world.set_node("a", availability="drain")
     world.settle()
 

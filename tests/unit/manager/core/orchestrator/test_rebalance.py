@@ -1,4 +1,4 @@
-"""Tasks move to emptied and new nodes: one at a time, the new one first, and only where wanted."""
+"""Rebalancing moves tasks to idle nodes: one at a time, start-first, and only if enabled."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.unit.manager.core.scheduler.samples import node
 S = TaskState
 
 
-def uneven(is_rebalanced: bool = True) -> World:
+def unbalanced_world(is_rebalanced: bool = True) -> World:
     """Return six tasks on two nodes, and a third node that is new."""
     world = World(spec(replicas(6)), names="ab")
     world.is_rebalanced = is_rebalanced
@@ -24,13 +24,13 @@ def uneven(is_rebalanced: bool = True) -> World:
     return world
 
 
-def shares(world: World) -> dict[str, int]:
+def tasks_per_node(world: World) -> dict[str, int]:
     """Return how many tasks run on each node."""
     return dict(Counter(task.node_id for task in world.running()))
 
 
-def begun(world: World) -> str:
-    """Let the service be calm for long enough; return the task that is made for the new node."""
+def start_move(world: World) -> str:
+    """Wait out the stable period; return the id of the task created on the new node."""
     world.pass_time(10)
     world.orchestrate()
     (moved,) = (task.id for task in world.tasks.values() if task.node_id == "c")
@@ -38,25 +38,25 @@ def begun(world: World) -> str:
 
 
 def test_a_new_node_gets_its_share() -> None:
-    world = uneven()
+    world = unbalanced_world()
 
     world.settle()
 
-    assert {"a": 2, "b": 2, "c": 2} == shares(world)
+    assert {"a": 2, "b": 2, "c": 2} == tasks_per_node(world)
     assert [1, 2, 3, 4, 5, 6] == world.slots()
 
 
-def test_nothing_moves_unless_it_is_wanted() -> None:
-    """Docker never moves running tasks: so it is by default."""
-    world = uneven(is_rebalanced=False)
+def test_nothing_moves_without_the_rebalance_label() -> None:
+    """Docker never moves running tasks, so that is the default."""
+    world = unbalanced_world(is_rebalanced=False)
 
     world.settle()
 
-    assert {"a": 3, "b": 3} == shares(world)
+    assert {"a": 3, "b": 3} == tasks_per_node(world)
 
 
-def test_moves_go_one_by_one_and_never_take_a_replica_away() -> None:
-    world = uneven()
+def test_tasks_move_one_at_a_time_without_losing_a_replica() -> None:
+    world = unbalanced_world()
     moves = []
 
     for _ in range(40):
@@ -64,36 +64,36 @@ def test_moves_go_one_by_one_and_never_take_a_replica_away() -> None:
         for _ in range(10):
             world.round()
             assert 6 <= len(world.running()) <= 7
-        moves.append(shares(world).get("c", 0))
+        moves.append(tasks_per_node(world).get("c", 0))
 
     assert {1, 2} == set(moves)
     assert moves.count(1) >= 10
 
 
-def test_a_task_that_does_not_come_up_leaves_the_old_one_and_the_node_is_left_alone() -> None:
-    world = uneven()
+def test_failed_move_keeps_the_old_task_and_avoids_the_node() -> None:
+    world = unbalanced_world()
     world.fails = lambda task: task.node_id == "c"
 
     world.settle_for(AVOID_NS // 2)
 
-    assert {"a": 3, "b": 3} == shares(world)
+    assert {"a": 3, "b": 3} == tasks_per_node(world)
     assert 1 == sum(task.node_id == "c" for task in world.tasks.values())
 
 
-def test_a_move_that_takes_too_long_is_given_up() -> None:
-    world = uneven()
-    moved = begun(world)
+def test_move_is_cancelled_after_its_timeout() -> None:
+    world = unbalanced_world()
+    moved = start_move(world)
 
     world.now_ns += MOVE_TIMEOUT_NS
     world.orchestrate()
 
     assert S.SHUTDOWN is world.tasks[moved].desired_state
-    assert {"a": 3, "b": 3} == shares(world)
+    assert {"a": 3, "b": 3} == tasks_per_node(world)
 
 
-def test_an_update_gives_up_a_move() -> None:
-    world = uneven()
-    moved = begun(world)
+def test_update_cancels_a_move() -> None:
+    world = unbalanced_world()
+    moved = start_move(world)
 
     world.update(spec(replicas(6), image="b"))
     world.orchestrate()
@@ -103,11 +103,11 @@ def test_an_update_gives_up_a_move() -> None:
 
 
 def test_an_old_task_that_ends_during_its_move_is_not_replaced_twice() -> None:
-    world = uneven()
-    moved = begun(world)
+    world = unbalanced_world()
+    moved = start_move(world)
     (old,) = (task for task in world.running() if task.slot == world.tasks[moved].slot)
 
-    world.see(old.id, S.FAILED)
+    world.set_state(old.id, S.FAILED)
     world.orchestrate()
 
     alive = [task.id for task in world.tasks.values() if task.desired_state is S.RUNNING]
@@ -115,13 +115,13 @@ def test_an_old_task_that_ends_during_its_move_is_not_replaced_twice() -> None:
     assert moved in alive
 
 
-def test_preferences_weigh_more_than_even_shares() -> None:
+def test_spread_preferences_take_precedence_over_balance() -> None:
     """Half of the tasks in each zone, though one zone has a single node."""
-    over = Placement(
+    placement = Placement(
         Preferences=[PlacementPreference(Spread=SpreadOver(SpreadDescriptor="node.labels.zone"))]
     )
     mode = ServiceMode(Replicated=ReplicatedService(6))
-    world = World(spec(mode, Placement=over), names="")
+    world = World(spec(mode, Placement=placement), names="")
     world.is_rebalanced = True
     world.nodes["a"] = node("a", labels={"zone": "east"})
     world.settle()
@@ -129,4 +129,4 @@ def test_preferences_weigh_more_than_even_shares() -> None:
 
     world.settle()
 
-    assert {"a": 6} == shares(world)
+    assert {"a": 6} == tasks_per_node(world)

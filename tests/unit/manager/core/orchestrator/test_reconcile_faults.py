@@ -1,7 +1,7 @@
-"""Whatever happened: once the faults end, the service is what its spec says.
+"""Stateful property test: once the faults end, the service converges to its spec.
 
-Hypothesis makes the stories: nodes die, drain and come back, tasks fail and finish, users scale,
-update and change their mind, time passes, and a task may be doubled or lost behind our back.
+Hypothesis generates the sequences: nodes go down, drain and return, tasks fail and complete, users
+scale and update, time passes, and tasks are duplicated or lost.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ RESTART = RestartPolicy(Delay=10**9)
 
 
 class Faults(RuleBasedStateMachine):
-    """One service through everything that can happen to it."""
+    """One service under random operations and faults."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -81,36 +81,36 @@ class Faults(RuleBasedStateMachine):
         self.world.nodes.pop(name, None)
 
     @rule(rounds=st.integers(1, 8), steps=st.integers(0, 3))
-    def go_on(self, rounds: int, steps: int) -> None:
+    def run_rounds(self, rounds: int, steps: int) -> None:
         for _ in range(rounds):
             self.world.orchestrate()
             self.world.schedule()
             for _ in range(steps):
                 for task_id in list(self.world.tasks):
-                    self.world.work(task_id)
+                    self.world.step_agent(task_id)
 
     @rule(data=st.data(), state=st.sampled_from([S.FAILED, S.COMPLETE, S.REJECTED]))
-    def end_one(self, data: st.DataObject, state: TaskState) -> None:
-        going = [
+    def end_task(self, data: st.DataObject, state: TaskState) -> None:
+        active = [
             task.id
             for task in self.world.tasks.values()
             if S.ASSIGNED <= task.status.State <= S.RUNNING
         ]
-        if going:
-            self.world.see(data.draw(st.sampled_from(sorted(going))), state)
+        if active:
+            self.world.set_state(data.draw(st.sampled_from(sorted(active))), state)
 
     @rule(seconds=st.sampled_from([0.5, 1, 7, 100]))
     def pass_time(self, seconds: float) -> None:
         self.world.pass_time(seconds)
 
     @rule(data=st.data())
-    def double_one(self, data: st.DataObject) -> None:
+    def duplicate_task(self, data: st.DataObject) -> None:
         if self.world.tasks:
             task = self.world.tasks[data.draw(st.sampled_from(sorted(self.world.tasks)))]
             self.world.tasks[f"x{task.id}"] = replace(task, id=f"x{task.id}")
 
     @rule(data=st.data())
-    def lose_one(self, data: st.DataObject) -> None:
+    def lose_task(self, data: st.DataObject) -> None:
         if self.world.tasks:
             del self.world.tasks[data.draw(st.sampled_from(sorted(self.world.tasks)))]
 
@@ -119,7 +119,7 @@ class Faults(RuleBasedStateMachine):
         self.world.reap()
 
     @invariant()
-    def reconciling_twice_does_nothing_the_second_time(self) -> None:
+    def reconcile_is_idempotent(self) -> None:
         if hasattr(self, "world"):
             if any(isinstance(action, RollBack) for action in self.world.orchestrate()):
                 self.world.orchestrate()
@@ -137,8 +137,8 @@ class Faults(RuleBasedStateMachine):
         world.settle()
         running = world.running(self.image)
         slots = {task.slot or task.node_id for task in running}
-        wanted = self.mode.Replicated.Replicas if self.mode.Replicated else None
-        assert (4 if wanted is None else wanted) == len(slots) == len(running)
+        desired = self.mode.Replicated.Replicas if self.mode.Replicated else None
+        assert (4 if desired is None else desired) == len(slots) == len(running)
         assert len(running) == len(
             [task for task in world.tasks.values() if task.status.State is S.RUNNING]
         )

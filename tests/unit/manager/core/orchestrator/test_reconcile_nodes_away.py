@@ -1,4 +1,4 @@
-"""Nodes that are down and come back: no slot runs twice on one node, and what can stay stays."""
+"""Nodes that go down and return: no slot runs twice on a node, and tasks stay where possible."""
 
 from __future__ import annotations
 
@@ -15,28 +15,30 @@ ON_A = Placement(Constraints=["node.labels.disk==ssd"])
 ONCE = RestartPolicy(Condition="none")
 
 
-def pinned(**parts: object) -> World:
+def pinned_world(**parts: object) -> World:
     """Return a world whose service fits node a alone, and runs there."""
-    world = World(spec(replicas(1), Placement=ON_A, **parts))  # type: ignore[arg-type] # spec's own
-    world.schedule = lambda: on_a(world)  # type: ignore[method-assign] # the scheduler knows
+    world = World(spec(replicas(1), Placement=ON_A, **parts))  # type: ignore[arg-type] # fields of spec
+    world.schedule = lambda: schedule_on_a(world)  # type: ignore[method-assign] # a fake
     world.set_node("a", labels={"disk": "ssd"})
     world.settle()
     return world
 
 
-def on_a(world: World) -> None:
+def schedule_on_a(world: World) -> None:
     """Place tasks on node a, if it is up."""
     if world.nodes["a"].status.State != "ready":
         return
-    for task in [each for each in world.tasks.values() if each.status.State is S.NEW]:
+    for task in [
+        candidate for candidate in world.tasks.values() if candidate.status.State is S.NEW
+    ]:
         world.tasks[task.id] = replace(task, node_id="a")
-        world.see(task.id, S.PENDING)
-        world.see(task.id, S.ASSIGNED)
+        world.set_state(task.id, S.PENDING)
+        world.set_state(task.id, S.ASSIGNED)
 
 
-def test_a_task_that_fits_no_other_node_is_still_there_when_its_node_is_back() -> None:
-    """Its container has run on all the time: a database need not be stopped for it."""
-    world = pinned()
+def test_task_without_another_suitable_node_survives_node_downtime() -> None:
+    """Its container kept running, so a database need not be restarted."""
+    world = pinned_world()
     (before,) = world.running()
 
     world.set_node("a", labels={"disk": "ssd"}, state="down")
@@ -50,7 +52,7 @@ def test_a_task_that_fits_no_other_node_is_still_there_when_its_node_is_back() -
 
 
 def test_a_task_that_waits_for_its_node_moves_once_another_fits() -> None:
-    world = pinned()
+    world = pinned_world()
     world.set_node("a", labels={"disk": "ssd"}, state="down")
     world.settle()
     del world.schedule  # type: ignore[misc] # places tasks on any node again
@@ -63,9 +65,9 @@ def test_a_task_that_waits_for_its_node_moves_once_another_fits() -> None:
 
 
 @pytest.mark.parametrize("away_s", [5, 3600])
-def test_a_new_task_on_a_node_that_is_back_waits_until_the_old_one_has_stopped(away_s: int) -> None:
-    """Both would write to one volume. The time that the node was away is none to stop in."""
-    world = pinned(restart=ONCE)
+def test_new_task_on_a_returned_node_waits_until_the_old_one_has_stopped(away_s: int) -> None:
+    """Both would write to one volume. Downtime does not count towards the stop timeout."""
+    world = pinned_world(restart=ONCE)
     (old,) = world.running()
     world.set_node("a", labels={"disk": "ssd"}, state="down")
     world.settle()
@@ -76,7 +78,7 @@ def test_a_new_task_on_a_node_that_is_back_waits_until_the_old_one_has_stopped(a
         world.orchestrate()
         world.schedule()
         for task_id in world.tasks.keys() - {old.id}:
-            world.work(task_id)
+            world.step_agent(task_id)
     (new,) = (task for task in world.tasks.values() if task.id != old.id)
 
     assert (S.RUNNING, S.SHUTDOWN) == (
@@ -88,8 +90,8 @@ def test_a_new_task_on_a_node_that_is_back_waits_until_the_old_one_has_stopped(a
     assert [new.id] == [task.id for task in world.running()]
 
 
-def test_a_task_that_was_scaled_away_while_its_node_was_down_is_waited_for_too() -> None:
-    world = pinned()
+def test_new_task_also_waits_for_a_task_removed_while_its_node_was_down() -> None:
+    world = pinned_world()
     (old,) = world.running()
     world.set_node("a", labels={"disk": "ssd"}, state="down")
     for number in (0, 1):
@@ -105,12 +107,14 @@ def test_a_task_that_was_scaled_away_while_its_node_was_down_is_waited_for_too()
     assert ("a", S.READY) == (new.node_id, new.desired_state)
 
 
-def test_a_task_is_waited_for_as_long_as_its_stop_may_take() -> None:
-    """A database with a long grace period is not joined by its successor before that is over."""
-    world = pinned()
-    wanted = spec(replicas(1), Placement=ON_A)
+def test_stop_timeout_covers_the_stop_grace_period() -> None:
+    """A successor must not start beside a database that is still within its long grace period."""
+    world = pinned_world()
+    service_spec = spec(replicas(1), Placement=ON_A)
     slow = ContainerSpec(Image="a", StopGracePeriod=300 * SECOND_NS)
-    world.update(replace(wanted, TaskTemplate=replace(wanted.TaskTemplate, ContainerSpec=slow)))
+    world.update(
+        replace(service_spec, TaskTemplate=replace(service_spec.TaskTemplate, ContainerSpec=slow))
+    )
     world.settle()
     (old,) = world.running()
     world.update(spec(replicas(1), "b", Placement=ON_A))
@@ -123,7 +127,7 @@ def test_a_task_is_waited_for_as_long_as_its_stop_may_take() -> None:
     assert world.now_ns + 330 * SECOND_NS == world.wake_ns
 
 
-def test_a_global_service_finds_its_task_again_on_a_node_that_is_back() -> None:
+def test_global_service_keeps_its_task_on_a_node_that_returns() -> None:
     world = World(spec(GLOBAL))
     world.settle()
     before = {task.id for task in world.running()}
@@ -136,7 +140,7 @@ def test_a_global_service_finds_its_task_again_on_a_node_that_is_back() -> None:
     assert before == set(world.tasks)
 
 
-def test_an_update_ends_without_the_node_that_is_down_which_follows_when_it_is_back() -> None:
+def test_update_completes_without_a_down_node_and_updates_it_on_return() -> None:
     world = World(spec(GLOBAL))
     world.settle()
     world.set_node("a", state="down")

@@ -1,4 +1,4 @@
-"""Replicated services: as many tasks as asked for, whatever happens."""
+"""Replicated services: scaling, and rescheduling after node failures."""
 
 from __future__ import annotations
 
@@ -20,33 +20,33 @@ def test_a_service_gets_its_replicas_in_the_lowest_slots() -> None:
     assert [] == world.orchestrate()
 
 
-def test_what_is_missing_fills_the_lowest_free_slots() -> None:
+def test_scale_up_fills_the_lowest_free_slots() -> None:
     world = World(spec(replicas(2)))
     world.settle()
     world.update(spec(replicas(4)))
 
-    created = [each.task.slot for each in world.orchestrate() if isinstance(each, CreateTask)]
+    created = [action.task.slot for action in world.orchestrate() if isinstance(action, CreateTask)]
 
     assert [3, 4] == created
 
 
-def test_surplus_is_taken_from_the_nodes_that_hold_most() -> None:
+def test_scale_down_removes_tasks_from_the_fullest_nodes() -> None:
     world = World(spec(replicas(4)), names="ab")
     world.settle()
     on_a = [task.id for task in world.running() if task.node_id == "a"]
     world.set_node("c")
     world.update(spec(replicas(3)))
 
-    removed = [each for each in world.orchestrate() if isinstance(each, SetDesired)]
+    removed = [action for action in world.orchestrate() if isinstance(action, SetDesired)]
 
-    assert [S.REMOVE] == [each.state for each in removed]
+    assert [S.REMOVE] == [action.state for action in removed]
     world.settle()
     assert 3 == len(world.running())
     assert {"a", "b"} == {task.node_id for task in world.running()}
     assert 2 == len(on_a)
 
 
-def test_tasks_that_do_not_run_are_the_first_to_go() -> None:
+def test_scale_down_removes_tasks_that_are_not_running_first() -> None:
     world = World(spec(replicas(3)))
     world.settle()
     stuck = world.running()[0]
@@ -56,7 +56,7 @@ def test_tasks_that_do_not_run_are_the_first_to_go() -> None:
     assert [SetDesired(stuck.id, S.REMOVE)] == world.orchestrate()
 
 
-def test_scaled_to_none_everything_is_forgotten() -> None:
+def test_scale_to_zero_deletes_all_tasks() -> None:
     world = World(spec(replicas(3)))
     world.settle()
 
@@ -66,7 +66,7 @@ def test_scaled_to_none_everything_is_forgotten() -> None:
     assert {} == world.tasks
 
 
-def test_tasks_of_a_dead_node_run_elsewhere_at_once() -> None:
+def test_tasks_of_a_down_node_are_rescheduled_without_delay() -> None:
     world = World(spec(replicas(3)))
     world.settle()
 

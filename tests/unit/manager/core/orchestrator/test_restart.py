@@ -5,7 +5,7 @@ from __future__ import annotations
 from api.types.tasks import RestartPolicy, TaskState
 from manager.core.orchestrator.defaults import SECOND_NS
 from manager.core.orchestrator.restart import STOP_TIMEOUT_NS
-from tests.unit.manager.core.orchestrator.world import World, ended, replicas, spec
+from tests.unit.manager.core.orchestrator.world import World, end_task, replicas, spec
 
 S = TaskState
 
@@ -13,7 +13,7 @@ S = TaskState
 def test_a_failed_task_is_replaced_after_its_delay() -> None:
     world = World(spec(replicas(1), restart=RestartPolicy(Delay=3 * SECOND_NS)))
     world.settle()
-    old = ended(world)
+    old = end_task(world)
 
     world.round()
     (new,) = (task for task in world.tasks.values() if task.id != old.id)
@@ -29,15 +29,15 @@ def test_a_failed_task_is_replaced_after_its_delay() -> None:
     assert [new.id] == [task.id for task in world.running()]
 
 
-def test_a_task_that_cannot_even_be_prepared_is_replaced_once_per_delay() -> None:
-    """It ends while it waits in READY; without a pause this would go round as fast as it can."""
+def test_rejected_task_is_replaced_once_per_delay() -> None:
+    """The task ends while it waits in READY; without the delay, this would be a busy loop."""
     world = World(spec(replicas(1), restart=RestartPolicy(Delay=3 * SECOND_NS)))
     world.settle()
-    ended(world)
+    end_task(world)
     world.orchestrate()
     (waiting,) = (task for task in world.tasks.values() if task.desired_state is S.READY)
 
-    world.see(waiting.id, S.REJECTED)
+    world.set_state(waiting.id, S.REJECTED)
     world.orchestrate()
 
     assert [waiting.id] == [task.id for task in world.tasks.values() if task.attempt == 1]
@@ -51,38 +51,38 @@ def test_a_task_that_cannot_even_be_prepared_is_replaced_once_per_delay() -> Non
 def test_the_default_delay_is_five_seconds() -> None:
     world = World(spec(replicas(1)))
     world.settle()
-    ended(world)
+    end_task(world)
 
     world.orchestrate()
 
     assert world.now_ns + 5 * SECOND_NS == world.wake_ns
 
 
-def test_what_crashes_at_once_slows_down_where_no_delay_is_wanted() -> None:
-    """No busy loop; but the first few are replaced at once, for somebody may have killed them."""
+def test_crash_loop_backs_off_even_with_zero_delay() -> None:
+    """The first few restarts are immediate, since a user may have killed the tasks."""
     world = World(spec(replicas(1), restart=RestartPolicy(Delay=0)))
     world.fails = lambda _: True
-    begun_ns, made = world.now_ns, set()
+    start_ns, created = world.now_ns, set()
 
-    while world.now_ns < begun_ns + 60 * SECOND_NS:
+    while world.now_ns < start_ns + 60 * SECOND_NS:
         before = dict(world.tasks)
         world.round()
-        made |= set(world.tasks)
+        created |= set(world.tasks)
         if before == world.tasks:
             world.now_ns = max(world.now_ns + SECOND_NS // 1000, world.wake_ns)
-        if len(made) == 4:
-            assert begun_ns == world.now_ns
+        if len(created) == 4:
+            assert start_ns == world.now_ns
 
-    assert 10 < len(made) < 25
+    assert 10 < len(created) < 25
     assert len(world.tasks) <= 6
 
 
-def test_what_ran_for_a_while_is_replaced_without_delay_again() -> None:
+def test_backoff_resets_after_a_task_has_run_for_a_while() -> None:
     world = World(spec(replicas(1), restart=RestartPolicy(Delay=0)))
     for uptime_s in (0, 0, 0, 0, 60, 0):
         world.settle()
         world.pass_time(uptime_s)
-        ended(world)
+        end_task(world)
 
     world.orchestrate()
     newest = max(world.tasks.values(), key=lambda task: int(task.id.removeprefix("t")))
@@ -91,30 +91,30 @@ def test_what_ran_for_a_while_is_replaced_without_delay_again() -> None:
     assert world.now_ns == newest.start_ns
 
 
-def test_a_policy_without_restarts_leaves_the_slot_finished() -> None:
+def test_restart_condition_none_leaves_the_slot_finished() -> None:
     world = World(spec(replicas(2), restart=RestartPolicy(Condition="none")))
     world.settle()
 
-    ended(world, S.COMPLETE)
+    end_task(world, S.COMPLETE)
     world.settle()
 
     assert 1 == len(world.running())
     assert 2 == len(world.tasks)
 
 
-def test_success_is_no_failure() -> None:
+def test_on_failure_does_not_restart_a_completed_task() -> None:
     world = World(spec(replicas(2), restart=RestartPolicy(Condition="on-failure")))
     world.settle()
 
-    ended(world, S.COMPLETE)
-    ended(world, S.FAILED)
+    end_task(world, S.COMPLETE)
+    end_task(world, S.FAILED)
     world.settle()
 
     assert 1 == len(world.running())
 
 
-def test_attempts_are_counted_until_there_are_no_more() -> None:
-    """The count is in the tasks, so that it outlives the leader and the history's limit."""
+def test_restarts_stop_after_max_attempts() -> None:
+    """Tasks hold the count, so that it survives leader changes and the history limit."""
     policy = RestartPolicy(Delay=0, MaxAttempts=3)
     world = World(spec(replicas(1), restart=policy), history_limit=0)
     world.fails = lambda _: True
@@ -130,21 +130,21 @@ def test_attempts_outside_the_window_do_not_count() -> None:
     world = World(spec(replicas(1), restart=policy))
     world.settle()
     for _ in range(5):
-        ended(world)
+        end_task(world)
         world.settle()
         world.pass_time(61)
 
     assert 1 == len(world.running())
-    ended(world)
+    end_task(world)
     world.settle()
-    ended(world)
+    end_task(world)
     world.settle()
-    ended(world)
+    end_task(world)
     world.settle()
     assert [] == world.running()
 
 
-def test_a_new_spec_begins_to_count_anew() -> None:
+def test_new_spec_resets_the_attempt_count() -> None:
     policy = RestartPolicy(Delay=0, MaxAttempts=1)
     world = World(spec(replicas(1), restart=policy))
     world.fails = lambda task: world.image(task) == "a"
@@ -156,7 +156,7 @@ def test_a_new_spec_begins_to_count_anew() -> None:
     assert ["b"] == [world.image(task) for task in world.running()]
 
 
-def test_a_replacement_waits_for_the_old_task_to_stop_but_not_for_ever() -> None:
+def test_replacement_waits_for_the_old_task_until_the_stop_timeout() -> None:
     world = World(spec(replicas(1)), names="ab")
     world.settle()
     old = world.running()[0]

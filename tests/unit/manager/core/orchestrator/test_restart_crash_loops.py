@@ -1,4 +1,4 @@
-"""Tasks that crash at once, again and again: under no policy a busy loop or a growing history."""
+"""Crash loops cause neither a busy loop nor a growing history, under any restart policy."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from tests.unit.manager.core.orchestrator.world import GLOBAL, World, replicas, 
 
 S = TaskState
 DURATION_S = 60
-# Within a minute: the few that are made at once, those of the growing pauses, and then one in
-# five seconds, less the share that chance may take off.
-MOST = 15 + DURATION_S // 4
+# Per slot in a minute: a few immediate restarts, those of the growing back-off, and then about one
+# every five seconds.
+MAX_TASKS_PER_SLOT = 15 + DURATION_S // 4
 
 POLICIES = st.builds(
     RestartPolicy,
@@ -31,27 +31,27 @@ POLICIES = st.builds(
 )
 
 
-class Crashes:
-    """A world whose tasks all fail as soon as they start, and what was made in it by slot."""
+class CrashLoop:
+    """A world whose tasks all fail on start, with the number of created tasks by slot."""
 
     def __init__(self, mode: ServiceMode, policy: RestartPolicy, limit: int) -> None:
         self.world = World(spec(mode, restart=policy), history_limit=limit)
         self.world.fails = lambda _: True
-        self.made: Counter[SlotKey] = Counter()
-        self.looks = 0
+        self.created: Counter[SlotKey] = Counter()
+        self.reconciliations = 0
 
-    def go_on(self, duration_s: int) -> None:
-        """Let everybody act whenever something is due; each round takes a moment."""
+    def run_for(self, duration_s: int) -> None:
+        """Run all components whenever something is due; each round takes 10 ms."""
         end_ns = self.world.now_ns + duration_s * SECOND_NS
         while self.world.now_ns < end_ns:
             before = dict(self.world.tasks)
             for action in self.world.orchestrate():
                 if isinstance(action, CreateTask):
-                    self.made[slot_of(action.task)] += 1
-            self.looks += 1
+                    self.created[slot_of(action.task)] += 1
+            self.reconciliations += 1
             self.world.schedule()
             for task_id in list(self.world.tasks):
-                self.world.work(task_id)
+                self.world.step_agent(task_id)
             self.world.reap()
             self.world.pass_time(0.01)
             if before == self.world.tasks:
@@ -60,11 +60,11 @@ class Crashes:
                 self.world.now_ns = max(self.world.wake_ns, self.world.now_ns)
 
     def ended(self) -> Counter[SlotKey]:
-        """Return how many ended tasks are remembered, by slot."""
-        return Counter(map(slot_of, filter(_is_over, self.world.tasks.values())))
+        """Return how many ended tasks are stored, by slot."""
+        return Counter(map(slot_of, filter(_has_ended, self.world.tasks.values())))
 
 
-def _is_over(task: Task) -> bool:
+def _has_ended(task: Task) -> bool:
     return task.status.State > S.RUNNING
 
 
@@ -74,28 +74,28 @@ def _is_over(task: Task) -> bool:
     policy=POLICIES,
     limit=st.integers(0, 4),
 )
-def test_what_always_crashes_is_tried_ever_less_often_and_leaves_a_bounded_history(
+def test_crash_loop_backs_off_and_keeps_a_bounded_history(
     mode: ServiceMode, policy: RestartPolicy, limit: int
 ) -> None:
-    crashes = Crashes(mode, policy, limit)
+    crashes = CrashLoop(mode, policy, limit)
 
-    crashes.go_on(DURATION_S)
+    crashes.run_for(DURATION_S)
 
-    assert crashes.made
-    for slot, made in crashes.made.items():
-        assert made <= MOST, slot
+    assert crashes.created
+    for slot, created in crashes.created.items():
+        assert created <= MAX_TASKS_PER_SLOT, slot
         if policy.MaxAttempts and not policy.Window:
-            assert made == 1 + policy.MaxAttempts
-    kept = max(limit, (policy.MaxAttempts or 0) + 1) if limit else 0
-    assert all(count <= kept + 2 for count in crashes.ended().values())
-    assert len(crashes.world.tasks) <= len(crashes.made) * (kept + 3)
-    # Nobody looks without something to do: some ten steps take a task through its life.
-    assert crashes.looks <= 12 * sum(crashes.made.values()) + 20
+            assert created == 1 + policy.MaxAttempts
+    retained = max(limit, (policy.MaxAttempts or 0) + 1) if limit else 0
+    assert all(count <= retained + 2 for count in crashes.ended().values())
+    assert len(crashes.world.tasks) <= len(crashes.created) * (retained + 3)
+    # No idle reconciliations: a task's whole life takes about ten.
+    assert crashes.reconciliations <= 12 * sum(crashes.created.values()) + 20
 
 
-def test_pauses_end_with_the_crashes() -> None:
-    crashes = Crashes(replicas(2), RestartPolicy(Delay=0), 2)
-    crashes.go_on(DURATION_S)
+def test_service_recovers_when_the_crashes_stop() -> None:
+    crashes = CrashLoop(replicas(2), RestartPolicy(Delay=0), 2)
+    crashes.run_for(DURATION_S)
 
     crashes.world.fails = lambda _: False
     crashes.world.settle()

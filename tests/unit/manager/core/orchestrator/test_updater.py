@@ -1,4 +1,4 @@
-"""Rolling updates and rollbacks: what is replaced, how many at once, when it stops."""
+"""Rolling updates and rollbacks: which tasks are replaced, how many at a time, and failures."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ S = TaskState
 NO_DELAY = RestartPolicy(Delay=0)
 
 
-def updating(config: UpdateConfig | None = None, number: int = 4, image: str = "b") -> World:
+def updated_world(config: UpdateConfig | None = None, number: int = 4, image: str = "b") -> World:
     """Return a world whose service has just been updated."""
     world = World(spec(replicas(number), "a", update=config, restart=NO_DELAY))
     world.settle()
@@ -29,8 +29,8 @@ def updating(config: UpdateConfig | None = None, number: int = 4, image: str = "
     return world
 
 
-def in_change(world: World) -> int:
-    """Return how many tasks of the new image are on their way."""
+def count_starting(world: World) -> int:
+    """Return how many tasks of the new image are starting."""
     return sum(
         world.image(task) == "b" and task.status.State < S.RUNNING
         for task in world.tasks.values()
@@ -39,27 +39,27 @@ def in_change(world: World) -> int:
 
 
 @pytest.mark.parametrize(("parallelism", "expected"), [(1, 1), (2, 2), (3, 3), (0, 4)])
-def test_so_many_slots_change_at_once(parallelism: int, expected: int) -> None:
-    world = updating(UpdateConfig(Parallelism=parallelism))
-    most = 0
+def test_update_respects_parallelism(parallelism: int, expected: int) -> None:
+    world = updated_world(UpdateConfig(Parallelism=parallelism))
+    peak = 0
 
     for _ in range(60):
         world.round()
-        most = max(most, in_change(world))
+        peak = max(peak, count_starting(world))
 
-    assert (expected, 4) == (most, len(world.running("b")))
+    assert (expected, 4) == (peak, len(world.running("b")))
 
 
-def test_an_update_says_how_it_goes() -> None:
-    """Source: docker service inspect, UpdateStatus; its progress display waits for these."""
-    world = updating()
+def test_update_status_reports_start_and_completion() -> None:
+    """Source: UpdateStatus in `docker service inspect`, which the CLI's progress display polls."""
+    world = updated_world()
     before = world.status
 
     world.orchestrate()
-    begun = (world.status, world.message)
+    started = (world.status, world.message)
     world.settle()
 
-    assert ("", ("updating", "update in progress")) == (before, begun)
+    assert ("", ("updating", "update in progress")) == (before, started)
     assert ("completed", "update completed") == (world.status, world.message)
     assert world.service is not None
     assert world.service.update_status is not None
@@ -67,8 +67,8 @@ def test_an_update_says_how_it_goes() -> None:
     assert world.service.update_status.CompletedAt
 
 
-def test_the_last_task_is_watched_before_the_update_ends() -> None:
-    world = updating(UpdateConfig(Parallelism=0, Monitor=20 * SECOND_NS))
+def test_last_task_is_monitored_before_the_update_completes() -> None:
+    world = updated_world(UpdateConfig(Parallelism=0, Monitor=20 * SECOND_NS))
     for _ in range(20):
         world.round()
 
@@ -79,8 +79,8 @@ def test_the_last_task_is_watched_before_the_update_ends() -> None:
     assert "completed" == world.status
 
 
-def test_a_delay_lies_between_two_steps() -> None:
-    world = updating(UpdateConfig(Parallelism=1, Delay=10 * SECOND_NS), number=2)
+def test_update_delay_separates_batches() -> None:
+    world = updated_world(UpdateConfig(Parallelism=1, Delay=10 * SECOND_NS), number=2)
     for _ in range(20):
         world.round()
 
@@ -96,7 +96,7 @@ def test_a_delay_lies_between_two_steps() -> None:
 
 
 def test_stop_first_stops_before_it_starts() -> None:
-    world = updating(UpdateConfig(Parallelism=1), number=1)
+    world = updated_world(UpdateConfig(Parallelism=1), number=1)
 
     for _ in range(40):
         world.round()
@@ -105,8 +105,8 @@ def test_stop_first_stops_before_it_starts() -> None:
     assert 1 == len(world.running("b"))
 
 
-def test_start_first_never_runs_fewer() -> None:
-    world = updating(UpdateConfig(Parallelism=1, Order="start-first"), number=2)
+def test_start_first_never_drops_below_the_replica_count() -> None:
+    world = updated_world(UpdateConfig(Parallelism=1, Order="start-first"), number=2)
 
     for _ in range(60):
         world.round()
@@ -115,7 +115,7 @@ def test_start_first_never_runs_fewer() -> None:
 
 
 def test_a_start_first_update_that_fails_keeps_the_old_tasks() -> None:
-    world = updating(UpdateConfig(Parallelism=1, Order="start-first"), number=2)
+    world = updated_world(UpdateConfig(Parallelism=1, Order="start-first"), number=2)
     world.fails = lambda task: world.image(task) == "b"
 
     for _ in range(60):
@@ -125,7 +125,7 @@ def test_a_start_first_update_that_fails_keeps_the_old_tasks() -> None:
 
 
 def test_a_failing_update_is_paused() -> None:
-    world = updating()
+    world = updated_world()
     world.fails = lambda task: world.image(task) == "b"
 
     for _ in range(60):
@@ -137,7 +137,7 @@ def test_a_failing_update_is_paused() -> None:
 
 
 def test_a_paused_update_stays_until_the_spec_changes() -> None:
-    world = updating()
+    world = updated_world()
     world.fails = lambda task: world.image(task) == "b"
     for _ in range(60):
         world.round()
@@ -152,8 +152,8 @@ def test_a_paused_update_stays_until_the_spec_changes() -> None:
     assert ("completed", 4) == (world.status, len(world.running("c")))
 
 
-def test_a_failing_update_goes_on_where_that_is_wanted() -> None:
-    world = updating(UpdateConfig(Parallelism=1, FailureAction="continue"))
+def test_failure_action_continue_completes_the_update() -> None:
+    world = updated_world(UpdateConfig(Parallelism=1, FailureAction="continue"))
     world.fails = lambda task: world.image(task) == "b" and task.slot == 1 and not task.attempt
 
     world.settle()
@@ -161,9 +161,9 @@ def test_a_failing_update_goes_on_where_that_is_wanted() -> None:
     assert ("completed", 4) == (world.status, len(world.running("b")))
 
 
-def test_a_failing_update_is_rolled_back_where_that_is_wanted() -> None:
+def test_failure_action_rollback_restores_the_previous_spec() -> None:
     config = UpdateConfig(Parallelism=1, FailureAction="rollback")
-    world = updating(config)
+    world = updated_world(config)
     world.fails = lambda task: world.image(task) == "b" and task.slot == 2
     for _ in range(60):
         world.round()
@@ -179,7 +179,7 @@ def test_a_failing_update_is_rolled_back_where_that_is_wanted() -> None:
 
 def test_a_rollback_that_fails_is_paused() -> None:
     config = UpdateConfig(Parallelism=1, FailureAction="rollback")
-    world = updating(config)
+    world = updated_world(config)
     world.fails = lambda task: task.meta.created_ns > 0 and len(world.running()) < 4
 
     for _ in range(100):
@@ -189,9 +189,9 @@ def test_a_rollback_that_fails_is_paused() -> None:
     assert world.message.startswith("rollback paused due to failure")
 
 
-def test_failures_up_to_the_ratio_are_borne() -> None:
+def test_failures_up_to_max_failure_ratio_are_tolerated() -> None:
     config = UpdateConfig(Parallelism=1, MaxFailureRatio=0.25)
-    world = updating(config)
+    world = updated_world(config)
     world.fails = lambda task: world.image(task) == "b" and task.slot == 1 and not task.attempt
 
     world.settle()
@@ -199,13 +199,13 @@ def test_failures_up_to_the_ratio_are_borne() -> None:
     assert ("completed", 4) == (world.status, len(world.running("b")))
 
 
-def test_a_task_that_ends_after_it_was_watched_is_no_failure_of_the_update() -> None:
-    world = updating(UpdateConfig(Parallelism=1, Monitor=SECOND_NS, Delay=5 * SECOND_NS))
+def test_failure_after_the_monitor_period_does_not_fail_the_update() -> None:
+    world = updated_world(UpdateConfig(Parallelism=1, Monitor=SECOND_NS, Delay=5 * SECOND_NS))
     for _ in range(20):
         world.round()
     (first,) = world.running("b")
     world.pass_time(2)
-    world.see(first.id, S.FAILED)
+    world.set_state(first.id, S.FAILED)
 
     world.settle()
 
@@ -227,14 +227,14 @@ def test_labels_and_scale_replace_no_task() -> None:
 def test_constraints_that_the_node_meets_replace_no_task() -> None:
     world = World(spec(replicas(3)))
     world.settle()
-    here = {task.node_id: task.id for task in world.running()}
+    task_by_node = {task.node_id: task.id for task in world.running()}
 
     world.update(spec(replicas(3), Placement=Placement(Constraints=["node.hostname!=a"])))
-    world.schedule = lambda: _onto(world, "b")  # type: ignore[method-assign] # the scheduler knows
+    world.schedule = lambda: _schedule_on(world, "b")  # type: ignore[method-assign] # a fake
     world.settle()
 
-    assert {here["b"], here["c"]} < {task.id for task in world.running()}
-    assert here["a"] not in {task.id for task in world.running()}
+    assert {task_by_node["b"], task_by_node["c"]} < {task.id for task in world.running()}
+    assert task_by_node["a"] not in {task.id for task in world.running()}
 
 
 @pytest.mark.parametrize(
@@ -244,8 +244,8 @@ def test_constraints_that_the_node_meets_replace_no_task() -> None:
         Placement(Preferences=[PlacementPreference(SpreadOver("node.labels.zone"))]),
     ],
 )
-def test_where_tasks_should_be_replaces_none(placement: Placement) -> None:
-    """New tasks go by it; those that run need not stop for it."""
+def test_changed_preferences_or_max_replicas_replace_no_task(placement: Placement) -> None:
+    """They apply to new tasks only; running tasks need not stop."""
     world = World(spec(replicas(3)))
     world.settle()
     before = {task.id for task in world.running()}
@@ -256,29 +256,29 @@ def test_where_tasks_should_be_replaces_none(placement: Placement) -> None:
     assert before == set(world.tasks)
 
 
-def _onto(world: World, name: str) -> None:
+def _schedule_on(world: World, name: str) -> None:
     for task in list(world.tasks.values()):
         if task.status.State is S.NEW:
             world.tasks[task.id] = replace(task, node_id=name)
-            world.see(task.id, S.PENDING)
-            world.see(task.id, S.ASSIGNED)
+            world.set_state(task.id, S.PENDING)
+            world.set_state(task.id, S.ASSIGNED)
 
 
-def test_ports_are_part_of_a_task() -> None:
+def test_changed_ports_replace_tasks() -> None:
     world = World(spec(replicas(1)))
     world.settle()
     before = world.running()[0].id
-    wanted = spec(replicas(1))
+    service_spec = spec(replicas(1))
     ports = EndpointSpec(Ports=[PortConfig(TargetPort=80, PublishMode="host")])
 
-    world.update(replace(wanted, EndpointSpec=ports))
+    world.update(replace(service_spec, EndpointSpec=ports))
     world.settle()
 
     assert before != world.running()[0].id
 
 
-def test_an_update_of_a_running_update_goes_to_the_newest_spec() -> None:
-    world = updating(UpdateConfig(Parallelism=1))
+def test_second_update_supersedes_a_running_one() -> None:
+    world = updated_world(UpdateConfig(Parallelism=1))
     for _ in range(12):
         world.round()
 
@@ -288,8 +288,8 @@ def test_an_update_of_a_running_update_goes_to_the_newest_spec() -> None:
     assert ("completed", 4) == (world.status, len(world.running("c")))
 
 
-def test_an_update_scales_meanwhile() -> None:
-    world = updating(UpdateConfig(Parallelism=1), number=2)
+def test_scaling_during_an_update_uses_the_new_spec() -> None:
+    world = updated_world(UpdateConfig(Parallelism=1), number=2)
     world.round()
     world.update(spec(replicas(5), "b", restart=NO_DELAY))
 
@@ -302,18 +302,18 @@ def test_global_services_are_updated_node_by_node() -> None:
     world = World(spec(GLOBAL, "a", restart=NO_DELAY))
     world.settle()
     world.update(spec(GLOBAL, "b", restart=NO_DELAY))
-    most = 0
+    peak = 0
     for _ in range(60):
         world.round()
-        most = max(most, in_change(world))
+        peak = max(peak, count_starting(world))
     world.settle()
 
-    assert (1, "completed") == (most, world.status)
+    assert (1, "completed") == (peak, world.status)
     assert ["a", "b", "c"] == sorted(task.node_id for task in world.running("b"))
 
 
-def test_a_paused_node_keeps_its_global_task_until_it_takes_tasks_again() -> None:
-    """It would lose its task and get no other one."""
+def test_paused_node_keeps_its_global_task_until_it_is_active() -> None:
+    """Otherwise it would lose its task and get no replacement."""
     world = World(spec(GLOBAL, "a"))
     world.settle()
     world.set_node("a", availability="pause")
@@ -328,8 +328,8 @@ def test_a_paused_node_keeps_its_global_task_until_it_takes_tasks_again() -> Non
     assert 3 == len(world.running("b"))
 
 
-def test_an_update_goes_on_though_a_node_is_drained() -> None:
-    world = updating(UpdateConfig(Parallelism=1))
+def test_update_continues_when_a_node_is_drained() -> None:
+    world = updated_world(UpdateConfig(Parallelism=1))
     world.round()
     world.set_node("a", availability="drain")
 
@@ -343,7 +343,7 @@ def test_finished_slots_are_updated_too() -> None:
     never = RestartPolicy(Condition="none")
     world = World(spec(replicas(1), "a", restart=never))
     world.settle()
-    world.see(world.running()[0].id, S.COMPLETE)
+    world.set_state(world.running()[0].id, S.COMPLETE)
     world.settle()
 
     world.update(spec(replicas(1), "b", restart=never))
@@ -352,15 +352,15 @@ def test_finished_slots_are_updated_too() -> None:
     assert 1 == len(world.running("b"))
 
 
-def test_an_update_waits_for_a_task_in_place_of_a_lost_one() -> None:
-    """Though the first one that it put in the slot has ended."""
-    world = updating(UpdateConfig(Order="start-first", FailureAction="continue"), number=1)
+def test_update_waits_for_the_replacement_of_a_lost_task() -> None:
+    """It waits although the first task that it created in the slot has ended."""
+    world = updated_world(UpdateConfig(Order="start-first", FailureAction="continue"), number=1)
     world.orchestrate()
     (first,) = (task.id for task in world.tasks.values() if world.image(task) == "b")
     world.schedule()
-    world.see(first, S.FAILED)
+    world.set_state(first, S.FAILED)
     world.orchestrate()
-    for task_id in [each.id for each in world.tasks.values() if each.attempt]:
+    for task_id in [task.id for task in world.tasks.values() if task.attempt]:
         del world.tasks[task_id]
 
     for _ in range(3):

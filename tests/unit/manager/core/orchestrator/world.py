@@ -1,4 +1,4 @@
-"""A cluster of one service in memory: a store, a scheduler, agents, a clock that is moved."""
+"""An in-memory cluster with one service: a store, a scheduler, agents and a manual clock."""
 
 from __future__ import annotations
 
@@ -53,9 +53,11 @@ GLOBAL = ServiceMode(Global=GlobalService())
 GLOBAL_JOB = ServiceMode(GlobalJob=GlobalJob())
 
 
-def job(at_once: int | None, total: int | None = None) -> ServiceMode:
+def job(max_concurrent: int | None, total: int | None = None) -> ServiceMode:
     """Return the mode of a replicated job."""
-    return ServiceMode(ReplicatedJob=ReplicatedJob(MaxConcurrent=at_once, TotalCompletions=total))
+    return ServiceMode(
+        ReplicatedJob=ReplicatedJob(MaxConcurrent=max_concurrent, TotalCompletions=total)
+    )
 
 
 def spec(
@@ -80,12 +82,16 @@ def spec(
 
 
 class World:
-    """One service in a store, and all that acts on it."""
+    """One service in a store, and the components that act on it."""
 
-    def __init__(self, wanted: ServiceSpec, names: str = "abc", history_limit: int = 5) -> None:
-        is_job = wanted.Mode.ReplicatedJob is not None or wanted.Mode.GlobalJob is not None
+    def __init__(
+        self, service_spec: ServiceSpec, names: str = "abc", history_limit: int = 5
+    ) -> None:
+        is_job = (
+            service_spec.Mode.ReplicatedJob is not None or service_spec.Mode.GlobalJob is not None
+        )
         self.service: Service | None = Service(
-            id="web", spec=wanted, spec_version=1, job=JobRun(iteration=1) if is_job else None
+            id="web", spec=service_spec, spec_version=1, job=JobRun(iteration=1) if is_job else None
         )
         self.nodes: dict[str, Node] = {name: node(name) for name in names}
         self.tasks: dict[str, Task] = {}
@@ -97,16 +103,16 @@ class World:
         self._ids = count(1)
         self._versions = count(2)
 
-    # what users do
+    # User operations
 
-    def update(self, wanted: ServiceSpec) -> None:
-        """Give the service another spec, as the verb does."""
+    def update(self, service_spec: ServiceSpec) -> None:
+        """Change the service's spec, as the update operation does."""
         assert self.service is not None
         before = self.service
         run = None if before.job is None else JobRun(iteration=before.job.iteration + 1)
         self.service = replace(
             before,
-            spec=wanted,
+            spec=service_spec,
             spec_version=next(self._versions),
             previous_spec=before.spec,
             previous_spec_version=before.spec_version,
@@ -123,10 +129,10 @@ class World:
         """Change a node."""
         self.nodes[name] = node(name, **parts)
 
-    # what managers and agents do
+    # Managers and agents
 
     def view(self) -> ServiceView:
-        """Return what the orchestrator sees."""
+        """Return the orchestrator's input."""
         assert self.service is not None
         return ServiceView(
             service=self.service,
@@ -137,7 +143,7 @@ class World:
         )
 
     def orchestrate(self) -> list[Action]:
-        """Reconcile once, and return what was done."""
+        """Reconcile once, and return the applied actions."""
         if self.service is None:
             return []
         plan = reconcile(self.view(), self.now_ns, lambda: f"t{next(self._ids)}")
@@ -151,52 +157,56 @@ class World:
         for task in list(self.tasks.values()):
             if task.status.State is not S.NEW or task.desired_state > S.COMPLETE:
                 continue
-            place = task.node_id or self._emptiest()
-            if place and (found := self.nodes.get(place)) and is_schedulable(found):
-                self.tasks[task.id] = replace(task, node_id=place)
-                self.see(task.id, S.PENDING)
-                self.see(task.id, S.ASSIGNED)
+            node_id = task.node_id or self._least_loaded_node()
+            if node_id and (target := self.nodes.get(node_id)) and is_schedulable(target):
+                self.tasks[task.id] = replace(task, node_id=node_id)
+                self.set_state(task.id, S.PENDING)
+                self.set_state(task.id, S.ASSIGNED)
 
-    def work(self, task_id: str) -> None:
-        """Let the agent of a task go one step towards its desired state."""
+    def step_agent(self, task_id: str) -> None:
+        """Advance a task one step towards its desired state, as its agent would."""
         task = self.tasks[task_id]
         state, desired = task.status.State, task.desired_state
-        place = self.nodes.get(task.node_id)
-        if place is None or place.status.State == "down" or not S.ASSIGNED <= state <= S.RUNNING:
+        task_node = self.nodes.get(task.node_id)
+        if (
+            task_node is None
+            or task_node.status.State == "down"
+            or not S.ASSIGNED <= state <= S.RUNNING
+        ):
             return
         if desired > S.COMPLETE:
-            self.see(task_id, S.SHUTDOWN)
+            self.set_state(task_id, S.SHUTDOWN)
         elif state is S.STARTING and self.fails(task):
-            self.see(task_id, S.FAILED)
+            self.set_state(task_id, S.FAILED)
         elif state is S.RUNNING:
             if desired is S.COMPLETE:
-                self.see(task_id, S.COMPLETE)
+                self.set_state(task_id, S.COMPLETE)
         elif state < desired:
-            self.see(task_id, STEPS[STEPS.index(state) + 1])
+            self.set_state(task_id, STEPS[STEPS.index(state) + 1])
 
-    def see(self, task_id: str, state: TaskState) -> None:
-        """Note an observed state."""
+    def set_state(self, task_id: str, state: TaskState) -> None:
+        """Record an observed state."""
         task = self.tasks[task_id]
         status = TaskStatus(Timestamp=to_api_time(self.now_ns), State=state)
         self.tasks[task_id] = apply_status(task, status, self.now_ns)
 
     def reap(self) -> None:
-        """Forget what is over."""
+        """Run the task reaper."""
         if self.service is not None:
             for action in reap(self.view()):
                 self._apply(action)
 
     def round(self) -> int:
-        """Let everybody act once; return how much the orchestrator did."""
-        done = len(self.orchestrate())
+        """Run each component once; return the orchestrator's number of actions."""
+        action_count = len(self.orchestrate())
         self.schedule()
         for task_id in list(self.tasks):
-            self.work(task_id)
+            self.step_agent(task_id)
         self.reap()
-        return done
+        return action_count
 
     def settle(self, rounds: int = 400) -> None:
-        """Let everybody act until nothing is left to do, moving the clock where all wait."""
+        """Run until nothing is left to do, advancing the clock whenever all components wait."""
         for _ in range(rounds):
             before = (dict(self.tasks), self.service)
             self.round()
@@ -208,7 +218,7 @@ class World:
         raise AssertionError(f"does not settle: {self.tasks}")
 
     def settle_for(self, duration_ns: int) -> None:
-        """Let everybody act for so long."""
+        """Run for this duration."""
         end_ns = self.now_ns + duration_ns
         while self.now_ns < end_ns:
             for _ in range(10):
@@ -216,13 +226,13 @@ class World:
             self.pass_time(1)
 
     def pass_time(self, seconds: float) -> None:
-        """Move the clock."""
+        """Advance the clock."""
         self.now_ns += int(seconds * SECOND_NS)
 
-    # what tests ask
+    # Queries for tests
 
     def running(self, image: str | None = None) -> list[Task]:
-        """Return the tasks that run and are to run, of an image."""
+        """Return the running tasks whose desired state is RUNNING, optionally of one image."""
         return [
             task
             for task in self.tasks.values()
@@ -236,7 +246,7 @@ class World:
         return task.spec.ContainerSpec.Image
 
     def slots(self) -> list[int]:
-        """Return the slots that run."""
+        """Return the slots with a running task."""
         return sorted(task.slot for task in self.running())
 
     @property
@@ -253,8 +263,8 @@ class World:
         status = self.service.update_status
         return "" if status is None else status.Message
 
-    def _emptiest(self) -> str:
-        loads = {name: 0 for name, each in self.nodes.items() if is_schedulable(each)}
+    def _least_loaded_node(self) -> str:
+        loads = {name: 0 for name, candidate in self.nodes.items() if is_schedulable(candidate)}
         for task in self.tasks.values():
             if task.node_id in loads and task.desired_state <= S.COMPLETE:
                 loads[task.node_id] += 1
@@ -272,7 +282,7 @@ class World:
             case DeleteTask(task_id):
                 del self.tasks[task_id]
             case RejectTask(task_id, _):
-                self.see(task_id, S.REJECTED)
+                self.set_state(task_id, S.REJECTED)
             case SetUpdateStatus(_, status):
                 self.service = replace(self.service, update_status=status)
             case RollBack(_, status):
@@ -288,8 +298,8 @@ class World:
                 self.service = None
 
 
-def ended(world: World, state: TaskState = TaskState.FAILED) -> Task:
+def end_task(world: World, state: TaskState = TaskState.FAILED) -> Task:
     """End one running task, and return it."""
     task = world.running()[0]
-    world.see(task.id, state)
+    world.set_state(task.id, state)
     return task

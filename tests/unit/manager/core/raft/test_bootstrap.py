@@ -9,8 +9,8 @@ from manager.core.raft.status import RaftRole
 from tests.fakes.raft_members import Lone, Members
 
 
-def test_first_voters_know_one_another_once_they_applied_their_entries() -> None:
-    """And none stands for election before."""
+def test_first_voters_learn_the_configuration_by_applying_their_entries() -> None:
+    """No member campaigns before that."""
     hard_state, entries = first_entries({2: b"b", 1: b"a"})
     lone = Lone(MemoryLog(hard_state, entries=entries))
 
@@ -29,7 +29,7 @@ def test_first_voters_know_one_another_once_they_applied_their_entries() -> None
 
 
 def test_member_that_joins_later_gets_the_first_entries() -> None:
-    """So it learns the membership from the log, without a snapshot."""
+    """It learns the configuration from the log, without a snapshot."""
     cluster = Members(voters=0)
     hard_state, entries = first_entries({1: b""})
     cluster.add(1, MemoryLog(hard_state, entries=entries))

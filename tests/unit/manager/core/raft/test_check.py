@@ -1,4 +1,4 @@
-"""What is refused at the door."""
+"""Validation of incoming messages, and of storage at startup."""
 
 from __future__ import annotations
 
@@ -55,10 +55,10 @@ def _snapshot(index: int, term: int, conf: ConfState = _VOTERS) -> Snapshot:
         (MessageKind.APPEND, {"log_term": 2, "index": 1, "entries": (Entry(term=1, index=2),)}),
     ],
 )
-def test_message_that_no_member_sends_is_refused_and_changes_nothing(
+def test_invalid_message_is_rejected_and_changes_nothing(
     kind: MessageKind, fields: dict[str, Any]
 ) -> None:
-    """Not even the term, though some carry a newer one."""
+    """Even the term is unchanged, although some messages carry a newer one."""
     lone = Lone()
     before = lone.status()
 
@@ -70,7 +70,7 @@ def test_message_that_no_member_sends_is_refused_and_changes_nothing(
 
 
 def test_second_leader_of_a_term_is_refused() -> None:
-    """There is one at most; a second is a fault elsewhere that must not spread."""
+    """A term has at most one leader; a second one is a bug that must not spread."""
     lone = Lone()
     lone.step(append((1, 1), 2))
 
@@ -81,7 +81,7 @@ def test_second_leader_of_a_term_is_refused() -> None:
 
 
 def _entries(*terms: int, first: int = 1) -> list[Entry]:
-    return [Entry(term=term, index=first + at) for at, term in enumerate(terms)]
+    return [Entry(term=term, index=first + offset) for offset, term in enumerate(terms)]
 
 
 @pytest.mark.parametrize(
@@ -107,12 +107,12 @@ def _entries(*terms: int, first: int = 1) -> list[Entry]:
         "hard state is lost",
         "hard state is lost, all is in the snapshot",
         "term of the snapshot was never reached",
-        "terms fall",
-        "membership makes no sense",
+        "terms decrease",
+        "invalid configuration",
     ],
 )
-def test_storage_that_contradicts_itself_is_refused(log: MemoryLog) -> None:
-    """Dropping what does not fit could drop what was acknowledged."""
+def test_inconsistent_storage_is_rejected(log: MemoryLog) -> None:
+    """Dropping the inconsistent parts could drop acknowledged entries."""
     before = (log.first_index(), log.last_index(), log.snapshot(), log.initial_state())
 
     with pytest.raises(LogCorrupt, match="contradicts itself"):
@@ -121,7 +121,7 @@ def test_storage_that_contradicts_itself_is_refused(log: MemoryLog) -> None:
     assert before == (log.first_index(), log.last_index(), log.snapshot(), log.initial_state())
 
 
-def test_applied_past_what_was_committed_is_refused() -> None:
+def test_applied_index_above_commit_index_is_rejected() -> None:
     """The state machine would be ahead of the log."""
     with pytest.raises(LogCorrupt, match="3 was applied, and only 2 committed"):
         make_member(
@@ -130,7 +130,7 @@ def test_applied_past_what_was_committed_is_refused() -> None:
 
 
 def test_snapshot_proves_a_commit_that_was_not_stored() -> None:
-    """The commit index may be lost in a crash, and is found again."""
+    """The commit index may be lost in a crash; the snapshot restores it."""
     log = MemoryLog(HardState(term=1), _snapshot(2, 1), _entries(1, 1, 1), start=EntryId(0, 0))
 
     status = make_member(log=log).status()

@@ -1,4 +1,4 @@
-"""Configurations that cannot work."""
+"""Validation of a member's settings."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.fakes.raft_members import make_member
         {"read_mode": ReadMode.LEASE, "has_check_quorum": False},
     ],
 )
-def test_configuration_that_cannot_work_is_refused(options: dict[str, Any]) -> None:
-    """At once, not at the first election."""
+def test_invalid_config_is_rejected(options: dict[str, Any]) -> None:
+    """It fails at construction, not at the first election."""
     with pytest.raises(InvalidArgument):
         make_member(**options)

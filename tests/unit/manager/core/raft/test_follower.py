@@ -7,8 +7,8 @@ from manager.core.raft.messages import MessageKind
 from tests.fakes.raft_members import Members
 
 
-def led_by_first(**options):
-    """All members draw the same timeout, the worst case for an election."""
+def cluster_led_by_first(**options):
+    """Return a cluster whose members all have the same timeout, the worst case for an election."""
     members = Members(election_ticks=14, heartbeat_ticks=2, **{"has_pre_vote": True, **options})
     members.elect(1)
     members.sent.clear()
@@ -26,12 +26,12 @@ def pass_ticks(members, count, *, reporting, peer=1):
 
 def candidates(members):
     kinds = {MessageKind.PRE_VOTE, MessageKind.VOTE}
-    return {each.sender for each in members.sent if each.kind in kinds}
+    return {message.sender for message in members.sent if message.kind in kinds}
 
 
 @pytest.mark.parametrize("voters", [3, 5, 7])
 def test_one_candidate_replaces_a_dead_leader_in_half_an_election_time(voters):
-    members = led_by_first(voters=voters)
+    members = cluster_led_by_first(voters=voters)
     members.cut_off(1)
 
     pass_ticks(members, 7, reporting=range(2, voters + 1))
@@ -40,7 +40,7 @@ def test_one_candidate_replaces_a_dead_leader_in_half_an_election_time(voters):
 
 
 def test_the_next_follower_wins_if_the_first_is_dead_too():
-    members = led_by_first(voters=5)
+    members = cluster_led_by_first(voters=5)
     members.cut_off(1, 2)
 
     pass_ticks(members, 11, reporting=[3, 4, 5])
@@ -48,8 +48,8 @@ def test_the_next_follower_wins_if_the_first_is_dead_too():
     assert 3 == members[5].status().soft_state.leader
 
 
-def test_a_leader_that_is_still_heard_stays():
-    members = led_by_first()
+def test_leader_stays_while_its_heartbeats_arrive():
+    members = cluster_led_by_first()
 
     pass_ticks(members, 100, reporting=[2, 3])
 
@@ -57,8 +57,8 @@ def test_a_leader_that_is_still_heard_stays():
 
 
 def test_a_single_follower_deposes_no_leader():
-    members = led_by_first()
-    members.is_lost = lambda each: {each.sender, each.to} == {1, 2}
+    members = cluster_led_by_first()
+    members.is_lost = lambda message: {message.sender, message.to} == {1, 2}
 
     pass_ticks(members, 100, reporting=[2])
 
@@ -69,7 +69,7 @@ def test_a_single_follower_deposes_no_leader():
     ("peer", "options"), [(3, {}), (1, {"read_mode": ReadMode.LEASE}), (1, {"has_pre_vote": False})]
 )
 def test_the_full_timeout_holds_for_other_peers_with_leases_and_without_pre_votes(peer, options):
-    members = led_by_first(**options)
+    members = cluster_led_by_first(**options)
     members.cut_off(1)
 
     pass_ticks(members, 13, reporting=[2], peer=peer)

@@ -1,4 +1,4 @@
-"""The log as consensus sees it."""
+"""RaftLog: the combined view of stored and unstable entries."""
 
 from __future__ import annotations
 
@@ -16,13 +16,15 @@ _SIZE = 34
 
 
 def _entries(first: int, *terms: int) -> list[Entry]:
-    return [Entry(term=term, index=first + at, data=b"x" * 10) for at, term in enumerate(terms)]
+    return [
+        Entry(term=term, index=first + offset, data=b"x" * 10) for offset, term in enumerate(terms)
+    ]
 
 
 def _log(
     stored: tuple[int, ...] = (), unstable: tuple[int, ...] = (), max_apply: int = NO_LIMIT
 ) -> RaftLog:
-    """Entries of these terms after a snapshot that ends at entry 2 of term 1."""
+    """Return a log with entries of these terms after a snapshot that ends at entry 2 of term 1."""
     storage = MemoryLog(snapshot=Snapshot(meta=SnapshotMeta(index=2, term=1)))
     storage.append(_entries(3, *stored))
     log = RaftLog(storage, committed=2, applied=2, max_apply_bytes=max_apply)
@@ -36,7 +38,6 @@ def _terms(log: RaftLog) -> list[int]:
 
 
 def test_reading_spans_stored_and_unstable() -> None:
-    """Nobody need know where an entry is."""
     log = _log((1, 1), (2, 2))
 
     assert [3, 4, 5, 6] == [entry.index for entry in log.entries(3, NO_LIMIT)]
@@ -46,12 +47,11 @@ def test_reading_spans_stored_and_unstable() -> None:
 
 @pytest.mark.parametrize(("budget", "count"), [(0, 1), (2, 2), (3, 3), (4, 4)])
 def test_size_limit_spans_stored_and_unstable(budget: int, count: int) -> None:
-    """As if they were one."""
     assert count == len(_log((1, 1), (2, 2)).entries(3, budget * _SIZE))
 
 
-def test_reading_what_was_compacted_is_refused() -> None:
-    """The reader must go on with a snapshot."""
+def test_reading_compacted_entries_raises() -> None:
+    """The reader must fall back to a snapshot."""
     log = _log((1,))
 
     with pytest.raises(EntriesCompacted):
@@ -62,8 +62,8 @@ def test_reading_what_was_compacted_is_refused() -> None:
         log.term(4)
 
 
-def test_append_that_agrees_truncates_nothing() -> None:
-    """An append that was overtaken by later ones must not undo them (raft §5.3)."""
+def test_matching_append_truncates_nothing() -> None:
+    """A delayed append must not undo later ones (raft §5.3)."""
     log = _log((1, 1), (2, 2))
 
     matched = log.maybe_append(1, 2, tuple(_entries(3, 1, 1)), commit=0)
@@ -74,7 +74,7 @@ def test_append_that_agrees_truncates_nothing() -> None:
 
 
 def test_append_replaces_from_the_first_conflict_on() -> None:
-    """Entries of a former leader go, those that agree stay."""
+    """Conflicting entries of a former leader are removed; matching ones stay."""
     log = _log((1, 1), (2, 2))
 
     matched = log.maybe_append(1, 3, tuple(_entries(4, 1, 3)), commit=0)
@@ -83,8 +83,7 @@ def test_append_replaces_from_the_first_conflict_on() -> None:
     assert [1, 1, 3] == _terms(log)
 
 
-def test_append_that_does_not_fit_changes_nothing() -> None:
-    """The log before it must agree."""
+def test_append_with_mismatched_previous_entry_changes_nothing() -> None:
     log = _log((1, 1))
 
     assert log.maybe_append(2, 4, tuple(_entries(5, 2)), commit=5) is None
@@ -93,8 +92,8 @@ def test_append_that_does_not_fit_changes_nothing() -> None:
     assert 2 == log.committed
 
 
-def test_commit_goes_no_further_than_the_append_confirms() -> None:
-    """What follows in the log may be of a former leader (raft §5.3)."""
+def test_commit_is_limited_to_the_last_appended_entry() -> None:
+    """Later entries in the log may be from a former leader (raft §5.3)."""
     log = _log((1, 1, 1, 1))
 
     log.maybe_append(1, 3, tuple(_entries(4, 1)), commit=6)
@@ -102,7 +101,7 @@ def test_commit_goes_no_further_than_the_append_confirms() -> None:
     assert 4 == log.committed
 
 
-def test_commit_index_never_falls() -> None:
+def test_commit_index_never_decreases() -> None:
     """Older appends carry older commit indexes."""
     log = _log((1, 1, 1))
     log.commit_to(4)
@@ -112,14 +111,14 @@ def test_commit_index_never_falls() -> None:
     assert 4 == log.committed
 
 
-def test_commit_of_what_is_missing_is_a_broken_invariant() -> None:
+def test_commit_beyond_the_last_index_is_an_assertion_error() -> None:
     """A member that lost acknowledged entries must stop."""
     with pytest.raises(AssertionError, match="damaged or lost"):
         _log((1,)).commit_to(4)
 
 
 def test_committed_entry_is_never_replaced() -> None:
-    """Whoever asks for it: the state machine has applied it."""
+    """The state machine may have applied it."""
     log = _log((1, 1))
     log.commit_to(4)
 
@@ -127,24 +126,23 @@ def test_committed_entry_is_never_replaced() -> None:
         log.append(_entries(4, 2))
 
 
-def test_entries_are_handed_out_once_and_within_the_limit() -> None:
-    """Until some are applied, no more than the limit is out."""
+def test_committed_entries_are_returned_once_and_within_max_apply_bytes() -> None:
     log = _log((1, 1, 1, 1), max_apply=2 * _SIZE)
     log.commit_to(6)
 
     first = tuple(log.next_committed(is_unstable_allowed=False))
     log.accept_committed(first, is_unstable_allowed=False)
-    while_out = log.has_next_committed(is_unstable_allowed=False)
+    while_applying = log.has_next_committed(is_unstable_allowed=False)
     log.applied_to(4, 2 * _SIZE)
     second = log.next_committed(is_unstable_allowed=False)
 
     assert [3, 4] == [entry.index for entry in first]
-    assert not while_out
+    assert not while_applying
     assert [5, 6] == [entry.index for entry in second]
 
 
-def test_no_more_is_handed_out_when_the_next_would_pass_the_limit() -> None:
-    """Even if a little of the limit is left: reading it would return one entry too many."""
+def test_applying_pauses_when_the_next_entry_would_exceed_the_limit() -> None:
+    """A read always returns at least one entry, which would exceed the remaining budget."""
     log = _log((1, 1), max_apply=_SIZE + 5)
     log.commit_to(4)
 
@@ -164,8 +162,8 @@ def test_unstable_entries_are_applied_only_if_allowed() -> None:
     assert 2 == len(log.next_committed(is_unstable_allowed=True))
 
 
-def test_nothing_is_applied_while_a_snapshot_waits() -> None:
-    """The entries after it need the state that it brings."""
+def test_nothing_is_applied_while_a_snapshot_is_pending() -> None:
+    """The entries after it need its state."""
     log = _log((1,))
     log.restore(Snapshot(meta=SnapshotMeta(index=9, term=2)))
     log.append(_entries(10, 2))
@@ -185,16 +183,18 @@ def test_newer_term_outweighs_longer_log(term: int, index: int, is_up_to_date: b
 
 
 @given(st.lists(st.integers(1, 5), max_size=12), st.integers(0, 20), st.integers(0, 6))
-def test_conflict_search_is_as_a_walk_back(terms: list[int], index: int, term: int) -> None:
-    """The last entry at or before an index whose term is not above; unknown terms are 0."""
+def test_find_conflict_by_term_matches_a_linear_scan(
+    terms: list[int], index: int, term: int
+) -> None:
+    """The result is the last entry up to an index whose term is not higher; unknown terms are 0."""
     log = _log(tuple(sorted(terms)))
 
-    def known(at: int) -> int | None:
-        return log.term(at) if 2 <= at <= log.last_index() else None
+    def term_at(position: int) -> int | None:
+        return log.term(position) if 2 <= position <= log.last_index() else None
 
-    at = index
-    while at > 0 and (found := known(at)) is not None and found > term:
-        at -= 1
-    expected = EntryId(known(at) or 0, at)
+    position = index
+    while position > 0 and (known_term := term_at(position)) is not None and known_term > term:
+        position -= 1
+    expected = EntryId(term_at(position) or 0, position)
 
     assert expected == log.find_conflict_by_term(index, term)

@@ -1,4 +1,4 @@
-"""Memberships and what follows from them."""
+"""Cluster configurations, and simple and joint changes."""
 
 from __future__ import annotations
 
@@ -22,38 +22,29 @@ _STEPS = st.lists(
     st.builds(ConfChangeSingle, st.sampled_from(ChangeKind), st.integers(0, 5)), max_size=4
 ).map(tuple)
 _CHANGES = st.builds(ConfChange, _STEPS, st.sampled_from(Transition))
-_MAJORITIES_OF_ONE = Configuration(voters=frozenset({1}))
+_SINGLE_VOTER = Configuration(voters=frozenset({1}))
 
 
-def _majorities(voters: frozenset[int]) -> list[frozenset[int]]:
-    ids = sorted(voters)
-    subsets = (
-        frozenset(id_ for at, id_ in enumerate(ids) if bits >> at & 1)
-        for bits in range(2 ** len(ids))
-    )
-    return [subset for subset in subsets if 2 * len(subset) > len(ids)]
-
-
-def _decides(members: Configuration, who: frozenset[int]) -> bool:
+def _is_quorum(members: Configuration, subset: frozenset[int]) -> bool:
     return all(
-        2 * len(half & who) > len(half) for half in (members.voters, members.outgoing) if half
+        2 * len(half & subset) > len(half) for half in (members.voters, members.outgoing) if half
     )
 
 
 @given(st.lists(_CHANGES, max_size=6))
-def test_deciding_sets_before_and_after_a_change_overlap(changes: list[ConfChange]) -> None:
-    """So two leaders of one term cannot be elected while a change spreads (raft §6)."""
-    members = _MAJORITIES_OF_ONE
-    for each in changes:
+def test_quorums_before_and_after_a_change_overlap(changes: list[ConfChange]) -> None:
+    """So two leaders of one term cannot be elected while a change propagates (raft §6)."""
+    members = _SINGLE_VOTER
+    for conf_change in changes:
         try:
-            after = change(members, each)
+            after = change(members, conf_change)
         except ChangeRefused:
             continue
-        everyone = sorted(members.all_voters() | after.all_voters())
-        for bits in range(2 ** len(everyone)):
-            who = frozenset(id_ for at, id_ in enumerate(everyone) if bits >> at & 1)
-            rest = frozenset(everyone) - who
-            assert not (_decides(members, who) and _decides(after, rest))
+        voters = sorted(members.all_voters() | after.all_voters())
+        for bits in range(2 ** len(voters)):
+            subset = frozenset(id_ for position, id_ in enumerate(voters) if bits >> position & 1)
+            rest = frozenset(voters) - subset
+            assert not (_is_quorum(members, subset) and _is_quorum(after, rest))
         assert not after.learners & after.all_voters()
         assert after.learners_next <= after.outgoing
         assert from_conf_state(after.conf_state()) == after
@@ -69,8 +60,8 @@ def test_deciding_sets_before_and_after_a_change_overlap(changes: list[ConfChang
         ConfState(voters=(1,), voters_outgoing=(2,), learners=(2,)),
     ],
 )
-def test_membership_that_makes_no_sense_is_refused(conf: ConfState) -> None:
-    """It can only come from damage."""
+def test_inconsistent_conf_state_is_rejected(conf: ConfState) -> None:
+    """It can only come from corruption."""
     with pytest.raises(ChangeRefused):
         from_conf_state(conf)
 
@@ -98,25 +89,24 @@ def test_demoted_voter_votes_until_the_joint_configuration_ends() -> None:
         (Transition.EXPLICIT, 1, True, False),
     ],
 )
-def test_transition_tells_how_the_change_is_made(
+def test_transition_selects_simple_or_joint_consensus(
     transition: Transition, count: int, is_joint: bool, is_automatic: bool
 ) -> None:
-    """Several steps at once always need both majorities for a while."""
+    """A change with several steps always needs a joint configuration."""
     steps = tuple(ConfChangeSingle(ChangeKind.ADD_VOTER, id_) for id_ in range(2, 2 + count))
 
-    after = change(_MAJORITIES_OF_ONE, ConfChange(steps, transition))
+    after = change(_SINGLE_VOTER, ConfChange(steps, transition))
 
     assert is_joint == after.is_joint()
     assert (is_joint and is_automatic) == after.auto_leave
 
 
 @given(_CHANGES)
-def test_change_survives_the_log(each: ConfChange) -> None:
-    """What was proposed is what is applied."""
-    assert each == decode_change(encode_change(each))
+def test_conf_change_round_trips_through_encoding(conf_change: ConfChange) -> None:
+    assert conf_change == decode_change(encode_change(conf_change))
 
 
-def test_leaving_is_empty_data() -> None:
-    """So it is never refused for its size."""
+def test_leave_joint_change_encodes_as_empty_data() -> None:
+    """So the size limits never reject it."""
     assert b"" == encode_change(ConfChange())
     assert decode_change(b"").is_leave()

@@ -1,4 +1,4 @@
-"""Changes of membership while the cluster runs."""
+"""Configuration changes in a running cluster."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def test_new_member_joins_as_learner_and_becomes_voter() -> None:
 
 
 def test_second_change_waits_until_the_first_is_applied() -> None:
-    """Two at once could lead to two majorities that do not overlap."""
+    """Two concurrent changes could create two majorities that do not overlap."""
     cluster = Members()
     cluster.elect(1)
     cluster[1].propose_conf_change(_ADD_4)
@@ -59,8 +59,8 @@ def test_second_change_waits_until_the_first_is_applied() -> None:
     assert (1, 2) == cluster[1].status().conf.voters
 
 
-def test_new_leader_lets_no_change_in_before_its_log_is_applied() -> None:
-    """A change may be anywhere in it."""
+def test_new_leader_rejects_changes_until_its_log_is_applied() -> None:
+    """Any unapplied entry may be a change."""
     lone = Lone()
     lone.step(message(MessageKind.APPEND, log_term=1, index=1, entries=(Entry(term=2, index=2),)))
     lone.lead()
@@ -71,13 +71,12 @@ def test_new_leader_lets_no_change_in_before_its_log_is_applied() -> None:
     lone.raft.propose_conf_change(_ADD_4)
 
 
-def test_second_change_of_one_message_is_replaced() -> None:
-    """One in flight holds within a message too."""
+def test_second_change_in_one_message_becomes_an_empty_entry() -> None:
     cluster = Members()
     cluster.elect(1)
     entries = tuple(
-        Entry(kind=EntryKind.CHANGE, data=encode_change(each), key=bytes([at]))
-        for at, each in enumerate((_ADD_4, _REMOVE_3))
+        Entry(kind=EntryKind.CHANGE, data=encode_change(change), key=bytes([position]))
+        for position, change in enumerate((_ADD_4, _REMOVE_3))
     )
 
     cluster[1].step(message(MessageKind.PROPOSE, term=0, entries=entries))
@@ -102,10 +101,10 @@ def test_second_change_of_one_message_is_replaced() -> None:
             )
         ),
     ],
-    ids=["garbage", "leave what is not joint", "remove all"],
+    ids=["garbage", "leave a non-joint configuration", "remove all"],
 )
-def test_forwarded_change_that_does_not_fit_becomes_an_empty_entry(data: bytes) -> None:
-    """Its proposer elsewhere learns by its key that it was refused."""
+def test_invalid_forwarded_change_becomes_an_empty_entry(data: bytes) -> None:
+    """The remote proposer learns by the key that it was rejected."""
     cluster = Members()
     cluster.elect(1)
     entry = Entry(kind=EntryKind.CHANGE, data=data, key=b"k")
@@ -117,8 +116,7 @@ def test_forwarded_change_that_does_not_fit_becomes_an_empty_entry(data: bytes) 
     assert (EntryKind.NORMAL, b"", b"k") == (last.kind, last.data, last.key)
 
 
-def test_change_that_leads_nowhere_is_refused_by_the_leader() -> None:
-    """Before anything is in the log."""
+def test_leader_rejects_an_invalid_change_before_appending_it() -> None:
     cluster = Members()
     cluster.elect(1)
     before = cluster[1].status().last_index
@@ -131,8 +129,7 @@ def test_change_that_leads_nowhere_is_refused_by_the_leader() -> None:
     assert before == cluster[1].status().last_index
 
 
-def test_joint_configuration_ends_by_itself() -> None:
-    """Several steps at once go through both majorities and out again."""
+def test_joint_configuration_is_left_automatically() -> None:
     cluster = Members()
     cluster.elect(1)
     cluster.add(4)
@@ -152,7 +149,7 @@ def test_joint_configuration_ends_by_itself() -> None:
 
 
 def test_explicit_joint_configuration_needs_both_majorities_until_it_is_left() -> None:
-    """And lets no other change in."""
+    """Other changes are rejected meanwhile."""
     cluster = Members()
     cluster.elect(1)
     cluster.add(4)
@@ -178,7 +175,6 @@ def test_explicit_joint_configuration_needs_both_majorities_until_it_is_left() -
 
 
 def test_new_leader_leaves_the_joint_configuration_that_the_old_one_entered() -> None:
-    """Whoever leads once it is applied."""
     cluster = Members()
     cluster.elect(1)
     cluster.add(4)
@@ -186,8 +182,8 @@ def test_new_leader_leaves_the_joint_configuration_that_the_old_one_entered() ->
         _change((ChangeKind.ADD_VOTER, 4), (ChangeKind.REMOVE, 3), transition=Transition.IMPLICIT)
     )
     leave = encode_change(ConfChange())
-    cluster.is_lost = lambda each: any(
-        entry.kind is EntryKind.CHANGE and entry.data == leave for entry in each.entries
+    cluster.is_lost = lambda sent: any(
+        entry.kind is EntryKind.CHANGE and entry.data == leave for entry in sent.entries
     )
     cluster.settle()
     is_joint = bool(cluster[2].status().conf.voters_outgoing)
@@ -223,7 +219,7 @@ def test_removed_leader_steps_down_and_proposes_nothing() -> None:
 
 
 def test_removed_leader_that_stays_takes_no_proposals() -> None:
-    """If it does not step down, it only brings the log to the others."""
+    """If it does not step down, it only replicates its log."""
     cluster = Members(steps_down_on_removal=False)
     cluster.elect(1)
     cluster[1].propose_conf_change(_change((ChangeKind.REMOVE, 1)))
@@ -233,11 +229,11 @@ def test_removed_leader_that_stays_takes_no_proposals() -> None:
         cluster[1].propose(b"a")
 
 
-def test_smaller_quorum_commits_what_the_larger_had_not() -> None:
-    """Removing members that are away lets the rest go on at once."""
+def test_removing_a_member_commits_entries_with_the_smaller_quorum() -> None:
+    """Removing unreachable members lets the rest make progress immediately."""
     cluster = Members(voters=2)
     cluster.elect(1)
-    cluster.is_lost = lambda each: each.sender == 2 and each.index > 3
+    cluster.is_lost = lambda sent: sent.sender == 2 and sent.index > 3
     cluster[1].propose_conf_change(_change((ChangeKind.REMOVE, 2)))
     cluster[1].propose(b"a")
 
@@ -247,7 +243,7 @@ def test_smaller_quorum_commits_what_the_larger_had_not() -> None:
 
 
 def test_new_member_counts_as_active_at_first() -> None:
-    """Otherwise a quorum check could end the term before it could answer."""
+    """Otherwise a quorum check could end the term before the member responds."""
     cluster = Members(voters=1)
     cluster.elect(1)
     cluster.tick(1, 9)
@@ -259,8 +255,8 @@ def test_new_member_counts_as_active_at_first() -> None:
     assert [1] == cluster.leaders()
 
 
-def test_change_that_leads_nowhere_when_applied_changes_nothing() -> None:
-    """The same on every member."""
+def test_applying_an_invalid_change_keeps_the_configuration() -> None:
+    """Every member rejects it in the same way."""
     lone = Lone()
 
     with pytest.raises(ChangeRefused):
@@ -269,8 +265,8 @@ def test_change_that_leads_nowhere_when_applied_changes_nothing() -> None:
     assert (1, 2, 3) == lone.status().conf.voters
 
 
-def test_update_carries_only_its_context() -> None:
-    """For addresses and the like."""
+def test_update_change_keeps_the_configuration() -> None:
+    """It only carries a context, such as an address."""
     lone = Lone()
 
     conf = lone.raft.apply_conf_change(_change((ChangeKind.UPDATE, 2), (ChangeKind.UPDATE, 0)))
@@ -279,13 +275,13 @@ def test_update_carries_only_its_context() -> None:
 
 
 def test_joint_configuration_is_left_once_and_not_before_the_log_is_applied() -> None:
-    """A new leader that hurried would fill the log with changes that do not fit."""
+    """Otherwise a new leader would fill the log with invalid changes."""
     cluster = Members(max_apply_bytes=1)
     cluster.elect(1)
     cluster.add(4)
     leave = encode_change(ConfChange())
-    cluster.is_lost = lambda each: any(
-        entry.kind is EntryKind.CHANGE and entry.data == leave for entry in each.entries
+    cluster.is_lost = lambda sent: any(
+        entry.kind is EntryKind.CHANGE and entry.data == leave for entry in sent.entries
     )
     cluster[1].propose_conf_change(
         _change((ChangeKind.ADD_VOTER, 4), (ChangeKind.REMOVE, 3), transition=Transition.IMPLICIT)
@@ -296,8 +292,8 @@ def test_joint_configuration_is_left_once_and_not_before_the_log_is_applied() ->
     for id_ in (3, 4):
         cluster[id_].forget_leader()
     cluster[2].campaign()
-    cluster.is_lost = lambda each: (
-        1 in {each.sender, each.to} or bool(each.kind is MessageKind.APPEND_REPLY and each.to == 2)
+    cluster.is_lost = lambda sent: (
+        1 in {sent.sender, sent.to} or bool(sent.kind is MessageKind.APPEND_REPLY and sent.to == 2)
     )
     cluster.settle()
     for data in (b"a", b"b", b"c"):

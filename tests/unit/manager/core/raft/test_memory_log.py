@@ -18,14 +18,14 @@ from manager.core.raft.messages import (
 
 
 def _log() -> MemoryLog:
-    """Entries 4 to 6 after a snapshot that ends at 3."""
+    """Return a log with entries 4 to 6 after a snapshot that ends at 3."""
     log = MemoryLog(snapshot=Snapshot(meta=SnapshotMeta(index=3, term=1)))
     log.append([Entry(term=2, index=index, data=b"x" * 10) for index in (4, 5, 6)])
     return log
 
 
 def test_bounds_and_terms() -> None:
-    """The term of the entry before the first is known, for the check of an append after it."""
+    """The term of the entry before the first is known, to check an append after it."""
     log = _log()
 
     assert (4, 6) == (log.first_index(), log.last_index())
@@ -37,23 +37,22 @@ def test_bounds_and_terms() -> None:
 
 
 @pytest.mark.parametrize(("budget", "count"), [(0, 1), (34, 1), (68, 2), (101, 2), (102, 3)])
-def test_reading_stops_at_the_size_limit_but_gives_one(budget: int, count: int) -> None:
-    """A single entry larger than the limit must get through somehow."""
+def test_read_stops_at_the_size_limit_but_returns_one_entry(budget: int, count: int) -> None:
+    """A single entry above the limit must still be readable."""
     assert 34 == ENTRY_OVERHEAD_BYTES + 10
 
     assert count == len(_log().entries(4, 7, budget))
 
 
-def test_reading_outside_is_refused() -> None:
-    """Compacted and not yet there are different answers."""
+def test_read_out_of_range_raises_compacted_or_unavailable() -> None:
     with pytest.raises(EntriesCompacted):
         _log().entries(3, 5, 1000)
     with pytest.raises(EntriesUnavailable):
         _log().entries(4, 8, 1000)
 
 
-def test_appending_replaces_what_follows() -> None:
-    """A leader's entries take the place of a former leader's."""
+def test_append_replaces_later_entries() -> None:
+    """A leader's entries replace those of a former leader."""
     log = _log()
 
     log.append([Entry(term=3, index=5)])
@@ -61,8 +60,8 @@ def test_appending_replaces_what_follows() -> None:
     assert (5, 3) == (log.last_index(), log.term(5))
 
 
-def test_appending_skips_what_was_compacted() -> None:
-    """A write may be under way while the log is compacted."""
+def test_append_skips_compacted_entries() -> None:
+    """A write may be in progress while the log is compacted."""
     log = _log()
     log.compact(5)
 
@@ -72,14 +71,13 @@ def test_appending_skips_what_was_compacted() -> None:
     assert (2, 4) == (log.term(5), log.term(6))
 
 
-def test_appending_past_the_end_is_a_broken_invariant() -> None:
-    """A log has no gaps."""
+def test_append_with_a_gap_is_an_assertion_error() -> None:
     with pytest.raises(AssertionError, match="gap"):
         _log().append([Entry(term=2, index=8)])
 
 
 def test_compacting_keeps_the_last_term() -> None:
-    """A slow follower may ask for the entry right after."""
+    """A slow follower may need the next entry."""
     log = _log()
 
     log.compact(5)
@@ -106,7 +104,7 @@ def test_own_snapshot_keeps_entries_and_a_received_one_replaces_them() -> None:
 
 
 def test_older_snapshot_changes_nothing() -> None:
-    """Snapshots that were on the way when a newer one came are of no use."""
+    """A delayed snapshot may arrive after a newer one."""
     log = _log()
 
     log.apply_snapshot(Snapshot(meta=SnapshotMeta(index=2, term=1)))
@@ -114,8 +112,8 @@ def test_older_snapshot_changes_nothing() -> None:
     assert (3, 6) == (log.snapshot().meta.index, log.last_index())
 
 
-def test_log_is_made_of_what_was_on_disk() -> None:
-    """Entries may reach back behind the snapshot if what comes before them is known."""
+def test_log_is_initialized_from_stored_state() -> None:
+    """Entries may start before the snapshot's index if the preceding entry's id is known."""
     entries = [Entry(term=1, index=3), Entry(term=2, index=4)]
     snapshot = Snapshot(meta=SnapshotMeta(index=3, term=1))
 
@@ -126,6 +124,6 @@ def test_log_is_made_of_what_was_on_disk() -> None:
 
 
 def test_missing_entries_are_refused() -> None:
-    """A gap on disk is never closed by guessing."""
+    """A gap on disk is never repaired by guessing."""
     with pytest.raises(LogCorrupt, match="entry 2 is missing"):
         MemoryLog(entries=[Entry(term=1, index=1), Entry(term=1, index=3)])

@@ -1,4 +1,4 @@
-"""What a leader knows of one member."""
+"""A follower's progress and inflight window."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def _progress(match: int = 0, next_index: int = 5, window: int = 2) -> Progress:
 
 
 def test_probing_sends_one_append_at_a_time() -> None:
-    """Where the log of a member is unknown, more would be wasted."""
+    """More would be wasted while the member's log is unknown."""
     progress = _progress()
 
     progress.note_append(3, 30)
@@ -26,8 +26,7 @@ def test_probing_sends_one_append_at_a_time() -> None:
     assert progress.next == 5
 
 
-def test_replicating_counts_on_success_until_the_window_is_full() -> None:
-    """Pipelining: the next append does not wait for the answer to the last."""
+def test_replicate_pipelines_appends_until_the_window_is_full() -> None:
     progress = _progress(match=4)
     progress.become_replicate()
 
@@ -40,8 +39,7 @@ def test_replicating_counts_on_success_until_the_window_is_full() -> None:
     assert (8, 2) == (progress.next, progress.status().inflight)
 
 
-def test_window_frees_what_is_acknowledged() -> None:
-    """An acknowledgement of an index stands for all appends up to it."""
+def test_acknowledgement_frees_all_inflight_appends_up_to_its_index() -> None:
     inflights = Inflights(3, 0)
     for last in (5, 7, 9):
         inflights.add(last, 1)
@@ -52,8 +50,8 @@ def test_window_frees_what_is_acknowledged() -> None:
     assert not inflights.is_full()
 
 
-def test_window_in_bytes_lets_one_pass_the_limit_and_no_more() -> None:
-    """A single append larger than the window must get through somehow."""
+def test_byte_window_admits_one_oversized_append() -> None:
+    """A single append larger than the window must still be sent."""
     inflights = Inflights(100, 50)
 
     inflights.add(1, 80)
@@ -63,8 +61,7 @@ def test_window_in_bytes_lets_one_pass_the_limit_and_no_more() -> None:
         inflights.add(2, 1)
 
 
-def test_window_empties_with_its_bytes() -> None:
-    """Bytes of what was acknowledged count no more."""
+def test_freeing_or_clearing_the_window_releases_its_bytes() -> None:
     inflights = Inflights(100, 50)
     inflights.add(1, 50)
 
@@ -78,20 +75,20 @@ def test_window_empties_with_its_bytes() -> None:
 
 
 @pytest.mark.parametrize(
-    ("rejected", "hint", "is_news", "next_index"),
+    ("rejected", "hint", "is_current", "next_index"),
     [(4, 2, True, 3), (4, 9, True, 4), (3, 1, False, 5), (4, 0, True, 2)],
 )
 def test_probe_backs_off_to_the_hint(
-    rejected: int, hint: int, is_news: bool, next_index: int
+    rejected: int, hint: int, is_current: bool, next_index: int
 ) -> None:
-    """Never below what matched, never past what was rejected; old answers change nothing."""
+    """`next` stays between `match` and the rejected index; stale replies change nothing."""
     progress = _progress(match=1)
 
-    assert is_news == progress.back_off(rejected, hint)
+    assert is_current == progress.back_off(rejected, hint)
     assert next_index == progress.next
 
 
-def test_stale_rejection_leaves_replication_alone() -> None:
+def test_stale_rejection_is_ignored_while_replicating() -> None:
     """An append that arrived late is rejected after newer ones were acknowledged."""
     progress = _progress(match=6)
     progress.become_replicate()
@@ -101,8 +98,8 @@ def test_stale_rejection_leaves_replication_alone() -> None:
     assert 7 == progress.next
 
 
-def test_commit_index_is_told_once() -> None:
-    """It is repeated only if the append that told it may not have been taken."""
+def test_commit_index_is_sent_once() -> None:
+    """It is repeated only if the append that carried it may have been rejected."""
     progress = _progress(match=4)
     progress.become_replicate()
     progress.note_append(3, 30)
@@ -118,8 +115,8 @@ def test_commit_index_is_told_once() -> None:
     assert progress.may_learn_commit(6)
 
 
-def test_commit_index_past_what_was_sent_is_no_news() -> None:
-    """A member commits nothing that it does not have."""
+def test_commit_index_beyond_sent_entries_is_not_sent() -> None:
+    """A member commits only entries that it has."""
     progress = _progress(match=4)
     progress.become_replicate()
     progress.note_commit(4)
@@ -127,8 +124,7 @@ def test_commit_index_past_what_was_sent_is_no_news() -> None:
     assert not progress.may_learn_commit(9)
 
 
-def test_after_a_snapshot_probing_goes_on_behind_it() -> None:
-    """The snapshot counts as taken if it was sent, and as nothing if it was not."""
+def test_probing_resumes_after_the_snapshot_only_if_it_was_sent() -> None:
     sent, failed = _progress(match=1), _progress(match=1)
     for progress in (sent, failed):
         progress.become_snapshot(8)
@@ -142,8 +138,8 @@ def test_after_a_snapshot_probing_goes_on_behind_it() -> None:
     assert ProgressKind.PROBE is sent.kind
 
 
-def test_commit_index_is_told_again_when_probing_starts_over() -> None:
-    """The append that told it may be lost with those before it."""
+def test_commit_index_is_resent_when_probing_restarts() -> None:
+    """The append that carried it may have been lost with the earlier ones."""
     progress = _progress(match=4)
     progress.become_replicate()
     progress.note_append(3, 30)

@@ -1,4 +1,4 @@
-"""Majorities."""
+"""Quorum arithmetic."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _VOTES = st.dictionaries(st.integers(1, 9), st.booleans())
 def test_committed_index_is_the_highest_that_a_majority_has(
     voters: frozenset[int], indexes: dict[int, int]
 ) -> None:
-    """Counted out, index by index (raft §5.3)."""
+    """The result matches counting the voters index by index (raft §5.3)."""
 
     def has_majority(index: int) -> bool:
         return sum(indexes.get(id_, 0) >= index for id_ in voters) * 2 > len(voters)
@@ -34,10 +34,9 @@ def test_committed_index_is_the_highest_that_a_majority_has(
 
 
 @given(_VOTERS, _VOTES)
-def test_vote_is_open_as_long_as_missing_answers_could_turn_it(
+def test_vote_is_pending_while_missing_votes_could_change_it(
     voters: frozenset[int], votes: dict[int, bool]
 ) -> None:
-    """Won or lost means that no further answer changes it."""
 
     def wins(missing: bool) -> bool:
         return sum(votes.get(id_, missing) for id_ in voters) * 2 > len(voters) or not voters

@@ -1,4 +1,4 @@
-"""Elections: who stands, who votes, what a term means."""
+"""Elections: campaigning, voting, pre-votes and terms."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.fakes.raft_members import Lone, Members, append, first_log, message
 _VOTE = {"log_term": 1, "index": 1}
 
 
-def test_vote_is_stored_before_it_is_told() -> None:
+def test_vote_is_stored_before_it_is_sent() -> None:
     """A member that forgot its vote in a crash could vote twice (raft §5.2)."""
     lone = Lone()
     lone.raft.step(message(MessageKind.VOTE, **_VOTE))
@@ -35,12 +35,12 @@ def test_vote_is_stored_before_it_is_told() -> None:
     assert HardState(term=2, vote=2, commit=1) == ready.hard_state
     assert ready.must_sync
     assert [(MessageKind.VOTE_REPLY, 2, False)] == [
-        (each.kind, each.to, each.reject) for each in ready.messages
+        (reply.kind, reply.to, reply.reject) for reply in ready.messages
     ]
 
 
 def test_one_vote_for_each_term_even_after_a_restart() -> None:
-    """And the same one again if it is asked for again."""
+    """A repeated request from the same candidate is granted again."""
     log = first_log((1, 2, 3))
     Lone(log).step(message(MessageKind.VOTE, **_VOTE))
     lone = Lone(log)
@@ -48,23 +48,23 @@ def test_one_vote_for_each_term_even_after_a_restart() -> None:
     other = lone.step(message(MessageKind.VOTE, sender=3, **_VOTE))
     same = lone.step(message(MessageKind.VOTE, **_VOTE))
 
-    assert [True] == [each.reject for each in other]
-    assert [False] == [each.reject for each in same]
+    assert [True] == [reply.reject for reply in other]
+    assert [False] == [reply.reject for reply in same]
 
 
-def test_no_vote_against_the_leader_of_the_term() -> None:
-    """Whoever hears of a leader has no vote left to give, though it gave none."""
+def test_no_vote_is_granted_once_the_term_has_a_leader() -> None:
+    """The member refuses even if it has not voted in the term."""
     lone = Lone(has_check_quorum=False)
     lone.step(append((1, 1), 2))
 
     sent = lone.step(message(MessageKind.VOTE, sender=3, log_term=2, index=9))
 
-    assert [True] == [each.reject for each in sent]
+    assert [True] == [reply.reject for reply in sent]
 
 
 @pytest.mark.parametrize(("log_term", "index"), [(1, 2), (1, 9), (2, 1)])
 def test_no_vote_for_a_candidate_whose_log_is_behind(log_term: int, index: int) -> None:
-    """A leader must have all that was committed (raft §5.4.1)."""
+    """A leader must have all committed entries (raft §5.4.1)."""
     lone = Lone()
     lone.step(append((1, 1), 2, 2))
 
@@ -74,10 +74,10 @@ def test_no_vote_for_a_candidate_whose_log_is_behind(log_term: int, index: int) 
         )
     )
 
-    assert [(True, 3)] == [(each.reject, each.term) for each in sent]
+    assert [(True, 3)] == [(reply.reject, reply.term) for reply in sent]
 
 
-def test_no_attention_to_candidates_while_a_leader_is_heard_of() -> None:
+def test_vote_requests_are_ignored_within_the_leader_lease() -> None:
     """A member that cannot hear the leader must not depose it (thesis §4.2.3)."""
     lone = Lone(election_ticks=3)
     lone.step(append((1, 1), 2))
@@ -91,11 +91,11 @@ def test_no_attention_to_candidates_while_a_leader_is_heard_of() -> None:
     lone.raft.tick()
     lone.raft.campaign()
     lone.drain()
-    assert [False] == [each.reject for each in lone.step(vote)]
+    assert [False] == [reply.reject for reply in lone.step(vote)]
 
 
-def test_leadership_that_is_handed_over_passes_the_lease() -> None:
-    """The leader itself asked for the election."""
+def test_leadership_transfer_bypasses_the_lease() -> None:
+    """The leader itself requested the election."""
     lone = Lone()
     lone.step(append((1, 1), 2))
 
@@ -103,11 +103,11 @@ def test_leadership_that_is_handed_over_passes_the_lease() -> None:
         message(MessageKind.VOTE, sender=3, term=3, log_term=2, index=2, context=TRANSFER)
     )
 
-    assert [False] == [each.reject for each in sent]
+    assert [False] == [reply.reject for reply in sent]
 
 
-def test_election_is_held_when_no_leader_is_heard_of() -> None:
-    """Between one and two election times after the last word."""
+def test_election_starts_after_the_randomized_timeout() -> None:
+    """It starts between one and two election timeouts after the leader's last message."""
     lone = Lone(election_ticks=4, random_below=lambda limit: limit - 1)
 
     for _ in range(6):
@@ -118,8 +118,7 @@ def test_election_is_held_when_no_leader_is_heard_of() -> None:
     assert (RaftRole.FOLLOWER, RaftRole.CANDIDATE) == (role_before, lone.status().soft_state.role)
 
 
-def test_word_of_the_leader_puts_the_election_off() -> None:
-    """Heartbeats count as well as entries."""
+def test_heartbeat_resets_the_election_timer() -> None:
     lone = Lone(election_ticks=3)
     for _ in range(5):
         lone.raft.tick()
@@ -143,7 +142,7 @@ def test_own_vote_counts_once_it_is_stored() -> None:
 
 
 def test_lost_election_ends_candidacy() -> None:
-    """A majority said no, so it is pointless to wait."""
+    """A majority has rejected the candidate, so waiting is pointless."""
     lone = Lone()
     lone.raft.campaign()
     lone.drain()
@@ -157,7 +156,7 @@ def test_lost_election_ends_candidacy() -> None:
 
 
 def test_vote_counts_once() -> None:
-    """Duplicated answers of one member are not a majority."""
+    """Duplicate replies of one member are not a majority."""
     cluster = Members(voters=5)
     cluster.cut_off(2, 3, 4, 5)
     cluster[1].campaign()
@@ -169,8 +168,8 @@ def test_vote_counts_once() -> None:
     assert [] == cluster.leaders()
 
 
-def test_vote_of_a_former_term_counts_for_nothing() -> None:
-    """It was given for another candidacy."""
+def test_vote_of_an_older_term_is_ignored() -> None:
+    """It was granted for another candidacy."""
     lone = Lone()
     lone.raft.campaign()
     lone.drain()
@@ -183,23 +182,23 @@ def test_vote_of_a_former_term_counts_for_nothing() -> None:
 
 
 def test_pre_vote_raises_no_term() -> None:
-    """A member that comes back from a partition must not disturb (thesis §9.6)."""
+    """A member that returns from a partition must not disrupt the cluster (thesis §9.6)."""
     cluster = Members(has_pre_vote=True)
     cluster.elect(1)
     cluster.cut_off(3)
     cluster.tick(3, 50)
 
-    term_apart = cluster[3].status().hard_state.term
+    term_in_partition = cluster[3].status().hard_state.term
     cluster.heal()
     cluster.tick(1, 2)
 
-    assert 2 == term_apart
+    assert 2 == term_in_partition
     assert [1] == cluster.leaders()
     assert 1 == cluster[3].status().soft_state.leader
 
 
-def test_member_with_a_newer_term_is_taken_back() -> None:
-    """It answers the old leader, which then steps down, rather than wait for ever."""
+def test_member_with_a_newer_term_rejoins() -> None:
+    """It replies to the old leader, which then steps down; otherwise it would wait forever."""
     cluster = Members(has_pre_vote=False)
     cluster.elect(1)
     cluster.cut_off(3)
@@ -211,11 +210,11 @@ def test_member_with_a_newer_term_is_taken_back() -> None:
     cluster.tick(1, 30)
 
     assert [1] == cluster.leaders()
-    assert {1} == {each.status().soft_state.leader for each in cluster.members.values()}
+    assert {1} == {member.status().soft_state.leader for member in cluster.members.values()}
 
 
-def test_learner_votes_but_does_not_stand() -> None:
-    """It may be a voter already without knowing."""
+def test_learner_votes_but_does_not_campaign() -> None:
+    """It may already be a voter without knowing it."""
     cluster = Members(voters=2, learners=(3,))
 
     cluster[3].campaign()
@@ -224,11 +223,11 @@ def test_learner_votes_but_does_not_stand() -> None:
     ready = cluster[3].ready()
 
     assert RaftRole.FOLLOWER is cluster[3].status().soft_state.role
-    assert [False] == [each.reject for each in ready.messages]
+    assert [False] == [reply.reject for reply in ready.messages]
 
 
-def test_nobody_stands_before_a_committed_change_is_applied() -> None:
-    """It would count votes by a membership that is no longer in force."""
+def test_no_campaign_before_a_committed_change_is_applied() -> None:
+    """It would count votes by an outdated configuration."""
     change = ConfChange((ConfChangeSingle(ChangeKind.REMOVE, 3),))
     entry = Entry(term=1, index=2, kind=EntryKind.CHANGE, data=encode_change(change))
     meta = SnapshotMeta(index=1, term=1, conf=ConfState(voters=(1, 2, 3)))
@@ -246,21 +245,20 @@ def test_nobody_stands_before_a_committed_change_is_applied() -> None:
 
 
 def test_leader_without_a_quorum_steps_down() -> None:
-    """Its clients would wait for nothing (thesis §6.2)."""
+    """Otherwise its clients would wait in vain (thesis §6.2)."""
     cluster = Members()
     cluster.elect(1)
     cluster.cut_off(1)
 
     cluster.tick(1, 10)
-    is_leader_in_doubt = cluster.leaders() == [1]
+    is_still_leader = cluster.leaders() == [1]
     cluster.tick(1, 10)
 
-    assert is_leader_in_doubt
+    assert is_still_leader
     assert [] == cluster.leaders()
 
 
 def test_leader_with_a_quorum_stays() -> None:
-    """One member that is away is no reason."""
     cluster = Members()
     cluster.elect(1)
     cluster.cut_off(3)
@@ -270,8 +268,8 @@ def test_leader_with_a_quorum_stays() -> None:
     assert [1] == cluster.leaders()
 
 
-def test_forgetting_the_leader_lets_a_new_one_be_elected_at_once() -> None:
-    """For a transport that knows that the leader died."""
+def test_forget_leader_allows_an_immediate_election() -> None:
+    """A transport can use this when it knows that the leader has died."""
     cluster = Members()
     cluster.elect(1)
     cluster.cut_off(1)
@@ -284,8 +282,8 @@ def test_forgetting_the_leader_lets_a_new_one_be_elected_at_once() -> None:
     assert 2 == cluster[3].status().soft_state.leader
 
 
-def test_vote_puts_the_own_election_off() -> None:
-    """The candidate gets time to win and to be heard of."""
+def test_granting_a_vote_resets_the_election_timer() -> None:
+    """The candidate gets time to win and to send a heartbeat."""
     log = first_log((1, 2, 3))
     log.set_hard_state(HardState(term=2, commit=1))
     lone = Lone(log, election_ticks=3)
@@ -298,19 +296,18 @@ def test_vote_puts_the_own_election_off() -> None:
     assert RaftRole.FOLLOWER is lone.status().soft_state.role
 
 
-def test_pre_candidate_asks_once_in_an_election_time() -> None:
-    """Not with every tick after the first time ran out."""
+def test_pre_candidate_requests_votes_once_per_election_timeout() -> None:
     lone = Lone(has_pre_vote=True, election_ticks=3)
 
     for _ in range(5):
         lone.raft.tick()
 
-    asked = [each for each in lone.drain() if each.kind is MessageKind.PRE_VOTE]
-    assert [2, 3] == [each.to for each in asked]
+    requests = [request for request in lone.drain() if request.kind is MessageKind.PRE_VOTE]
+    assert [2, 3] == [request.to for request in requests]
 
 
-def test_vote_is_no_pre_vote() -> None:
-    """One that was given in an earlier candidacy of the same term says nothing of the next."""
+def test_vote_does_not_count_as_a_pre_vote() -> None:
+    """A vote from an earlier candidacy in the same term says nothing about the next one."""
     lone = Lone(has_pre_vote=True)
     lone.raft.campaign()
     lone.drain()
@@ -325,8 +322,7 @@ def test_vote_is_no_pre_vote() -> None:
     assert RaftRole.PRE_CANDIDATE is lone.status().soft_state.role
 
 
-def test_refused_pre_vote_may_bring_a_newer_term() -> None:
-    """Then it is pointless to go on in the old one."""
+def test_rejected_pre_vote_with_a_newer_term_updates_the_term() -> None:
     lone = Lone(has_pre_vote=True)
     lone.raft.campaign()
     lone.drain()
@@ -337,18 +333,17 @@ def test_refused_pre_vote_may_bring_a_newer_term() -> None:
     assert 7 == lone.status().hard_state.term
 
 
-def test_pre_vote_of_a_former_term_is_answered_with_the_newer() -> None:
-    """Who asks is behind, and would ask for ever."""
+def test_stale_pre_vote_is_rejected_with_the_current_term() -> None:
+    """Otherwise the stale sender would keep requesting forever."""
     lone = Lone(has_pre_vote=True)
     lone.step(message(MessageKind.HEARTBEAT, term=5))
 
     sent = lone.step(message(MessageKind.PRE_VOTE, term=3, sender=3, **_VOTE))
 
-    assert [(True, 5)] == [(each.reject, each.term) for each in sent]
+    assert [(True, 5)] == [(reply.reject, reply.term) for reply in sent]
 
 
-def test_first_answer_of_a_member_counts() -> None:
-    """A vote is not taken back."""
+def test_only_the_first_vote_of_a_member_counts() -> None:
     cluster = Members(voters=5)
     cluster.cut_off(2, 3, 4, 5)
     cluster[1].campaign()

@@ -1,4 +1,4 @@
-"""Handing leadership over."""
+"""Leadership transfer."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from manager.core.raft.messages import (
 from tests.fakes.raft_members import Members
 
 
-def test_leadership_goes_to_the_member_named() -> None:
-    """Without pre-vote, and within the lease of the old leader."""
+def test_leadership_is_transferred_to_the_named_member() -> None:
+    """The transfer skips the pre-vote, and works within the old leader's lease."""
     cluster = Members(has_pre_vote=True)
     cluster.elect(1)
 
@@ -25,8 +25,7 @@ def test_leadership_goes_to_the_member_named() -> None:
     assert [3] == cluster.leaders()
 
 
-def test_follower_passes_the_wish_on() -> None:
-    """Any member may be asked."""
+def test_follower_forwards_a_transfer_request() -> None:
     cluster = Members()
     cluster.elect(1)
 
@@ -36,7 +35,7 @@ def test_follower_passes_the_wish_on() -> None:
     assert [3] == cluster.leaders()
 
 
-def test_member_behind_catches_up_first() -> None:
+def test_lagging_transferee_catches_up_first() -> None:
     """It could not win otherwise."""
     cluster = Members()
     cluster.elect(1)
@@ -55,11 +54,11 @@ def test_member_behind_catches_up_first() -> None:
     assert [b"a"] == cluster.data(3)
 
 
-def test_nothing_is_proposed_meanwhile_and_it_is_given_up_in_time() -> None:
-    """Clients wait one election time at most."""
+def test_transfer_drops_proposals_and_times_out() -> None:
+    """Clients wait at most one election timeout."""
     cluster = Members()
     cluster.elect(1)
-    cluster.is_lost = lambda each: each.kind is MessageKind.TIMEOUT_NOW
+    cluster.is_lost = lambda message: message.kind is MessageKind.TIMEOUT_NOW
     cluster[1].transfer_leader(3)
     cluster.settle()
 
@@ -73,8 +72,7 @@ def test_nothing_is_proposed_meanwhile_and_it_is_given_up_in_time() -> None:
 
 
 @pytest.mark.parametrize("to", [1, 4, 9])
-def test_transfer_to_oneself_a_learner_or_a_stranger_is_none(to: int) -> None:
-    """Proposals go on."""
+def test_transfer_to_self_learner_or_non_member_is_ignored(to: int) -> None:
     cluster = Members(learners=(4,))
     cluster.elect(1)
 
@@ -86,22 +84,21 @@ def test_transfer_to_oneself_a_learner_or_a_stranger_is_none(to: int) -> None:
 
 
 def test_transfer_to_another_replaces_the_first() -> None:
-    """The last wish counts; the same one again changes nothing."""
+    """The last request wins; repeating a request changes nothing."""
     cluster = Members()
     cluster.elect(1)
-    cluster.is_lost = lambda each: each.kind is MessageKind.TIMEOUT_NOW
+    cluster.is_lost = lambda message: message.kind is MessageKind.TIMEOUT_NOW
 
     for to in (3, 3, 2):
         cluster[1].transfer_leader(to)
         cluster.settle()
 
-    sent = [each.to for each in cluster.sent if each.kind is MessageKind.TIMEOUT_NOW]
+    sent = [message.to for message in cluster.sent if message.kind is MessageKind.TIMEOUT_NOW]
     assert [3, 2] == sent
     assert 2 == cluster[1].status().transferee
 
 
-def test_transfer_to_a_removed_member_is_given_up() -> None:
-    """It cannot take over any more."""
+def test_transfer_to_a_removed_member_is_aborted() -> None:
     cluster = Members()
     cluster.elect(1)
     cluster.cut_off(3)
@@ -114,7 +111,6 @@ def test_transfer_to_a_removed_member_is_given_up() -> None:
 
 
 def test_transfer_without_a_leader_is_dropped() -> None:
-    """There is nobody to ask."""
     cluster = Members()
 
     cluster[2].transfer_leader(3)

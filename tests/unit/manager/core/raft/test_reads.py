@@ -19,7 +19,7 @@ from tests.fakes.raft_members import Lone, Members, first_log, message
 
 
 def test_read_waits_until_a_quorum_confirms_the_leader() -> None:
-    """A leader that was deposed unknowingly must not answer (thesis §6.4)."""
+    """A leader that was deposed without knowing it must not serve reads (thesis §6.4)."""
     cluster = Members()
     cluster.elect(1)
     cluster.cut_off(1)
@@ -34,7 +34,7 @@ def test_read_waits_until_a_quorum_confirms_the_leader() -> None:
     assert [(2, b"r")] == cluster.reads[1]
 
 
-def test_follower_asks_the_leader() -> None:
+def test_follower_forwards_read_index_to_the_leader() -> None:
     """So any member can serve reads."""
     cluster = Members()
     cluster.elect(1)
@@ -48,8 +48,7 @@ def test_follower_asks_the_leader() -> None:
     assert [] == cluster.reads[1]
 
 
-def test_reads_of_two_members_with_one_context_are_two() -> None:
-    """Contexts are the askers' own."""
+def test_two_members_may_use_the_same_read_context() -> None:
     cluster = Members()
     cluster.elect(1)
 
@@ -60,26 +59,26 @@ def test_reads_of_two_members_with_one_context_are_two() -> None:
     assert [(2, b"r")] == cluster.reads[2] == cluster.reads[3]
 
 
-def test_confirmation_answers_all_that_were_asked_before() -> None:
-    """One round of heartbeats is enough for many."""
+def test_confirmation_releases_all_earlier_reads() -> None:
+    """One round of heartbeats serves many reads."""
     lone = Lone()
     lone.lead()
     lone.step(message(MessageKind.APPEND_REPLY, term=2, index=2))
     for context in (b"a", b"b", b"c"):
         lone.raft.read_index(context)
-    beats = [each for each in lone.drain() if each.to == 2]
+    heartbeats = [sent for sent in lone.drain() if sent.to == 2]
 
-    lone.raft.step(message(MessageKind.HEARTBEAT_REPLY, term=2, context=beats[1].context))
+    lone.raft.step(message(MessageKind.HEARTBEAT_REPLY, term=2, context=heartbeats[1].context))
 
     reads = lone.raft.ready().read_states
     assert [b"a", b"b"] == [read.context for read in reads]
 
 
-def test_answer_of_one_member_is_counted_once() -> None:
-    """Three answers of one are not a quorum of five."""
+def test_heartbeat_reply_of_one_member_counts_once() -> None:
+    """Three replies of one member are not a quorum of five."""
     cluster = Members(voters=5)
     cluster.elect(1)
-    cluster.is_lost = lambda each: each.kind is MessageKind.HEARTBEAT and each.to != 2
+    cluster.is_lost = lambda sent: sent.kind is MessageKind.HEARTBEAT and sent.to != 2
     for _ in range(3):
         cluster[1].read_index(b"r")
         cluster.settle()
@@ -88,9 +87,9 @@ def test_answer_of_one_member_is_counted_once() -> None:
 
 
 def test_read_waits_for_the_first_commit_of_the_term() -> None:
-    """Before it, the leader may not know what a former one acknowledged."""
+    """Before that, the leader may not know a former leader's commit index."""
     cluster = Members()
-    cluster.is_lost = lambda each: each.kind is MessageKind.APPEND
+    cluster.is_lost = lambda sent: sent.kind is MessageKind.APPEND
     cluster.elect(1)
 
     cluster[1].read_index(b"r")
@@ -118,11 +117,11 @@ def test_single_voter_too_waits_for_its_first_commit() -> None:
     lone.raft.advance()
 
     assert [] == before
-    assert [(3, b"r")] == [(each.index, each.context) for each in lone.raft.ready().read_states]
+    assert [(3, b"r")] == [(read.index, read.context) for read in lone.raft.ready().read_states]
 
 
-def test_reads_that_wait_are_lost_with_leadership() -> None:
-    """They are asked again, of the new leader."""
+def test_pending_reads_are_dropped_when_leadership_is_lost() -> None:
+    """The caller retries with the new leader."""
     cluster = Members()
     cluster.elect(1)
     cluster.cut_off(1)
@@ -136,13 +135,11 @@ def test_reads_that_wait_are_lost_with_leadership() -> None:
 
 
 def test_read_without_a_leader_is_refused() -> None:
-    """Rather than left without an answer."""
     with pytest.raises(ProposalDropped, match="no leader"):
         Lone().raft.read_index(b"r")
 
 
-def test_lease_answers_at_once() -> None:
-    """On the word of the clock."""
+def test_lease_read_needs_no_heartbeat_round() -> None:
     cluster = Members(read_mode=ReadMode.LEASE)
     cluster.elect(1)
     cluster.cut_off(1)
@@ -153,11 +150,11 @@ def test_lease_answers_at_once() -> None:
     assert [(2, b"r")] == cluster.reads[1]
 
 
-def test_lease_ends_when_leadership_is_handed_over() -> None:
-    """The next leader is voted for within the lease."""
+def test_lease_ends_when_leadership_is_transferred() -> None:
+    """The next leader is elected within the lease."""
     cluster = Members(read_mode=ReadMode.LEASE)
     cluster.elect(1)
-    cluster.is_lost = lambda each: each.kind is MessageKind.TIMEOUT_NOW
+    cluster.is_lost = lambda sent: sent.kind is MessageKind.TIMEOUT_NOW
     cluster[1].transfer_leader(2)
     cluster.settle()
     cluster.cut_off(1)
@@ -178,8 +175,8 @@ def test_follower_keeps_the_lease_that_it_granted() -> None:
     assert 1 == cluster[2].status().soft_state.leader
 
 
-def test_removed_leader_of_a_single_voter_does_not_answer_alone() -> None:
-    """The voter that is left decides, not the leader that is not one."""
+def test_removed_leader_does_not_serve_reads_for_a_single_voter() -> None:
+    """The remaining voter decides; the leader is no longer a voter."""
     lone = Lone(first_log((1, 2)), steps_down_on_removal=False)
     lone.lead()
     lone.step(message(MessageKind.APPEND_REPLY, term=2, index=2))
@@ -191,8 +188,8 @@ def test_removed_leader_of_a_single_voter_does_not_answer_alone() -> None:
     assert [] == lone.raft._state.read_states
 
 
-def test_read_asked_of_a_deposed_leader_is_not_answered_in_its_next_term() -> None:
-    """What it knew to be committed then may be less than others had acknowledged."""
+def test_read_sent_to_a_deposed_leader_is_not_served_in_its_next_term() -> None:
+    """Its commit index at that time may be below entries that others had acknowledged."""
     cluster = Members(has_check_quorum=False)
     cluster.elect(1)
     cluster.cut_off(1)

@@ -1,4 +1,4 @@
-"""Bringing the leader's log to everyone, and committing it."""
+"""Log replication and commitment."""
 
 from __future__ import annotations
 
@@ -29,8 +29,7 @@ def _leader_of_old_entries() -> Lone:
     return lone
 
 
-def test_proposal_reaches_everyone() -> None:
-    """In the order proposed."""
+def test_proposals_reach_all_members_in_order() -> None:
     cluster = Members()
     cluster.elect(1)
 
@@ -41,31 +40,30 @@ def test_proposal_reaches_everyone() -> None:
     assert [[b"a", b"b", b"c"]] * 3 == [cluster.data(id_) for id_ in (1, 2, 3)]
 
 
-def test_proposal_has_its_place_at_once() -> None:
-    """So that the proposer can tell what became of it."""
+def test_propose_returns_the_entry_id() -> None:
+    """The proposer needs it to track the outcome."""
     lone = Lone()
     lone.lead()
 
-    place = lone.raft.propose(b"a", key=b"k")
+    entry_id = lone.raft.propose(b"a", key=b"k")
 
-    assert EntryId(2, 3) == place
+    assert EntryId(2, 3) == entry_id
     assert Entry(term=2, index=3, data=b"a", key=b"k") == lone.raft.ready().entries[-1]
 
 
 def test_follower_forwards_proposals() -> None:
-    """With their key, by which the proposer knows them again."""
+    """The key is kept, so that the proposer can recognize the entry."""
     cluster = Members()
     cluster.elect(1)
 
-    place = cluster[2].propose(b"a", key=b"k")
+    entry_id = cluster[2].propose(b"a", key=b"k")
     cluster.settle()
 
-    assert place is None
+    assert entry_id is None
     assert b"k" == cluster.applied[2][-1].key
 
 
 def test_proposal_without_a_leader_is_dropped() -> None:
-    """And is certainly in no log."""
     lone = Lone()
     with pytest.raises(ProposalDropped, match="no leader"):
         lone.raft.propose(b"a")
@@ -83,8 +81,8 @@ def test_forwarding_can_be_turned_off() -> None:
         cluster[2].propose(b"a")
 
 
-def test_too_large_a_proposal_is_refused_wherever_it_is_made() -> None:
-    """The limit is documented, and the log stays as it was."""
+def test_oversized_proposal_is_rejected_on_any_member() -> None:
+    """The log is unchanged."""
     cluster = Members(max_entry_bytes=10)
     cluster.elect(1)
     cluster.settle()
@@ -98,7 +96,7 @@ def test_too_large_a_proposal_is_refused_wherever_it_is_made() -> None:
 
 
 def test_uncommitted_data_is_bounded() -> None:
-    """A leader that cannot commit must not fill its memory; the first is always taken."""
+    """A leader that cannot commit must not fill its memory; the first proposal always passes."""
     cluster = Members(max_uncommitted_bytes=10)
     cluster.elect(1)
     cluster[1].propose(b"x" * 20)
@@ -113,7 +111,7 @@ def test_uncommitted_data_is_bounded() -> None:
 
 
 def test_entries_of_former_terms_are_not_committed_by_counting() -> None:
-    """A majority has them, and yet a leader to come may replace them (raft §5.4.2)."""
+    """A future leader may replace them although a majority has them (raft §5.4.2)."""
     lone = _leader_of_old_entries()
 
     lone.step(message(MessageKind.APPEND_REPLY, term=5, index=3))
@@ -124,7 +122,7 @@ def test_entries_of_former_terms_are_not_committed_by_counting() -> None:
 
 
 def test_own_copy_counts_once_it_is_stored() -> None:
-    """With one other acknowledgement of two, the leader's own is the majority's second."""
+    """With one follower's acknowledgement, the leader's own write completes the majority."""
     lone = Lone()
     lone.lead()
     lone.raft.propose(b"a")
@@ -136,8 +134,8 @@ def test_own_copy_counts_once_it_is_stored() -> None:
     assert (2, 3) == (before, lone.status().hard_state.commit)
 
 
-def test_acknowledgement_of_a_former_term_counts_for_nothing() -> None:
-    """The entry that it speaks of may have been replaced since."""
+def test_acknowledgement_of_an_older_term_is_ignored() -> None:
+    """The acknowledged entry may have been replaced since."""
     lone = _leader_of_old_entries()
 
     lone.step(message(MessageKind.APPEND_REPLY, term=4, index=4))
@@ -146,8 +144,8 @@ def test_acknowledgement_of_a_former_term_counts_for_nothing() -> None:
     assert 0 == lone.status().peers[2].match
 
 
-def test_heartbeat_tells_no_commit_past_what_the_receiver_has() -> None:
-    """Its log may differ from there on."""
+def test_heartbeat_commit_is_limited_to_the_match_index() -> None:
+    """The receiver's log may differ after that index."""
     cluster = Members()
     cluster.elect(1)
     cluster.cut_off(3)
@@ -157,12 +155,11 @@ def test_heartbeat_tells_no_commit_past_what_the_receiver_has() -> None:
 
     cluster.tick(1)
 
-    beats = [each for each in cluster.sent if each.kind is MessageKind.HEARTBEAT]
-    assert {2: 3, 3: 2} == {each.to: each.commit for each in beats}
+    heartbeats = [outgoing for outgoing in cluster.sent if outgoing.kind is MessageKind.HEARTBEAT]
+    assert {2: 3, 3: 2} == {outgoing.to: outgoing.commit for outgoing in heartbeats}
 
 
 def test_acknowledgement_waits_for_the_disk() -> None:
-    """Nothing is promised before it is stored."""
     lone = Lone()
     lone.raft.step(append((1, 1), 2, 2, commit=9))
 
@@ -171,35 +168,36 @@ def test_acknowledgement_waits_for_the_disk() -> None:
     assert [2, 3] == [entry.index for entry in ready.entries]
     assert ready.must_sync
     assert [(MessageKind.APPEND_REPLY, 3, 2)] == [
-        (each.kind, each.index, each.term) for each in ready.messages
+        (outgoing.kind, outgoing.index, outgoing.term) for outgoing in ready.messages
     ]
 
 
 def test_append_before_the_commit_index_is_acknowledged_up_to_it() -> None:
-    """It agrees that far in any case, whatever the append holds."""
+    """The logs always match up to the commit index."""
     lone = Lone()
     lone.step(append((1, 1), 2, 2, commit=3))
 
     sent = lone.step(append((1, 1), 2, commit=2))
 
-    assert [(False, 3)] == [(each.reject, each.index) for each in sent]
+    assert [(False, 3)] == [(outgoing.reject, outgoing.index) for outgoing in sent]
     assert 3 == lone.status().last_index
 
 
 def test_rejection_skips_back_over_terms_that_cannot_agree() -> None:
-    """One round for each term, not for each entry (raft §5.3)."""
+    """Backtracking takes one round per term, not per entry (raft §5.3)."""
     lone = Lone()
     lone.step(append((1, 1), 2, 2, 2, 2))
 
     sent = lone.step(append((1, 5), 3, sender=3, term=3))
 
     assert [(True, 5, 1, 1)] == [
-        (each.reject, each.index, each.reject_hint, each.log_term) for each in sent
+        (outgoing.reject, outgoing.index, outgoing.reject_hint, outgoing.log_term)
+        for outgoing in sent
     ]
 
 
-def test_diverged_log_is_brought_in_line() -> None:
-    """Whatever a former leader left there that was never committed."""
+def test_diverged_log_is_overwritten() -> None:
+    """A former leader's uncommitted entries are replaced."""
     cluster = Members()
     cluster.elect(1)
     cluster.cut_off(1)
@@ -219,7 +217,7 @@ def test_diverged_log_is_brought_in_line() -> None:
 
 
 def test_lost_appends_are_sent_again_after_a_heartbeat() -> None:
-    """A full window of lost messages must not stop replication for ever."""
+    """A full window of lost messages must not stop replication forever."""
     cluster = Members(max_inflight_messages=2)
     cluster.elect(1)
     cluster.cut_off(3)
@@ -235,23 +233,25 @@ def test_lost_appends_are_sent_again_after_a_heartbeat() -> None:
     assert cluster.data(1) == cluster.data(3)
 
 
-def test_window_limits_what_is_on_its_way() -> None:
-    """Appends of at most the message size, no more of them than the window."""
+def test_inflight_window_limits_appends() -> None:
+    """Each append respects the message size, and their number respects the window."""
     lone = Lone(max_inflight_messages=3, max_message_bytes=60)
     lone.lead()
     lone.step(message(MessageKind.APPEND_REPLY, term=2, index=2))
     for _ in range(5):
         lone.raft.propose(b"x" * 30)
 
-    sent = [each for each in lone.drain() if each.to == 2 and each.entries]
+    sent = [outgoing for outgoing in lone.drain() if outgoing.to == 2 and outgoing.entries]
 
-    assert [1, 1, 1] == [len(each.entries) for each in sent]
+    assert [1, 1, 1] == [len(outgoing.entries) for outgoing in sent]
     more = lone.step(message(MessageKind.APPEND_REPLY, term=2, index=3))
-    assert [6] == [each.entries[0].index for each in more if each.to == 2 and each.entries]
+    assert [6] == [
+        outgoing.entries[0].index for outgoing in more if outgoing.to == 2 and outgoing.entries
+    ]
 
 
 def test_unreachable_member_is_probed() -> None:
-    """What was on its way is probably lost."""
+    """The appends in flight are probably lost."""
     cluster = Members()
     cluster.elect(1)
 
@@ -274,18 +274,19 @@ def test_leader_of_a_former_term_follows_the_new_one() -> None:
     assert (3, 2) == (lone.status().hard_state.term, lone.status().soft_state.leader)
 
 
-def test_stale_leader_is_told_the_newer_term() -> None:
-    """Its followers within the lease ignore who asks for votes, so it would not hear otherwise."""
+def test_stale_leader_gets_a_reply_with_the_newer_term() -> None:
+    """Its followers ignore vote requests within the lease, so it has no other way to learn it."""
     lone = Lone(has_check_quorum=True)
     lone.step(append((1, 1), 3, term=3, sender=3))
 
     sent = lone.step(append((1, 1), 2, term=2))
 
-    assert [(MessageKind.APPEND_REPLY, 2, 3)] == [(each.kind, each.to, each.term) for each in sent]
+    assert [(MessageKind.APPEND_REPLY, 2, 3)] == [
+        (outgoing.kind, outgoing.to, outgoing.term) for outgoing in sent
+    ]
 
 
-def test_single_voter_commits_alone() -> None:
-    """Once its own disk has it."""
+def test_single_voter_commits_once_its_write_is_stored() -> None:
     lone = Lone(first_log((1,)))
     lone.raft.campaign()
     lone.drain()
@@ -297,8 +298,8 @@ def test_single_voter_commits_alone() -> None:
     assert (2, 3) == (before, lone.status().hard_state.commit)
 
 
-def test_restart_hands_out_what_was_not_applied() -> None:
-    """From the snapshot on, or from where the state machine says it is."""
+def test_restart_returns_unapplied_committed_entries() -> None:
+    """They start after the snapshot, or after the state machine's applied index."""
     cluster = Members()
     cluster.elect(1)
     for data in (b"a", b"b"):
@@ -316,7 +317,7 @@ def test_restart_hands_out_what_was_not_applied() -> None:
 
 
 def test_unknown_sender_of_a_reply_changes_nothing_on_a_leader() -> None:
-    """A member that was removed may still answer."""
+    """A removed member may still reply."""
     lone = Lone()
     lone.lead()
     before = lone.status()
@@ -327,8 +328,8 @@ def test_unknown_sender_of_a_reply_changes_nothing_on_a_leader() -> None:
     assert before == lone.status()
 
 
-def test_limit_of_uncommitted_data_begins_anew_with_a_term() -> None:
-    """What was proposed before is committed by then, or gone."""
+def test_uncommitted_bytes_reset_in_a_new_term() -> None:
+    """Earlier proposals are committed or lost by then."""
     cluster = Members(max_uncommitted_bytes=10)
     cluster.elect(1)
     cluster.cut_off(1)
@@ -338,9 +339,9 @@ def test_limit_of_uncommitted_data_begins_anew_with_a_term() -> None:
     for id_ in (2, 3):
         cluster[id_].forget_leader()
     cluster[1].campaign()
-    cluster.is_lost = lambda each: each.kind is MessageKind.APPEND
+    cluster.is_lost = lambda outgoing: outgoing.kind is MessageKind.APPEND
     cluster.settle()
 
-    place = cluster[1].propose(b"y" * 10)
+    entry_id = cluster[1].propose(b"y" * 10)
 
-    assert place is not None
+    assert entry_id is not None

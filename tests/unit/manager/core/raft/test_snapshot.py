@@ -1,4 +1,4 @@
-"""Members that lag behind what the log still has."""
+"""Sending snapshots to followers that lag behind the compacted log."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def _snapshot(index: int, term: int = 2, conf: ConfState = _CONF) -> Snapshot:
     return Snapshot(meta=SnapshotMeta(index=index, term=term, conf=conf), data=b"state")
 
 
-def _behind() -> Members:
+def _cluster_with_lagging_member() -> Members:
     """Return a cluster whose member 3 lacks entries that the leader compacted."""
     cluster = Members()
     cluster.elect(1)
@@ -41,22 +41,24 @@ def _behind() -> Members:
 
 
 def test_member_far_behind_gets_the_snapshot_and_then_entries() -> None:
-    """And is at full speed again after it."""
-    cluster = _behind()
+    """It returns to the REPLICATE state afterwards."""
+    cluster = _cluster_with_lagging_member()
     cluster[1].propose(b"y")
 
     cluster.tick(1, 3)
 
-    snapshots = [each for each in cluster.sent if each.kind is MessageKind.SNAPSHOT]
-    assert [(3, 7)] == [(each.to, each.snapshot.meta.index) for each in snapshots if each.snapshot]
+    snapshots = [outgoing for outgoing in cluster.sent if outgoing.kind is MessageKind.SNAPSHOT]
+    assert [(3, 7)] == [
+        (outgoing.to, outgoing.snapshot.meta.index) for outgoing in snapshots if outgoing.snapshot
+    ]
     assert (7, b"state") == (cluster.logs[3].snapshot().meta.index, cluster.logs[3].snapshot().data)
     assert [b"y"] == cluster.data(3)
     assert ProgressKind.REPLICATE is cluster[1].status().peers[3].kind
 
 
-def test_member_that_was_not_heard_of_gets_no_snapshot() -> None:
-    """It would be a lot of data for nobody."""
-    cluster = _behind()
+def test_inactive_member_gets_no_snapshot() -> None:
+    """The transfer would be wasted."""
+    cluster = _cluster_with_lagging_member()
     cluster.cut_off(3)
 
     cluster.tick(1, 30)
@@ -64,23 +66,23 @@ def test_member_that_was_not_heard_of_gets_no_snapshot() -> None:
     cluster[1].propose(b"y")
     cluster.settle()
 
-    assert MessageKind.SNAPSHOT not in {each.kind for each in cluster.sent}
+    assert MessageKind.SNAPSHOT not in {outgoing.kind for outgoing in cluster.sent}
     assert not cluster[1].status().peers[3].is_active
 
 
-def test_snapshot_that_cannot_be_had_now_is_tried_again(
+def test_unavailable_snapshot_is_retried(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Storage may be busy making one."""
+    """Storage may be busy creating one."""
 
     def refuse(_log: MemoryLog) -> Snapshot:
         raise SnapshotUnavailable
 
-    cluster = _behind()
+    cluster = _cluster_with_lagging_member()
     with monkeypatch.context() as patch:
         patch.setattr(MemoryLog, "snapshot", refuse)
         cluster.tick(1, 3)
-    kinds_before = {each.kind for each in cluster.sent}
+    kinds_before = {outgoing.kind for outgoing in cluster.sent}
     cluster.tick(1, 3)
 
     assert MessageKind.SNAPSHOT not in kinds_before
@@ -88,11 +90,11 @@ def test_snapshot_that_cannot_be_had_now_is_tried_again(
 
 
 def test_failed_snapshot_is_sent_again_after_a_heartbeat() -> None:
-    """The transport tells; without it the leader would wait for ever."""
-    cluster = _behind()
-    cluster.is_lost = lambda each: each.kind is MessageKind.SNAPSHOT
+    """The transport must report the failure; otherwise the leader would wait forever."""
+    cluster = _cluster_with_lagging_member()
+    cluster.is_lost = lambda outgoing: outgoing.kind is MessageKind.SNAPSHOT
     cluster.tick(1, 5)
-    count = sum(each.kind is MessageKind.SNAPSHOT for each in cluster.sent)
+    count = sum(outgoing.kind is MessageKind.SNAPSHOT for outgoing in cluster.sent)
     cluster.heal()
 
     for id_ in (3, 2, 9):
@@ -104,10 +106,10 @@ def test_failed_snapshot_is_sent_again_after_a_heartbeat() -> None:
     assert 7 == cluster.logs[3].snapshot().meta.index
 
 
-def test_sent_snapshot_waits_for_the_answer() -> None:
-    """Entries after it would only be rejected before it is restored."""
-    cluster = _behind()
-    cluster.is_lost = lambda each: each.kind is MessageKind.SNAPSHOT
+def test_replication_pauses_after_a_snapshot_until_the_reply() -> None:
+    """Later entries would be rejected until the snapshot is restored."""
+    cluster = _cluster_with_lagging_member()
+    cluster.is_lost = lambda outgoing: outgoing.kind is MessageKind.SNAPSHOT
     cluster.tick(1, 5)
 
     cluster[1].report_snapshot(3, is_ok=True)
@@ -117,7 +119,7 @@ def test_sent_snapshot_waits_for_the_answer() -> None:
 
 
 def test_snapshot_is_stored_before_it_is_acknowledged() -> None:
-    """With the commit index that it brings."""
+    """Its commit index is stored with it."""
     lone = Lone()
     lone.raft.step(message(MessageKind.SNAPSHOT, snapshot=_snapshot(9)))
 
@@ -125,12 +127,13 @@ def test_snapshot_is_stored_before_it_is_acknowledged() -> None:
 
     assert _snapshot(9) == ready.snapshot
     assert HardState(term=2, commit=9) == ready.hard_state
-    assert [(MessageKind.APPEND_REPLY, 9)] == [(each.kind, each.index) for each in ready.messages]
+    assert [(MessageKind.APPEND_REPLY, 9)] == [
+        (outgoing.kind, outgoing.index) for outgoing in ready.messages
+    ]
     assert () == ready.entries
 
 
-def test_snapshot_brings_its_membership() -> None:
-    """Members that it does not name are none."""
+def test_snapshot_replaces_the_configuration() -> None:
     lone = Lone()
 
     lone.step(
@@ -145,26 +148,26 @@ def test_snapshot_brings_its_membership() -> None:
     )
 
 
-def test_snapshot_of_what_is_committed_changes_nothing() -> None:
-    """The log and the commit index never fall back."""
+def test_snapshot_below_the_commit_index_is_ignored() -> None:
+    """The log and the commit index never move backwards."""
     lone = Lone()
     lone.step(append((1, 1), 2, 2, 2, commit=4))
 
     sent = lone.step(message(MessageKind.SNAPSHOT, snapshot=_snapshot(3)))
 
-    assert [(MessageKind.APPEND_REPLY, 4)] == [(each.kind, each.index) for each in sent]
+    assert [(MessageKind.APPEND_REPLY, 4)] == [(outgoing.kind, outgoing.index) for outgoing in sent]
     assert (4, 4) == (lone.status().last_index, lone.status().hard_state.commit)
     assert 1 == lone.log.snapshot().meta.index
 
 
-def test_snapshot_of_entries_that_are_here_only_commits_them() -> None:
-    """What follows them stays: it may have been acknowledged."""
+def test_snapshot_that_matches_the_log_only_advances_commit() -> None:
+    """Later entries stay: they may have been acknowledged."""
     lone = Lone()
     lone.step(append((1, 1), 2, 2, 2))
 
     sent = lone.step(message(MessageKind.SNAPSHOT, snapshot=_snapshot(3)))
 
-    assert [3] == [each.index for each in sent]
+    assert [3] == [outgoing.index for outgoing in sent]
     assert (4, 3) == (lone.status().last_index, lone.status().hard_state.commit)
     assert 1 == lone.log.snapshot().meta.index
 
@@ -181,7 +184,7 @@ def test_snapshot_that_conflicts_with_the_log_replaces_it() -> None:
 
 
 def test_snapshot_without_this_member_is_ignored() -> None:
-    """It was meant for somebody else, or from before this one joined."""
+    """It was meant for another member, or predates this member's join."""
     lone = Lone()
 
     lone.step(message(MessageKind.SNAPSHOT, snapshot=_snapshot(9, conf=ConfState(voters=(2, 3)))))
@@ -189,8 +192,8 @@ def test_snapshot_without_this_member_is_ignored() -> None:
     assert 1 == lone.status().last_index
 
 
-def test_nobody_stands_for_election_before_the_snapshot_is_restored() -> None:
-    """Its membership and state are not in force yet."""
+def test_no_campaign_before_the_snapshot_is_restored() -> None:
+    """Its configuration and state are not in effect yet."""
     lone = Lone()
     lone.raft.step(message(MessageKind.SNAPSHOT, snapshot=_snapshot(9)))
 
@@ -218,7 +221,7 @@ def test_entries_may_follow_a_snapshot_before_it_is_restored() -> None:
 
 
 def test_snapshot_from_before_a_member_was_added_is_not_sent_there() -> None:
-    """It would be ignored, so the leader waits for a newer one."""
+    """The member would ignore it, so the leader waits for a newer one."""
     cluster = Members()
     cluster.elect(1)
     cluster.add(4)
@@ -226,7 +229,7 @@ def test_snapshot_from_before_a_member_was_added_is_not_sent_there() -> None:
     change = ConfChange((ConfChangeSingle(ChangeKind.ADD_LEARNER, 4),))
     cluster[1].propose_conf_change(change)
     cluster.tick(1, 3)
-    kinds_before = {each.kind for each in cluster.sent}
+    kinds_before = {outgoing.kind for outgoing in cluster.sent}
 
     conf = cluster[1].status().conf
     cluster.logs[1].create_snapshot(3, conf, b"state")
@@ -237,10 +240,10 @@ def test_snapshot_from_before_a_member_was_added_is_not_sent_there() -> None:
     assert ProgressKind.REPLICATE is cluster[1].status().peers[4].kind
 
 
-def test_acknowledgement_below_what_the_log_has_does_not_end_the_wait() -> None:
-    """Entries after it are gone: only the snapshot helps."""
-    cluster = _behind()
-    cluster.is_lost = lambda each: each.kind is MessageKind.SNAPSHOT
+def test_acknowledgement_of_a_compacted_index_keeps_the_snapshot_state() -> None:
+    """The following entries are compacted, so the member still needs the snapshot."""
+    cluster = _cluster_with_lagging_member()
+    cluster.is_lost = lambda outgoing: outgoing.kind is MessageKind.SNAPSHOT
     cluster.tick(1, 5)
     term = cluster[1].status().hard_state.term
 
@@ -250,11 +253,11 @@ def test_acknowledgement_below_what_the_log_has_does_not_end_the_wait() -> None:
 
     peer = cluster[1].status().peers[3]
     assert (ProgressKind.SNAPSHOT, 4) == (peer.kind, peer.match)
-    assert 1 == sum(each.kind is MessageKind.SNAPSHOT for each in cluster.sent)
+    assert 1 == sum(outgoing.kind is MessageKind.SNAPSHOT for outgoing in cluster.sent)
 
 
 def test_snapshot_older_than_the_log_changes_nothing() -> None:
-    """Its last entry was compacted here already."""
+    """Its last entry is already compacted here."""
     lone = Lone()
     lone.step(append((1, 1), 2, 2, 2, commit=4))
     lone.log.create_snapshot(4, _CONF, b"")
@@ -262,5 +265,5 @@ def test_snapshot_older_than_the_log_changes_nothing() -> None:
 
     sent = lone.step(message(MessageKind.SNAPSHOT, snapshot=_snapshot(2)))
 
-    assert [4] == [each.index for each in sent]
+    assert [4] == [outgoing.index for outgoing in sent]
     assert (4, 4) == (lone.status().last_index, lone.status().hard_state.commit)

@@ -1,4 +1,4 @@
-"""The end of the log that is being written."""
+"""The unstable log: entries and a snapshot that are not stored yet."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from manager.core.raft.unstable import Unstable
 
 
 def _entries(first: int, *terms: int) -> list[Entry]:
-    return [Entry(term=term, index=first + at) for at, term in enumerate(terms)]
+    return [Entry(term=term, index=first + offset) for offset, term in enumerate(terms)]
 
 
 def _ids(entries: list[Entry]) -> list[tuple[int, int]]:
@@ -24,7 +24,7 @@ def _unstable(*terms: int) -> Unstable:
 
 
 def test_entries_are_handed_out_for_writing_once() -> None:
-    """Each goes to disk once, and stays readable here until that is done."""
+    """Each entry is written once, and stays readable here until the write is done."""
     unstable = _unstable(1, 1)
     unstable.accept()
     unstable.append(_entries(7, 1))
@@ -37,34 +37,34 @@ def test_entries_are_handed_out_for_writing_once() -> None:
 
 
 @pytest.mark.parametrize(
-    ("first", "kept"),
+    ("first", "retained"),
     [(8, [(1, 5), (1, 6), (1, 7)]), (6, [(1, 5)]), (5, []), (3, [])],
 )
-def test_replaced_entries_are_written_again(first: int, kept: list[tuple[int, int]]) -> None:
-    """What was handed out already is out of date from the first replaced entry on."""
+def test_replaced_entries_are_written_again(first: int, retained: list[tuple[int, int]]) -> None:
+    """A write in progress is stale from the first replaced entry on."""
     unstable = _unstable(1, 1, 1)
     unstable.accept()
 
     unstable.append(_entries(first, 2, 2))
 
-    assert [*kept, (2, first), (2, first + 1)] == _ids(unstable.entries)
+    assert [*retained, (2, first), (2, first + 1)] == _ids(unstable.entries)
     assert [(2, first), (2, first + 1)] == _ids(unstable.next_entries())
 
 
 @pytest.mark.parametrize(
-    ("stable", "left"),
+    ("stable", "remaining"),
     [((1, 5), [6, 7]), ((1, 7), []), ((1, 4), [5, 6, 7]), ((2, 6), [5, 6, 7]), ((1, 9), [5, 6, 7])],
 )
-def test_only_the_entry_that_was_written_counts_as_stored(
-    stable: tuple[int, int], left: list[int]
+def test_stable_to_ignores_a_replaced_or_unknown_entry(
+    stable: tuple[int, int], remaining: list[int]
 ) -> None:
-    """A write may end after its entries were replaced; then it says nothing."""
+    """A write may complete after its entries were replaced."""
     unstable = _unstable(1, 1, 1)
     unstable.accept()
 
     unstable.stable_to(EntryId(*stable))
 
-    assert left == [entry.index for entry in unstable.entries]
+    assert remaining == [entry.index for entry in unstable.entries]
 
 
 def test_storing_more_than_was_handed_out_counts_as_handed_out() -> None:
@@ -79,8 +79,8 @@ def test_storing_more_than_was_handed_out_counts_as_handed_out() -> None:
     assert [(1, 7), (1, 8), (1, 9)] == _ids(unstable.next_entries())
 
 
-def test_snapshot_takes_the_place_of_everything() -> None:
-    """It is handed out once, and known until it is stored."""
+def test_snapshot_replaces_all_entries() -> None:
+    """It is handed out once, and stays readable until it is stored."""
     unstable = _unstable(1, 1)
     snapshot = Snapshot(meta=SnapshotMeta(index=9, term=3))
 
@@ -97,7 +97,6 @@ def test_snapshot_takes_the_place_of_everything() -> None:
     assert unstable.last_index() is None
 
 
-def test_gap_is_a_broken_invariant() -> None:
-    """Nobody may append past the end."""
+def test_append_with_a_gap_is_an_assertion_error() -> None:
     with pytest.raises(AssertionError, match="gap"):
         _unstable(1).append(_entries(7, 1))

@@ -78,7 +78,7 @@ def test_invalid_check_is_refused_with_the_reason(text: str, message: str) -> No
 
 
 def test_regular_expressions_are_not_compiled() -> None:
-    """Compiled, this one would exceed the parser's limit of memory."""
+    """If compiled, this one would exceed the parser's memory limit."""
     assert parse(r'x{a=~"(\\w{1000}){1000}"} < 1').right == "1"
 
 

@@ -21,15 +21,15 @@ from manager.core.rollout.policy import (
 BASE = {"strategy": "canary", "prometheus": "http://metrics"}
 
 
-def read(labels: dict[str, str], *, is_stored: bool = False) -> RolloutPolicy:
-    named = {PREFIX + key: text for key, text in (BASE | labels).items()}
-    validate_labels(named, named if is_stored else {})
-    return policy_of(ServiceSpec(Name="web", Labels=named))
+def parse_policy(labels: dict[str, str], *, is_stored: bool = False) -> RolloutPolicy:
+    prefixed = {PREFIX + key: text for key, text in (BASE | labels).items()}
+    validate_labels(prefixed, prefixed if is_stored else {})
+    return policy_of(ServiceSpec(Name="web", Labels=prefixed))
 
 
 def is_new(labels: dict[str, str]) -> bool:
-    named = {PREFIX + key: text for key, text in (BASE | labels).items()}
-    return has_new_spelling(ServiceSpec(Name="web", Labels=named))
+    prefixed = {PREFIX + key: text for key, text in (BASE | labels).items()}
+    return has_new_spelling(ServiceSpec(Name="web", Labels=prefixed))
 
 
 @pytest.mark.parametrize(
@@ -53,24 +53,24 @@ def is_new(labels: dict[str, str]) -> bool:
         ("check.errors", "'x{a=\"b\"} < 1'", 'x{a="b"} < 1'),
     ],
 )
-def test_spelling_with_one_meaning_is_understood(key: str, written: str, meant: str) -> None:
-    assert read({key: written}) == read({key: meant})
+def test_unambiguous_alternative_spelling_is_accepted(key: str, written: str, meant: str) -> None:
+    assert parse_policy({key: written}) == parse_policy({key: meant})
     assert (is_new({key: meant}), is_new({key: written})) == (False, True)
 
 
 @pytest.mark.parametrize("text", ["", "5", "5 months", "-5m", "m", "9" * 400 + "s"], ids=range(6))
 def test_unclear_duration_is_refused(text: str) -> None:
     with pytest.raises(InvalidSpec, match="is not a duration"):
-        read({"bake": text})
+        parse_policy({"bake": text})
 
 
 def test_explicit_rolling_strategy_switches_other_labels_off() -> None:
-    assert read({"strategy": "rolling", "steps": "10:5m"}) == RolloutPolicy()
+    assert parse_policy({"strategy": "rolling", "steps": "10:5m"}) == RolloutPolicy()
 
 
 def test_refusal_of_an_address_does_not_repeat_it() -> None:
     with pytest.raises(InvalidSpec, match="not an address") as refusal:
-        read({"webhook": "htp://ci:secret@host"})
+        parse_policy({"webhook": "htp://ci:secret@host"})
 
     assert "secret" not in refusal.value.message
 
@@ -87,10 +87,10 @@ def test_refusal_of_an_address_does_not_repeat_it() -> None:
 )
 def test_limits_refuse_new_labels_but_not_stored_ones(labels: dict[str, str], message: str) -> None:
     with pytest.raises(InvalidSpec, match=message) as refusal:
-        read(labels)
+        parse_policy(labels)
 
     assert len(refusal.value.message) < 200
-    assert read(labels, is_stored=True).strategy == "canary"
+    assert parse_policy(labels, is_stored=True).strategy == "canary"
 
 
 @given(
@@ -102,7 +102,7 @@ def test_any_label_is_refused_or_gives_times_that_can_be_stored(
     key: str, tokens: list[str], repeats: int
 ) -> None:
     with suppress(InvalidSpec):
-        policy = read({key: "".join(tokens) * repeats})
+        policy = parse_policy({key: "".join(tokens) * repeats})
         assert max(policy.bake_ns, *(step.hold_ns or 0 for step in policy.steps)) < 2**62
 
 

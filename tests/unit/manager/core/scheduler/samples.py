@@ -1,4 +1,4 @@
-"""Nodes and tasks to schedule."""
+"""Sample nodes and tasks for scheduler tests."""
 
 from __future__ import annotations
 
@@ -80,18 +80,18 @@ def reserve(
     )
 
 
-def some(kind: str, count: int) -> GenericResource:
-    """Return a number of a generic resource."""
+def discrete(kind: str, count: int) -> GenericResource:
+    """Return a discrete generic resource."""
     return GenericResource(DiscreteResourceSpec=DiscreteGenericResource(kind, count))
 
 
 def named(kind: str, name: str) -> GenericResource:
-    """Return one generic resource by its name."""
+    """Return a named generic resource."""
     return GenericResource(NamedResourceSpec=NamedGenericResource(kind, name))
 
 
-def over(*labels: str) -> Placement:
-    """Return preferences for labels of nodes."""
+def spread_over(*labels: str) -> Placement:
+    """Return a placement that spreads tasks over node labels."""
     return Placement(
         Preferences=[PlacementPreference(SpreadOver(f"node.labels.{label}")) for label in labels]
     )
@@ -123,39 +123,47 @@ def tasks(
     ]
 
 
-def scheduler(nodes: list[Node], waiting: list[Task]) -> Scheduler:
-    """Return a scheduler that knows nodes and tasks."""
-    made = Scheduler()
-    for each in nodes:
-        made.set_node(each)
+def new_scheduler(nodes: list[Node], waiting: list[Task]) -> Scheduler:
+    """Return a scheduler with these nodes and tasks."""
+    scheduler = Scheduler()
+    for cluster_node in nodes:
+        scheduler.set_node(cluster_node)
     for task in waiting:
-        made.set_task(task, 0)
-    return made
+        scheduler.set_task(task, 0)
+    return scheduler
 
 
-def decide(made: Scheduler, now_ns: int = 0) -> list[Decision]:
+def decide(scheduler: Scheduler, now_ns: int = 0) -> list[Decision]:
     """Return all decisions."""
-    return [decision for batch in made.schedule(now_ns) for decision in batch]
+    return [decision for batch in scheduler.schedule(now_ns) for decision in batch]
 
 
-def places(decisions: list[Decision]) -> dict[str, str]:
-    """Return where tasks went."""
-    return {each.task_id: each.node_id for each in decisions if isinstance(each, Assignment)}
+def assigned_nodes(decisions: list[Decision]) -> dict[str, str]:
+    """Return the node of each assigned task."""
+    return {
+        decision.task_id: decision.node_id
+        for decision in decisions
+        if isinstance(decision, Assignment)
+    }
 
 
 def reasons(decisions: list[Decision]) -> dict[str, str]:
-    """Return why tasks stayed."""
-    return {each.task_id: each.reason for each in decisions if isinstance(each, Unplaced)}
+    """Return the reason for each task that stays pending."""
+    return {
+        decision.task_id: decision.reason
+        for decision in decisions
+        if isinstance(decision, Unplaced)
+    }
 
 
 def counts(decisions: list[Decision]) -> dict[str, int]:
     """Return how many tasks each node got."""
-    found: dict[str, int] = {}
-    for node_id in places(decisions).values():
-        found[node_id] = found.get(node_id, 0) + 1
-    return found
+    tasks_per_node: dict[str, int] = {}
+    for node_id in assigned_nodes(decisions).values():
+        tasks_per_node[node_id] = tasks_per_node.get(node_id, 0) + 1
+    return tasks_per_node
 
 
-def changed(task: Task, state: TaskState, **parts: Any) -> Task:
+def with_state(task: Task, state: TaskState, **parts: Any) -> Task:
     """Return a task in another state."""
     return replace(task, **{"status": TaskStatus(State=state), **parts})

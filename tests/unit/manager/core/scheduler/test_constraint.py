@@ -67,7 +67,7 @@ NODE = Node(
         ("node.labels.==x", False),
     ],
 )
-def test_a_node_meets_what_is_true_of_it(text: str, expected: bool) -> None:
+def test_constraints_match_node_attributes(text: str, expected: bool) -> None:
     assert expected is is_met([parse_constraint(text)], NODE)
 
 
@@ -93,7 +93,7 @@ def test_constraints_are_a_key_an_operator_and_a_value(text: str, expected: Cons
 
 
 @pytest.mark.parametrize(
-    ("text", "why"),
+    ("text", "message"),
     [
         ("node.role", "constraint expected one operator from ==, !="),
         ("node.role=manager", "constraint expected one operator from ==, !="),
@@ -107,11 +107,11 @@ def test_constraints_are_a_key_an_operator_and_a_value(text: str, expected: Cons
         ("node.role==é", "value 'é' is invalid"),
     ],
 )
-def test_other_texts_are_refused(text: str, why: str) -> None:
-    with pytest.raises(InvalidSpec) as refused:
+def test_invalid_constraints_are_rejected(text: str, message: str) -> None:
+    with pytest.raises(InvalidSpec) as error:
         parse_constraint(text)
 
-    assert f"rpc error: code = InvalidArgument desc = {why}" == refused.value.message
+    assert f"rpc error: code = InvalidArgument desc = {message}" == error.value.message
 
 
 @given(st.text())
@@ -127,6 +127,9 @@ def test_any_text_is_a_constraint_or_refused(text: str) -> None:
 
 
 def test_labels_are_found_by_descriptor() -> None:
-    found = [label_of(NODE, each) for each in ("node.labels.Zone", "Engine.Labels.disk", "x.y.z")]
+    values = [
+        label_of(NODE, descriptor)
+        for descriptor in ("node.labels.Zone", "Engine.Labels.disk", "x.y.z")
+    ]
 
-    assert ["East", "ssd", ""] == found
+    assert ["East", "ssd", ""] == values

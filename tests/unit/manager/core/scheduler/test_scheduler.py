@@ -1,4 +1,4 @@
-"""Where tasks go, why some stay, and what comes free again."""
+"""Task placement, the reasons for pending tasks, and the release of resources."""
 
 from __future__ import annotations
 
@@ -20,49 +20,49 @@ from manager.core.scheduler.recheck import Recheck
 from manager.core.scheduler.scheduler import Scheduler, holds_same_resources
 from tests.unit.manager.core.scheduler.samples import (
     GIB,
-    changed,
+    assigned_nodes,
     counts,
     decide,
+    discrete,
     named,
+    new_scheduler,
     node,
-    over,
-    places,
     reasons,
     reserve,
-    scheduler,
-    some,
+    spread_over,
     tasks,
+    with_state,
 )
 
 HOST_PORT = [PortConfig(Protocol="tcp", TargetPort=80, PublishedPort=80, PublishMode="host")]
 
 
 def test_tasks_of_a_service_are_spread_evenly() -> None:
-    decisions = decide(scheduler([node("a"), node("b"), node("c")], tasks("web", 7)))
+    decisions = decide(new_scheduler([node("a"), node("b"), node("c")], tasks("web", 7)))
 
     assert [2, 2, 3] == sorted(counts(decisions).values())
 
 
-def test_of_equal_nodes_the_less_loaded_gets_the_task() -> None:
-    made = scheduler([node("a"), node("b")], tasks("one", 1, node_id="a"))
-    decide(made)
+def test_less_loaded_node_wins_a_tie() -> None:
+    scheduler = new_scheduler([node("a"), node("b")], tasks("one", 1, node_id="a"))
+    decide(scheduler)
 
-    made.set_task(tasks("two", 1)[0], 0)
+    scheduler.set_task(tasks("two", 1)[0], 0)
 
-    assert {"two.1": "b"} == places(decide(made))
+    assert {"two.1": "b"} == assigned_nodes(decide(scheduler))
 
 
-def test_spreading_the_service_weighs_more_than_load() -> None:
-    made = scheduler([node("a"), node("b")], [*tasks("busy", 9, node_id="b")])
-    decide(made)
+def test_spreading_takes_precedence_over_load() -> None:
+    scheduler = new_scheduler([node("a"), node("b")], [*tasks("busy", 9, node_id="b")])
+    decide(scheduler)
 
     for task in tasks("web", 2):
-        made.set_task(task, 0)
+        scheduler.set_task(task, 0)
 
-    assert {"a": 1, "b": 1} == counts(decide(made))
+    assert {"a": 1, "b": 1} == counts(decide(scheduler))
 
 
-def test_preferences_are_obeyed_from_the_weightiest() -> None:
+def test_preferences_apply_in_order() -> None:
     """Source: docker service create, `--placement-pref`: equal shares per value, then deeper."""
     nodes = [
         node("a", labels={"zone": "east", "rack": "1"}),
@@ -72,16 +72,18 @@ def test_preferences_are_obeyed_from_the_weightiest() -> None:
     ]
 
     decisions = decide(
-        scheduler(nodes, tasks("web", 8, spec=TaskSpec(Placement=over("zone", "rack"))))
+        new_scheduler(nodes, tasks("web", 8, spec=TaskSpec(Placement=spread_over("zone", "rack"))))
     )
 
     assert {"a": 2, "b": 1, "c": 1, "d": 4} == counts(decisions)
 
 
-def test_nodes_without_the_label_are_one_share() -> None:
+def test_nodes_without_the_label_form_one_branch() -> None:
     nodes = [node("a", labels={"zone": "east"}), node("b"), node("c")]
 
-    decisions = decide(scheduler(nodes, tasks("web", 4, spec=TaskSpec(Placement=over("zone")))))
+    decisions = decide(
+        new_scheduler(nodes, tasks("web", 4, spec=TaskSpec(Placement=spread_over("zone"))))
+    )
 
     assert {"a": 2, "b": 1, "c": 1} == counts(decisions)
 
@@ -91,25 +93,25 @@ def test_a_full_branch_leaves_its_share_to_others() -> None:
         node("a", cpus=1, labels={"zone": "east"}),
         node("b", cpus=8, labels={"zone": "west"}),
     ]
-    spec = TaskSpec(Placement=over("zone"), Resources=reserve(cpus=1))
+    spec = TaskSpec(Placement=spread_over("zone"), Resources=reserve(cpus=1))
 
-    decisions = decide(scheduler(nodes, tasks("web", 6, spec=spec)))
+    decisions = decide(new_scheduler(nodes, tasks("web", 6, spec=spec)))
 
     assert {"a": 1, "b": 5} == counts(decisions)
 
 
 def test_tasks_on_drained_nodes_count_for_their_branch() -> None:
     nodes = [node("a", labels={"zone": "east"}), node("b", labels={"zone": "west"})]
-    web = tasks("web", 4, spec=TaskSpec(Placement=over("zone")))
-    made = scheduler([*nodes, node("c", labels={"zone": "east"})], [])
+    web = tasks("web", 4, spec=TaskSpec(Placement=spread_over("zone")))
+    scheduler = new_scheduler([*nodes, node("c", labels={"zone": "east"})], [])
     for task in web[:2]:
-        made.set_task(changed(task, TaskState.RUNNING, node_id="a"), 0)
-    made.set_node(node("a", labels={"zone": "east"}, availability="drain"))
+        scheduler.set_task(with_state(task, TaskState.RUNNING, node_id="a"), 0)
+    scheduler.set_node(node("a", labels={"zone": "east"}, availability="drain"))
 
     for task in web[2:]:
-        made.set_task(task, 0)
+        scheduler.set_task(task, 0)
 
-    assert {"b": 2} == counts(decide(made))
+    assert {"b": 2} == counts(decide(scheduler))
 
 
 def with_spec(**parts: Any) -> TaskSpec:
@@ -182,18 +184,18 @@ def with_spec(**parts: Any) -> TaskSpec:
             "no suitable node (cannot fulfill requested CSI volume mounts on 1 node)",
         ),
         (
-            [node("a", generic=[some("gpu", 1)])],
-            with_spec(Resources=reserve(generic=[some("gpu", 2)])),
+            [node("a", generic=[discrete("gpu", 1)])],
+            with_spec(Resources=reserve(generic=[discrete("gpu", 2)])),
             "no suitable node (insufficient resources on 1 node)",
         ),
     ],
 )
-def test_a_task_that_finds_no_node_says_why(nodes: list[Node], spec: TaskSpec, reason: str) -> None:
-    assert {"web.1": reason} == reasons(decide(scheduler(nodes, tasks("web", 1, spec=spec))))
+def test_unschedulable_task_gets_a_reason(nodes: list[Node], spec: TaskSpec, reason: str) -> None:
+    assert {"web.1": reason} == reasons(decide(new_scheduler(nodes, tasks("web", 1, spec=spec))))
 
 
 @pytest.mark.parametrize(
-    ("made_for", "runs_on"),
+    ("image_platform", "architecture"),
     [
         (Platform("amd64", "linux"), "x86_64"),
         (Platform("arm64", "linux"), "aarch64"),
@@ -201,12 +203,16 @@ def test_a_task_that_finds_no_node_says_why(nodes: list[Node], spec: TaskSpec, r
         (Platform("amd64", ""), "x86_64"),
     ],
 )
-def test_platforms_have_two_spellings(made_for: Platform, runs_on: str) -> None:
-    spec = TaskSpec(Placement=Placement(Platforms=[made_for]))
+def test_architecture_aliases_and_empty_platform_fields_match(
+    image_platform: Platform, architecture: str
+) -> None:
+    spec = TaskSpec(Placement=Placement(Platforms=[image_platform]))
 
-    decisions = decide(scheduler([node("a", architecture=runs_on)], tasks("web", 1, spec=spec)))
+    decisions = decide(
+        new_scheduler([node("a", architecture=architecture)], tasks("web", 1, spec=spec))
+    )
 
-    assert {"web.1": "a"} == places(decisions)
+    assert {"web.1": "a"} == assigned_nodes(decisions)
 
 
 def test_plugins_are_found_with_and_without_the_tag() -> None:
@@ -218,14 +224,16 @@ def test_plugins_are_found_with_and_without_the_tag() -> None:
     )
     spec = TaskSpec(ContainerSpec=ContainerSpec(Mounts=[mount]))
 
-    assert {"web.1": "a"} == places(decide(scheduler(nodes, tasks("web", 1, spec=spec))))
+    assert {"web.1": "a"} == assigned_nodes(
+        decide(new_scheduler(nodes, tasks("web", 1, spec=spec)))
+    )
 
 
 def test_a_node_takes_as_many_tasks_as_it_has_resources_for() -> None:
     spec = TaskSpec(Resources=reserve(cpus=1.5, memory=GIB))
 
     decisions = decide(
-        scheduler([node("a", cpus=4), node("b", cpus=2)], tasks("web", 5, spec=spec))
+        new_scheduler([node("a", cpus=4), node("b", cpus=2)], tasks("web", 5, spec=spec))
     )
 
     assert {"a": 2, "b": 1} == counts(decisions)
@@ -234,8 +242,8 @@ def test_a_node_takes_as_many_tasks_as_it_has_resources_for() -> None:
     )
 
 
-def test_a_host_port_is_given_once_per_node() -> None:
-    decisions = decide(scheduler([node("a"), node("b")], tasks("web", 3, ports=HOST_PORT)))
+def test_host_port_is_used_once_per_node() -> None:
+    decisions = decide(new_scheduler([node("a"), node("b")], tasks("web", 3, ports=HOST_PORT)))
 
     assert {"a": 1, "b": 1} == counts(decisions)
     assert ["no suitable node (host-mode port already in use on 2 nodes)"] == list(
@@ -247,13 +255,13 @@ def test_a_port_of_another_protocol_is_another_port() -> None:
     udp = [PortConfig(Protocol="udp", TargetPort=80, PublishedPort=80, PublishMode="host")]
     waiting = [*tasks("web", 1, ports=HOST_PORT), *tasks("dns", 1, ports=udp)]
 
-    assert {"a": 2} == counts(decide(scheduler([node("a")], waiting)))
+    assert {"a": 2} == counts(decide(new_scheduler([node("a")], waiting)))
 
 
-def test_no_node_gets_more_replicas_than_it_may() -> None:
+def test_max_replicas_limits_tasks_per_node() -> None:
     spec = TaskSpec(Placement=Placement(MaxReplicas=2))
 
-    decisions = decide(scheduler([node("a"), node("b")], tasks("web", 5, spec=spec)))
+    decisions = decide(new_scheduler([node("a"), node("b")], tasks("web", 5, spec=spec)))
 
     assert {"a": 2, "b": 2} == counts(decisions)
     assert ["no suitable node (max replicas per node limit exceed)"] == list(
@@ -261,72 +269,79 @@ def test_no_node_gets_more_replicas_than_it_may() -> None:
     )
 
 
-def test_a_task_that_goes_once_its_successor_runs_is_no_reason_to_go_elsewhere() -> None:
-    """Else an update that starts first leaves 2, 1 and 0 tasks on three nodes that had one each."""
+def test_task_being_replaced_does_not_count_for_spreading() -> None:
+    """Otherwise a start-first update turns one task on each of three nodes into 2, 1 and 0."""
     old = [
-        changed(task, TaskState.RUNNING, node_id=place)
-        for task, place in zip(tasks("web", 3), "abc", strict=True)
+        with_state(task, TaskState.RUNNING, node_id=node_id)
+        for task, node_id in zip(tasks("web", 3), "abc", strict=True)
     ]
-    made = Scheduler(lambda task: [each for each in old if each.slot == task.slot])
+    scheduler = Scheduler(lambda task: [other for other in old if other.slot == task.slot])
     for name in "abc":
-        made.set_node(node(name))
-    for task in (*old, changed(old[0], TaskState.RUNNING, id="other", service_id="o", node_id="c")):
-        made.set_task(task, 0)
+        scheduler.set_node(node(name))
+    for task in (
+        *old,
+        with_state(old[0], TaskState.RUNNING, id="other", service_id="o", node_id="c"),
+    ):
+        scheduler.set_task(task, 0)
 
-    made.set_task(replace(tasks("web", 1, first=3)[0], id="new", spec_version=2), 0)
+    scheduler.set_task(replace(tasks("web", 1, first=3)[0], id="new", spec_version=2), 0)
 
-    assert {"new": "c"} == places(decide(made))
+    assert {"new": "c"} == assigned_nodes(decide(scheduler))
 
 
-def test_generic_resources_are_given_by_name_and_come_back() -> None:
-    spec = TaskSpec(Resources=reserve(generic=[some("gpu", 2)]))
-    made = scheduler([node("a", generic=[named("gpu", each) for each in "xyz"])], [])
+def test_named_generic_resources_are_assigned_and_released() -> None:
+    spec = TaskSpec(Resources=reserve(generic=[discrete("gpu", 2)]))
+    scheduler = new_scheduler([node("a", generic=[named("gpu", name) for name in "xyz"])], [])
     first, second = tasks("train", 2, spec=spec)
-    made.set_task(first, 0)
+    scheduler.set_task(first, 0)
 
-    (given,) = decide(made)
+    (assignment,) = decide(scheduler)
 
-    assert isinstance(given, Assignment)
-    assert [named("gpu", "x"), named("gpu", "y")] == given.generic_resources
-    made.set_task(second, 0)
-    assert [second.id] == list(reasons(decide(made)))
-    running = changed(
-        first, TaskState.RUNNING, node_id="a", generic_resources=given.generic_resources
+    assert isinstance(assignment, Assignment)
+    assert [named("gpu", "x"), named("gpu", "y")] == assignment.generic_resources
+    scheduler.set_task(second, 0)
+    assert [second.id] == list(reasons(decide(scheduler)))
+    running = with_state(
+        first, TaskState.RUNNING, node_id="a", generic_resources=assignment.generic_resources
     )
-    made.set_task(running, 0)
-    assert [] == decide(made)
-    made.set_task(changed(running, TaskState.COMPLETE), 0)
-    (again,) = decide(made)
+    scheduler.set_task(running, 0)
+    assert [] == decide(scheduler)
+    scheduler.set_task(with_state(running, TaskState.COMPLETE), 0)
+    (again,) = decide(scheduler)
     assert isinstance(again, Assignment)
     assert {"x", "y", "z"} >= {
-        each.NamedResourceSpec.Value for each in again.generic_resources if each.NamedResourceSpec
+        resource.NamedResourceSpec.Value
+        for resource in again.generic_resources
+        if resource.NamedResourceSpec
     }
 
 
-def test_a_generic_resource_that_is_asked_for_by_name_is_given_once() -> None:
-    wanted = TaskSpec(Resources=reserve(generic=[named("gpu", "y"), some("gpu", 1)]))
-    places = [
+def test_generic_resource_requested_by_name_is_assigned_once() -> None:
+    spec = TaskSpec(Resources=reserve(generic=[named("gpu", "y"), discrete("gpu", 1)]))
+    nodes = [
         node("a", generic=[named("gpu", "x"), named("gpu", "z")]),
         node("b", generic=[named("gpu", "x"), named("gpu", "y")]),
     ]
 
-    given, other = decide(scheduler(places, tasks("train", 2, spec=wanted)))
+    assignment, other = decide(new_scheduler(nodes, tasks("train", 2, spec=spec)))
 
-    assert isinstance(given, Assignment)
+    assert isinstance(assignment, Assignment)
     assert ("b", [named("gpu", "y"), named("gpu", "x")]) == (
-        given.node_id,
-        given.generic_resources,
+        assignment.node_id,
+        assignment.generic_resources,
     )
     assert isinstance(other, Unplaced)
 
 
-def test_counted_generic_resources_are_given_as_a_number() -> None:
-    spec = TaskSpec(Resources=reserve(generic=[some("ssd", 2)]))
+def test_discrete_generic_resources_are_assigned_as_a_count() -> None:
+    spec = TaskSpec(Resources=reserve(generic=[discrete("ssd", 2)]))
 
-    (given,) = decide(scheduler([node("a", generic=[some("ssd", 3)])], tasks("db", 1, spec=spec)))
+    (assignment,) = decide(
+        new_scheduler([node("a", generic=[discrete("ssd", 3)])], tasks("db", 1, spec=spec))
+    )
 
-    assert isinstance(given, Assignment)
-    assert [some("ssd", 2)] == given.generic_resources
+    assert isinstance(assignment, Assignment)
+    assert [discrete("ssd", 2)] == assignment.generic_resources
 
 
 def test_a_task_of_a_global_service_stays_on_its_node() -> None:
@@ -336,10 +351,12 @@ def test_a_task_of_a_global_service_stays_on_its_node() -> None:
         *tasks("agent", 1, node_id="gone", first=3),
     ]
 
-    decisions = decide(scheduler([node("a"), node("b", availability="pause")], waiting))
+    decisions = decide(new_scheduler([node("a"), node("b", availability="pause")], waiting))
 
-    assert {"agent.1": "a"} == places(decisions)
-    assert CONFIRMED in {each.message for each in decisions if isinstance(each, Assignment)}
+    assert {"agent.1": "a"} == assigned_nodes(decisions)
+    assert CONFIRMED in {
+        decision.message for decision in decisions if isinstance(decision, Assignment)
+    }
     assert {
         "agent.2": "no suitable node (1 node not available for new tasks)",
         "agent.3": "no suitable node",
@@ -347,144 +364,146 @@ def test_a_task_of_a_global_service_stays_on_its_node() -> None:
 
 
 def test_a_node_where_the_service_keeps_failing_is_the_last_choice() -> None:
-    """Five failures within five minutes, then it is forgotten."""
-    made = scheduler([node("a"), node("b")], [])
+    """Five failures within five minutes count; older ones expire."""
+    scheduler = new_scheduler([node("a"), node("b")], [])
     for task in tasks("web", MAX_FAILURES):
-        made.set_task(changed(task, TaskState.RUNNING, node_id="a"), 0)
-        made.set_task(changed(task, TaskState.FAILED, node_id="a"), 0)
+        scheduler.set_task(with_state(task, TaskState.RUNNING, node_id="a"), 0)
+        scheduler.set_task(with_state(task, TaskState.FAILED, node_id="a"), 0)
 
     for task in tasks("web", 3, first=10):
-        made.set_task(task, 0)
-    avoided = counts(decide(made, now_ns=FAILURE_WINDOW_NS - 1))
+        scheduler.set_task(task, 0)
+    avoided = counts(decide(scheduler, now_ns=FAILURE_WINDOW_NS - 1))
 
     assert {"b": 3} == avoided
     for task in tasks("web", 3, first=20):
-        made.set_task(task, 0)
-    assert {"a": 3} == counts(decide(made, now_ns=FAILURE_WINDOW_NS))
+        scheduler.set_task(task, 0)
+    assert {"a": 3} == counts(decide(scheduler, now_ns=FAILURE_WINDOW_NS))
 
 
 def test_a_failing_node_is_chosen_where_there_is_no_other() -> None:
-    made = scheduler([node("a")], [])
+    scheduler = new_scheduler([node("a")], [])
     for task in tasks("web", MAX_FAILURES):
-        made.set_task(changed(task, TaskState.RUNNING, node_id="a"), 0)
-        made.set_task(changed(task, TaskState.REJECTED, node_id="a"), 0)
+        scheduler.set_task(with_state(task, TaskState.RUNNING, node_id="a"), 0)
+        scheduler.set_task(with_state(task, TaskState.REJECTED, node_id="a"), 0)
 
-    made.set_task(tasks("web", 1, first=9)[0], 0)
+    scheduler.set_task(tasks("web", 1, first=9)[0], 0)
 
-    assert {"web.9": "a"} == places(decide(made))
+    assert {"web.9": "a"} == assigned_nodes(decide(scheduler))
 
 
 def test_resources_are_held_until_a_task_has_ended() -> None:
-    """A task that is to stop no longer counts for spreading, but its memory is in use."""
+    """A stopping task no longer counts for spreading, but its resources are still in use."""
     spec = TaskSpec(Resources=reserve(cpus=4))
-    made = scheduler([node("a", cpus=4)], [])
+    scheduler = new_scheduler([node("a", cpus=4)], [])
     old, new = tasks("web", 2, spec=spec)
-    running = changed(old, TaskState.RUNNING, node_id="a")
-    made.set_task(running, 0)
-    made.set_task(new, 0)
+    running = with_state(old, TaskState.RUNNING, node_id="a")
+    scheduler.set_task(running, 0)
+    scheduler.set_task(new, 0)
 
-    made.set_task(changed(running, TaskState.RUNNING, desired_state=TaskState.SHUTDOWN), 0)
-    before = decide(made)
-    made.set_task(changed(running, TaskState.SHUTDOWN, desired_state=TaskState.SHUTDOWN), 0)
+    scheduler.set_task(with_state(running, TaskState.RUNNING, desired_state=TaskState.SHUTDOWN), 0)
+    before = decide(scheduler)
+    scheduler.set_task(with_state(running, TaskState.SHUTDOWN, desired_state=TaskState.SHUTDOWN), 0)
 
     assert ["web.2"] == list(reasons(before))
-    assert {"web.2": "a"} == places(decide(made))
+    assert {"web.2": "a"} == assigned_nodes(decide(scheduler))
 
 
-def test_a_reason_is_told_once_until_something_changes() -> None:
-    made = scheduler([node("a", state="down")], tasks("web", 2))
+def test_pending_reason_is_reported_once_until_something_changes() -> None:
+    scheduler = new_scheduler([node("a", state="down")], tasks("web", 2))
 
-    first, second = decide(made), decide(made)
+    first, second = decide(scheduler), decide(scheduler)
 
-    assert (2, 0, False) == (len(first), len(second), made.has_work)
-    made.set_node(node("a"))
-    assert {"a": 2} == counts(decide(made))
+    assert (2, 0, False) == (len(first), len(second), scheduler.has_work)
+    scheduler.set_node(node("a"))
+    assert {"a": 2} == counts(decide(scheduler))
 
 
-def test_a_reason_that_the_task_bears_is_not_told_again() -> None:
+def test_pending_reason_already_in_the_task_status_is_not_reported() -> None:
     down = node("a", state="down")
     reason = "no suitable node (1 node not available for new tasks)"
     (task,) = tasks("web", 1)
-    told = changed(task, TaskState.PENDING, status=TaskStatus(State=TaskState.PENDING, Err=reason))
+    explained = with_state(
+        task, TaskState.PENDING, status=TaskStatus(State=TaskState.PENDING, Err=reason)
+    )
 
-    assert [] == decide(scheduler([down], [told]))
+    assert [] == decide(new_scheduler([down], [explained]))
 
 
-def test_a_decision_that_was_not_committed_is_taken_back() -> None:
+def test_removing_a_placed_task_frees_its_resources() -> None:
     spec = TaskSpec(Resources=reserve(cpus=8))
-    made = scheduler([node("a", cpus=8)], tasks("web", 2, spec=spec))
-    decisions = decide(made)
+    scheduler = new_scheduler([node("a", cpus=8)], tasks("web", 2, spec=spec))
+    decisions = decide(scheduler)
 
-    (placed,) = places(decisions)
+    (placed,) = assigned_nodes(decisions)
     (other,) = reasons(decisions)
-    made.remove_task(placed)
+    scheduler.remove_task(placed)
 
-    assert {other: "a"} == places(decide(made))
+    assert {other: "a"} == assigned_nodes(decide(scheduler))
 
 
-def test_forget_lets_the_task_wait_again() -> None:
+def test_forget_makes_the_task_pending_again() -> None:
     (task,) = tasks("web", 1)
-    made = scheduler([node("a")], [task])
-    decide(made)
+    scheduler = new_scheduler([node("a")], [task])
+    decide(scheduler)
 
-    made.forget(task)
+    scheduler.forget(task)
 
-    assert {"web.1": "a"} == places(decide(made))
+    assert {"web.1": "a"} == assigned_nodes(decide(scheduler))
 
 
-def test_what_is_scarce_is_shared_between_services() -> None:
+def test_scarce_resources_are_shared_between_services() -> None:
     spec = TaskSpec(Resources=reserve(cpus=1))
     nodes = [node("a", cpus=1024)]
 
     decisions = decide(
-        scheduler(nodes, [*tasks("one", 2000, spec=spec), *tasks("two", 2000, spec=spec)])
+        new_scheduler(nodes, [*tasks("one", 2000, spec=spec), *tasks("two", 2000, spec=spec)])
     )
 
-    placed = [task_id.partition(".")[0] for task_id in places(decisions)]
+    placed = [task_id.partition(".")[0] for task_id in assigned_nodes(decisions)]
     assert (512, 512) == (placed.count("one"), placed.count("two"))
 
 
-def test_tasks_that_are_not_to_run_or_not_allocated_do_not_wait() -> None:
+def test_unallocated_and_stopping_tasks_are_not_scheduled() -> None:
     (task,) = tasks("web", 1)
     waiting = [
-        changed(task, TaskState.NEW),
-        changed(task, TaskState.PENDING, desired_state=TaskState.SHUTDOWN, id="other"),
+        with_state(task, TaskState.NEW),
+        with_state(task, TaskState.PENDING, desired_state=TaskState.SHUTDOWN, id="other"),
     ]
 
-    assert [] == decide(scheduler([node("a")], waiting))
+    assert [] == decide(new_scheduler([node("a")], waiting))
 
 
-def test_a_removed_node_takes_its_tasks_along() -> None:
-    made = scheduler([node("a"), node("b")], [])
-    made.set_task(changed(tasks("web", 1)[0], TaskState.RUNNING, node_id="a"), 0)
+def test_removing_a_node_removes_its_tasks() -> None:
+    scheduler = new_scheduler([node("a"), node("b")], [])
+    scheduler.set_task(with_state(tasks("web", 1)[0], TaskState.RUNNING, node_id="a"), 0)
 
-    made.remove_node("a")
-    made.set_node(node("a"))
+    scheduler.remove_node("a")
+    scheduler.set_node(node("a"))
     for task in tasks("web", 2, first=2):
-        made.set_task(task, 0)
+        scheduler.set_task(task, 0)
 
-    assert {"a": 1, "b": 1} == counts(decide(made))
+    assert {"a": 1, "b": 1} == counts(decide(scheduler))
 
 
-def test_a_decision_is_looked_at_again_when_it_is_committed() -> None:
+def test_decision_is_rechecked_at_commit() -> None:
     (task,) = tasks("web", 1)
 
-    holds = [
+    results = [
         Recheck().is_still_valid(task, node("a")),
         Recheck().is_still_valid(task, node("a", availability="drain")),
-        Recheck().is_still_valid(changed(task, TaskState.ASSIGNED), node("a")),
+        Recheck().is_still_valid(with_state(task, TaskState.ASSIGNED), node("a")),
         Recheck().is_still_valid(
-            changed(task, TaskState.PENDING, desired_state=TaskState.REMOVE), node("a")
+            with_state(task, TaskState.PENDING, desired_state=TaskState.REMOVE), node("a")
         ),
         Recheck().is_still_valid(None, node("a")),
         Recheck().is_still_valid(task, None),
     ]
 
-    assert [True, False, False, False, False, False] == holds
+    assert [True, False, False, False, False, False] == results
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "is_alike"),
+    ("before", "after", "expected"),
     [
         (TaskState.ASSIGNED, TaskState.RUNNING, True),
         (TaskState.STARTING, TaskState.RUNNING, True),
@@ -492,11 +511,11 @@ def test_a_decision_is_looked_at_again_when_it_is_committed() -> None:
         (TaskState.RUNNING, TaskState.FAILED, False),
     ],
 )
-def test_steps_on_the_way_up_change_nothing_of_what_a_task_holds(
-    before: TaskState, after: TaskState, is_alike: bool
+def test_startup_state_changes_keep_the_same_resources(
+    before: TaskState, after: TaskState, expected: bool
 ) -> None:
-    old = changed(tasks("web", 1, node_id="a")[0], before)
+    old = with_state(tasks("web", 1, node_id="a")[0], before)
 
-    assert is_alike is holds_same_resources(old, changed(old, after))
+    assert expected is holds_same_resources(old, with_state(old, after))
     assert not holds_same_resources(None, old)
-    assert not holds_same_resources(old, changed(old, after, desired_state=TaskState.SHUTDOWN))
+    assert not holds_same_resources(old, with_state(old, after, desired_state=TaskState.SHUTDOWN))

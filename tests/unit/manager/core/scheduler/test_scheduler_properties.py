@@ -1,4 +1,4 @@
-"""Laws of scheduling, on clusters that nobody would think of."""
+"""Invariants of the scheduler on randomly generated clusters."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ from manager.core.scheduler.scheduler import Scheduler
 from tests.examples import scaled
 from tests.unit.manager.core.scheduler.samples import (
     CPU,
-    changed,
+    assigned_nodes,
     decide,
+    discrete,
+    new_scheduler,
     node,
-    over,
-    places,
     reserve,
-    scheduler,
-    some,
+    spread_over,
     tasks,
+    with_state,
 )
 
 ZONES = st.sampled_from(["east", "west", "north"])
@@ -37,7 +37,7 @@ def clusters(draw: st.DrawFn) -> list[Node]:
         node(
             f"n{index}",
             cpus=draw(st.integers(0, 6)),
-            generic=[some("gpu", draw(st.integers(0, 3)))],
+            generic=[discrete("gpu", draw(st.integers(0, 3)))],
             labels={"zone": draw(ZONES), "rack": draw(st.sampled_from("12"))},
             availability=draw(st.sampled_from(["active", "active", "active", "drain"])),
         )
@@ -53,61 +53,62 @@ def services(draw: st.DrawFn) -> list[Task]:
         placement = Placement(
             Constraints=draw(st.sampled_from([[], ["node.labels.zone!=west"]])),
             MaxReplicas=draw(st.integers(0, 2)),
-            Preferences=over(*preferences).Preferences,
+            Preferences=spread_over(*preferences).Preferences,
         )
         port = PortConfig(Protocol="tcp", TargetPort=1, PublishedPort=1, PublishMode="host")
         gpus = draw(st.integers(0, 1))
         spec = TaskSpec(
             Placement=placement,
-            Resources=reserve(draw(st.integers(0, 3)), generic=[some("gpu", gpus)] * gpus),
+            Resources=reserve(draw(st.integers(0, 3)), generic=[discrete("gpu", gpus)] * gpus),
         )
         ports = [port] if draw(st.booleans()) else []
         waiting += tasks(name, draw(st.integers(0, 8)), spec=spec, ports=ports)
     return waiting
 
 
-def demand(task: Task) -> tuple[int, int]:
-    wanted = task.spec.Resources.Reservations if task.spec.Resources else None
-    return (wanted.NanoCPUs, len(wanted.GenericResources)) if wanted else (0, 0)
+def reserved(task: Task) -> tuple[int, int]:
+    reservations = task.spec.Resources.Reservations if task.spec.Resources else None
+    return (reservations.NanoCPUs, len(reservations.GenericResources)) if reservations else (0, 0)
 
 
-def may_take(place: Node, task: Task, there: list[Task]) -> bool:
-    """Tell, by the plainest rules, whether a node may take a task beside others."""
+def may_take(target: Node, task: Task, neighbors: list[Task]) -> bool:
+    """Return whether a node may take a task beside others, by a naive implementation."""
     placement = task.spec.Placement or Placement()
-    same = [each for each in there if each.service_id == task.service_id]
-    (gpus,) = place.description.Resources.GenericResources
-    have = gpus.DiscreteResourceSpec.Value if gpus.DiscreteResourceSpec else 0
+    same = [other for other in neighbors if other.service_id == task.service_id]
+    (gpus,) = target.description.Resources.GenericResources
+    gpu_count = gpus.DiscreteResourceSpec.Value if gpus.DiscreteResourceSpec else 0
     return (
-        place.spec.Availability == "active"
-        and (not placement.Constraints or place.spec.Labels["zone"] != "west")
-        and sum(demand(each)[0] for each in (*there, task)) <= place.description.Resources.NanoCPUs
-        and sum(demand(each)[1] for each in (*there, task)) <= have
+        target.spec.Availability == "active"
+        and (not placement.Constraints or target.spec.Labels["zone"] != "west")
+        and sum(reserved(other)[0] for other in (*neighbors, task))
+        <= target.description.Resources.NanoCPUs
+        and sum(reserved(other)[1] for other in (*neighbors, task)) <= gpu_count
         and not (placement.MaxReplicas and len(same) >= placement.MaxReplicas)
-        and not (task.endpoint.Ports and any(each.endpoint.Ports for each in there))
+        and not (task.endpoint.Ports and any(other.endpoint.Ports for other in neighbors))
     )
 
 
 @settings(deadline=None)
 @given(clusters(), services())
-def test_every_placement_is_allowed_and_no_task_stays_that_could_go(
+def test_every_assignment_is_valid_and_no_schedulable_task_stays_pending(
     nodes: list[Node], waiting: list[Task]
 ) -> None:
     by_id = {task.id: task for task in waiting}
-    on: dict[str, list[Task]] = {each.id: [] for each in nodes}
-    by_name = {each.id: each for each in nodes}
+    tasks_by_node: dict[str, list[Task]] = {item.id: [] for item in nodes}
+    by_name = {item.id: item for item in nodes}
 
-    decisions = decide(scheduler(nodes, waiting))
+    decisions = decide(new_scheduler(nodes, waiting))
 
-    assert sorted(by_id) == sorted(each.task_id for each in decisions)
+    assert sorted(by_id) == sorted(item.task_id for item in decisions)
     for decision in decisions:
         if isinstance(decision, Assignment):
-            task, place = by_id[decision.task_id], by_name[decision.node_id]
-            assert may_take(place, task, on[place.id])
-            on[place.id].append(task)
+            task, target = by_id[decision.task_id], by_name[decision.node_id]
+            assert may_take(target, task, tasks_by_node[target.id])
+            tasks_by_node[target.id].append(task)
     for decision in decisions:
         if isinstance(decision, Unplaced):
             task = by_id[decision.task_id]
-            assert not any(may_take(each, task, on[each.id]) for each in nodes)
+            assert not any(may_take(item, task, tasks_by_node[item.id]) for item in nodes)
 
 
 @settings(deadline=None)
@@ -122,11 +123,11 @@ def test_shares_differ_by_one_at_most_on_every_level(
         node(f"n{index}", labels={"zone": zone, "rack": rack})
         for index, (zone, rack) in enumerate(labels)
     ]
-    spec = TaskSpec(Placement=over("zone", "rack"))
+    spec = TaskSpec(Placement=spread_over("zone", "rack"))
 
-    placed = places(decide(scheduler(nodes, tasks("web", count, spec=spec))))
+    placed = assigned_nodes(decide(new_scheduler(nodes, tasks("web", count, spec=spec))))
 
-    paths = {each.id: (*label, each.id) for each, label in zip(nodes, labels, strict=True)}
+    paths = {item.id: (*label, item.id) for item, label in zip(nodes, labels, strict=True)}
     for depth in range(3):
         shares: dict[Any, dict[str, int]] = {}
         for path in paths.values():
@@ -137,15 +138,15 @@ def test_shares_differ_by_one_at_most_on_every_level(
             assert max(parts.values()) - min(parts.values()) <= 1
 
 
-class Choices(RuleBasedStateMachine):
-    """The heaps choose what looking at every node would choose, whatever happened before."""
+class SchedulerModel(RuleBasedStateMachine):
+    """The heaps choose the same node as a full scan, after any sequence of operations."""
 
     def __init__(self) -> None:
         super().__init__()
         self.scheduler = Scheduler()
         self.nodes: list[Node] = []
         self.running: dict[str, Task] = {}
-        self.made = 0
+        self.task_count = 0
 
     @rule(cpus=st.integers(1, 6))
     def add_node(self, cpus: int) -> None:
@@ -157,44 +158,44 @@ class Choices(RuleBasedStateMachine):
     def place(self, service: str, count: int, cpus: int) -> None:
         version = (service, cpus)
         spec = TaskSpec(Resources=reserve(cpus))
-        waiting = tasks(service, count, spec=spec, first=self.made)
-        self.made += count
-        waiting = [changed(each, TaskState.PENDING, spec_version=cpus) for each in waiting]
+        waiting = tasks(service, count, spec=spec, first=self.task_count)
+        self.task_count += count
+        waiting = [with_state(pending, TaskState.PENDING, spec_version=cpus) for pending in waiting]
         for task in waiting:
             self.scheduler.set_task(task, 0)
-        found = places(decide(self.scheduler))
+        assigned = assigned_nodes(decide(self.scheduler))
         for task in waiting:
             expected = self._best(version[0], cpus)
-            assert expected == found.get(task.id)
+            assert expected == assigned.get(task.id)
             if expected is None:
                 self.scheduler.remove_task(task.id)
                 continue
-            placed = changed(task, TaskState.RUNNING, node_id=expected)
+            placed = with_state(task, TaskState.RUNNING, node_id=expected)
             self.running[task.id] = placed
             self.scheduler.set_task(placed, 0)
 
     @rule(data=st.data())
-    def end_one(self, data: st.DataObject) -> None:
+    def end_task(self, data: st.DataObject) -> None:
         if not self.running:
             return
         task = self.running.pop(data.draw(st.sampled_from(sorted(self.running))))
-        self.scheduler.set_task(changed(task, TaskState.COMPLETE), 0)
+        self.scheduler.set_task(with_state(task, TaskState.COMPLETE), 0)
 
     def _best(self, service: str, cpus: int) -> str | None:
-        """Return the node that a look at all of them finds best."""
+        """Return the best node according to a full scan."""
         keys = []
-        for order, place in enumerate(self.nodes):
-            there = [each for each in self.running.values() if each.node_id == place.id]
-            used = sum(demand(each)[0] for each in there)
-            if used + cpus * CPU <= place.description.Resources.NanoCPUs:
-                same = sum(each.service_id == service for each in there)
-                keys.append((same, len(there), order))
+        for order, candidate in enumerate(self.nodes):
+            neighbors = [other for other in self.running.values() if other.node_id == candidate.id]
+            used = sum(reserved(other)[0] for other in neighbors)
+            if used + cpus * CPU <= candidate.description.Resources.NanoCPUs:
+                same = sum(other.service_id == service for other in neighbors)
+                keys.append((same, len(neighbors), order))
         return self.nodes[min(keys)[2]].id if keys else None
 
     @invariant()
-    def nothing_waits(self) -> None:
+    def no_work_is_pending(self) -> None:
         assert not self.scheduler.has_work
 
 
-TestChoices = Choices.TestCase
-TestChoices.settings = settings(max_examples=scaled(60), stateful_step_count=30)
+TestSchedulerModel = SchedulerModel.TestCase
+TestSchedulerModel.settings = settings(max_examples=scaled(60), stateful_step_count=30)

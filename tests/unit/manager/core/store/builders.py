@@ -26,15 +26,15 @@ def service(object_id: str, name: str, secret_ids: tuple[str, ...] = ()) -> Serv
     return Service(id=object_id, spec=ServiceSpec(Name=name, TaskTemplate=template))
 
 
-def task(object_id: str, of: Service, slot: int = 1, node_id: str = "") -> Task:
+def task(object_id: str, owner: Service, slot: int = 1, node_id: str = "") -> Task:
     """Return a task of a service."""
     return Task(
         id=object_id,
-        service_id=of.id,
-        service_name=of.spec.Name,
+        service_id=owner.id,
+        service_name=owner.spec.Name,
         slot=slot,
         node_id=node_id,
-        spec=of.spec.TaskTemplate,
+        spec=owner.spec.TaskTemplate,
     )
 
 
@@ -43,7 +43,7 @@ def node(object_id: str, hostname: str) -> Node:
     return Node(id=object_id, description=NodeDescription(Hostname=hostname))
 
 
-def entry(state: StoreState, *changes: Change[object], now_ns: int = NOW_NS) -> bytes:
+def encode_entry(state: StoreState, *changes: Change[object], now_ns: int = NOW_NS) -> bytes:
     """Return the entry of some changes on top of a state."""
     builder = EntryBuilder(state, now_ns, EntryLimits(), FieldReader())
     for change in changes:
@@ -51,12 +51,14 @@ def entry(state: StoreState, *changes: Change[object], now_ns: int = NOW_NS) -> 
     return builder.encode()
 
 
-def applied(state: StoreState, data: bytes, index: int) -> ApplyResult:
-    """Return what an entry makes of a state."""
+def apply_entry(state: StoreState, data: bytes, index: int) -> ApplyResult:
+    """Apply an encoded entry to a state."""
     return apply(state, decode_command(data), index, FieldReader())
 
 
-def after(*changes: Change[object], state: StoreState | None = None, index: int = 1) -> StoreState:
+def state_after(
+    *changes: Change[object], state: StoreState | None = None, index: int = 1
+) -> StoreState:
     """Return the state after some changes."""
     base = empty_state() if state is None else state
-    return applied(base, entry(base, *changes), index).state
+    return apply_entry(base, encode_entry(base, *changes), index).state

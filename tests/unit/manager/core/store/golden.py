@@ -1,7 +1,7 @@
-"""A state with an object of every kind, as dumps in tests/data/store keep it.
+"""A state with an object of every kind, as in the golden snapshots in tests/data/store.
 
-When the schema grows: `python -m tests.unit.manager.core.store.golden` adds the dump of the new
-one; those of the older schemas stay as they are, and must go on being read.
+After raising the schema, run `python -m tests.unit.manager.core.store.golden` to add its snapshot.
+The snapshots of older schemas never change, and must stay readable.
 """
 
 from __future__ import annotations
@@ -40,15 +40,15 @@ from manager.core.store.migrate import SCHEMA
 from manager.core.store.snapshot import encode_snapshot
 from manager.core.store.state import StoreState
 from manager.core.store.transaction import Transaction
-from tests.unit.manager.core.store.builders import after, node, service, task
+from tests.unit.manager.core.store.builders import node, service, state_after, task
 
-FOLDER = Path(__file__).parents[5] / "tests" / "data" / "store"
+GOLDEN_DIRECTORY = Path(__file__).parents[5] / "tests" / "data" / "store"
 
 
 def golden_state(schema: int = SCHEMA) -> StoreState:
-    """Return the state that the golden dump of a schema is of."""
-    raised = after(lambda tx: tx.raise_schema(schema), index=40) if schema > 1 else None
-    return after(partial(_create, schema=schema), state=raised, index=41)
+    """Return the state in a schema's golden snapshot."""
+    raised = state_after(lambda tx: tx.raise_schema(schema), index=40) if schema > 1 else None
+    return state_after(partial(_create, schema=schema), state=raised, index=41)
 
 
 def _create(tx: Transaction, schema: int) -> None:
@@ -113,10 +113,10 @@ def _create_certificate(tx: Transaction) -> None:
 
 
 def main() -> None:
-    """Write the dump of the present schema, unless there is one."""
-    FOLDER.mkdir(exist_ok=True)
+    """Write the golden snapshot of the current schema; fail if it exists."""
+    GOLDEN_DIRECTORY.mkdir(exist_ok=True)
     data = b"".join(encode_snapshot(golden_state()))
-    with (FOLDER / f"schema-{SCHEMA}.dump").open("xb") as file:
+    with (GOLDEN_DIRECTORY / f"schema-{SCHEMA}.dump").open("xb") as file:
         file.write(data)
 
 

@@ -1,4 +1,4 @@
-"""Managers of two versions side by side: what is written is what all of them read."""
+"""Mixed-version clusters: managers write only in a schema that all of them can read."""
 
 from __future__ import annotations
 
@@ -19,7 +19,14 @@ from manager.core.store.snapshot import decode_snapshot, encode_snapshot
 from manager.core.store.state import empty_state
 from manager.core.store.tables import NODES, SERVICES
 from manager.core.store.transaction import Transaction
-from tests.unit.manager.core.store.builders import NOW_NS, after, applied, entry, node, service
+from tests.unit.manager.core.store.builders import (
+    NOW_NS,
+    apply_entry,
+    encode_entry,
+    node,
+    service,
+    state_after,
+)
 
 WEB = service("s1", "web")
 NEXT = SCHEMA + 1
@@ -27,7 +34,7 @@ NEXT = SCHEMA + 1
 
 @pytest.fixture
 def newer(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make this version one that reads the next schema: services can be marked as removed in it."""
+    """Pretend that this version has one more schema, which adds `Service.is_removed`."""
     monkeypatch.setattr(command, "SCHEMA", NEXT)
     monkeypatch.setitem(additions.FIELDS, Service, {"is_removed": NEXT})
 
@@ -37,10 +44,10 @@ def schema_of(data: bytes) -> int:
 
 
 @pytest.mark.usefixtures("newer")
-def test_a_newer_manager_writes_what_older_ones_read() -> None:
-    state = after(lambda tx: tx.services.create(WEB))
+def test_newer_manager_writes_in_the_old_schema_until_it_is_raised() -> None:
+    state = state_after(lambda tx: tx.services.create(WEB))
 
-    data = entry(state, lambda tx: tx.services.remove("s1"))
+    data = encode_entry(state, lambda tx: tx.services.remove("s1"))
 
     assert 1 == schema_of(data)
     assert 1 == decode_snapshot(encode_snapshot(state), FieldReader()).schema
@@ -48,30 +55,32 @@ def test_a_newer_manager_writes_what_older_ones_read() -> None:
 
 @pytest.mark.usefixtures("newer")
 def test_after_the_raise_everything_is_written_in_the_new_schema() -> None:
-    raised = after(lambda tx: tx.raise_schema(NEXT))
+    raised = state_after(lambda tx: tx.raise_schema(NEXT))
 
-    data = entry(raised, lambda tx: tx.services.create(replace(WEB, is_removed=True)))
+    data = encode_entry(raised, lambda tx: tx.services.create(replace(WEB, is_removed=True)))
 
     assert NEXT == schema_of(data)
     assert (
         NEXT
-        == decode_snapshot(encode_snapshot(applied(raised, data, 2).state), FieldReader()).schema
+        == decode_snapshot(
+            encode_snapshot(apply_entry(raised, data, 2).state), FieldReader()
+        ).schema
     )
 
 
 @pytest.mark.usefixtures("newer")
-def test_a_change_that_older_managers_could_not_read_is_refused_whole() -> None:
+def test_change_that_needs_a_newer_schema_is_rejected() -> None:
     with pytest.raises(NeedsNewerManagers, match="this service uses something"):
-        after(lambda tx: tx.services.create(replace(WEB, is_removed=True)))
+        state_after(lambda tx: tx.services.create(replace(WEB, is_removed=True)))
 
 
 @pytest.mark.usefixtures("newer")
-def test_a_raise_that_follows_another_change_is_void() -> None:
-    """A deposed leader's raise counts for nobody."""
-    late = entry(empty_state(), lambda tx: tx.raise_schema(NEXT))
-    state = after(lambda tx: tx.services.create(WEB))
+def test_stale_schema_raise_is_void() -> None:
+    """A deposed leader's raise has no effect."""
+    late = encode_entry(empty_state(), lambda tx: tx.raise_schema(NEXT))
+    state = state_after(lambda tx: tx.services.create(WEB))
 
-    assert 1 == applied(state, late, 2).state.schema
+    assert 1 == apply_entry(state, late, 2).state.schema
 
 
 @pytest.mark.usefixtures("newer")
@@ -89,15 +98,15 @@ def test_a_raise_is_undone_with_its_change() -> None:
     assert 1 == schema_of(builder.encode())
 
 
-def test_an_older_manager_refuses_what_was_written_after_the_raise() -> None:
-    data = entry(empty_state(), lambda tx: tx.raise_schema(NEXT))
+def test_older_manager_rejects_entries_of_a_newer_schema() -> None:
+    data = encode_entry(empty_state(), lambda tx: tx.raise_schema(NEXT))
 
     with pytest.raises(NewerSchema, match="upgrade this manager"):
-        applied(empty_state(), data, 1)
+        apply_entry(empty_state(), data, 1)
 
 
-def test_fields_deep_inside_of_an_object_count_when_they_are_set() -> None:
-    """An older manager passes over a field at its default, so that one needs nothing."""
+def test_nested_added_fields_need_their_schema_only_when_set() -> None:
+    """An older manager ignores a field that has its default value."""
     fields = {Platform: {"OS": 3}}
     linux = NodeDescription(Hostname="a", Platform=Platform(OS="linux"))
 
@@ -106,5 +115,5 @@ def test_fields_deep_inside_of_an_object_count_when_they_are_set() -> None:
     assert 3 == schema_needed(NODES, {"any": {"key": [linux]}}, fields=fields)
 
 
-def test_a_new_kind_of_objects_counts() -> None:
+def test_added_kind_needs_its_schema() -> None:
     assert 2 == schema_needed(SERVICES, {}, kinds={"service": 2})

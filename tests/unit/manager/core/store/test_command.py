@@ -1,4 +1,4 @@
-"""Commands: small, the same everywhere, and refused when they cannot be understood."""
+"""Commands: compact encoding, deterministic application, and rejection of unknown content."""
 
 from __future__ import annotations
 
@@ -14,17 +14,26 @@ from manager.core.store.errors import NewerSchema, UnreadableState
 from manager.core.store.migrate import SCHEMA, migrate_fields
 from manager.core.store.state import empty_state
 from manager.core.store.transaction import Transaction
-from tests.unit.manager.core.store.builders import NOW_NS, after, applied, entry, service, task
+from tests.unit.manager.core.store.builders import (
+    NOW_NS,
+    apply_entry,
+    encode_entry,
+    service,
+    state_after,
+    task,
+)
 
 WEB = service("s1", "web")
 
 
 def test_objects_are_stamped_with_the_index_and_the_time_of_their_command() -> None:
-    made = after(lambda tx: tx.services.create(WEB), index=7)
+    created = state_after(lambda tx: tx.services.create(WEB), index=7)
 
-    changed = applied(
-        made,
-        entry(made, lambda tx: tx.services.update(tx.services.need("s1")), now_ns=NOW_NS + 5),
+    changed = apply_entry(
+        created,
+        encode_entry(
+            created, lambda tx: tx.services.update(tx.services.need("s1")), now_ns=NOW_NS + 5
+        ),
         9,
     ).state
 
@@ -32,10 +41,10 @@ def test_objects_are_stamped_with_the_index_and_the_time_of_their_command() -> N
     assert (9, NOW_NS, NOW_NS + 5) == (meta.version_index, meta.created_ns, meta.updated_ns)
 
 
-def test_an_update_carries_only_what_differs() -> None:
-    state = after(lambda tx: tx.tasks.create(task("t1", WEB)))
+def test_update_carries_only_changed_fields() -> None:
+    state = state_after(lambda tx: tx.tasks.create(task("t1", WEB)))
 
-    data = entry(
+    data = encode_entry(
         state,
         lambda tx: tx.tasks.update(replace(tx.tasks.need("t1"), desired_state=TaskState.RUNNING)),
     )
@@ -51,20 +60,20 @@ def test_equal_specs_are_written_once_and_kept_once() -> None:
         for number in range(50):
             tx.tasks.create(task(f"t{number}", service("s1", "web"), slot=number + 1))
 
-    data = entry(empty_state(), create)
+    data = encode_entry(empty_state(), create)
 
-    tasks = applied(empty_state(), data, 1).state.tables["task"].objects
+    tasks = apply_entry(empty_state(), data, 1).state.tables["task"].objects
     assert 1 == data.count(b"busybox")
-    assert 1 == len({id(found.spec) for found in tasks.values()})
+    assert 1 == len({id(stored.spec) for stored in tasks.values()})
 
 
-def test_a_command_after_another_than_its_author_knew_is_void() -> None:
-    """A leader that was deposed without knowing cannot undo what its successor did."""
-    state = after(lambda tx: tx.services.create(WEB))
-    late = entry(state, lambda tx: tx.services.remove("s1"))
-    newer = after(lambda tx: tx.tasks.create(task("t1", WEB)), state=state, index=2)
+def test_command_based_on_a_stale_state_is_void() -> None:
+    """A leader that was deposed without knowing it cannot undo its successor's changes."""
+    state = state_after(lambda tx: tx.services.create(WEB))
+    late = encode_entry(state, lambda tx: tx.services.remove("s1"))
+    newer = state_after(lambda tx: tx.tasks.create(task("t1", WEB)), state=state, index=2)
 
-    result = applied(newer, late, 3)
+    result = apply_entry(newer, late, 3)
 
     assert result.is_void
     assert newer is result.state
@@ -72,8 +81,8 @@ def test_a_command_after_another_than_its_author_knew_is_void() -> None:
 
 
 def test_several_changes_of_an_object_are_one_event() -> None:
-    state = after(lambda tx: tx.services.create(WEB))
-    data = entry(
+    state = state_after(lambda tx: tx.services.create(WEB))
+    data = encode_entry(
         state,
         lambda tx: tx.services.update(replace(tx.services.need("s1"), spec_version=1)),
         lambda tx: tx.services.update(replace(tx.services.need("s1"), spec_version=2)),
@@ -81,7 +90,7 @@ def test_several_changes_of_an_object_are_one_event() -> None:
         lambda tx: tx.tasks.remove("t1"),
     )
 
-    (event,) = applied(state, data, 2).events
+    (event,) = apply_entry(state, data, 2).events
 
     assert (Action.UPDATE, 0, 2) == (
         event.action,
@@ -114,14 +123,14 @@ def test_garbage_is_refused(data: bytes) -> None:
         ([3, "task", "x", {}, {}], "remove of task x does not fit the state"),
     ],
 )
-def test_what_this_manager_does_not_know_is_refused(change: list[object], message: str) -> None:
+def test_unknown_kinds_fields_and_values_are_rejected(change: list[object], message: str) -> None:
     data = msgspec.msgpack.encode([SCHEMA, [1, NOW_NS, [], [change]]])
 
     with pytest.raises(UnreadableState, match=message):
         apply(empty_state(), decode_command(data), 1, FieldReader())
 
 
-def test_older_fields_go_through_every_step_between() -> None:
+def test_migration_applies_every_step_in_order() -> None:
     steps = {
         1: lambda _, fields: {"b": fields["a"]},
         3: lambda kind, fields: {**fields, "kind": kind},

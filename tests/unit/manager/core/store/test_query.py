@@ -1,4 +1,4 @@
-"""What views find, and in which order."""
+"""Queries on views, and the order of their results."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from api.cluster_errors import NoSuchTask
 from api.types.nodes import NodeSpec
 from manager.core.store.query import View
-from tests.unit.manager.core.store.builders import after, node, service, task
+from tests.unit.manager.core.store.builders import node, service, state_after, task
 
 WEB = service("abc1", "Web")
 
@@ -21,11 +21,11 @@ def _view(*items: Any) -> View:
             rows = {"Service": tx.services, "Task": tx.tasks, "Node": tx.nodes}
             rows[type(item).__name__].create(item)
 
-    return View(after(create))
+    return View(state_after(create))
 
 
-def test_a_reference_is_an_id_or_else_a_name_or_else_the_beginning_of_an_id() -> None:
-    """In this order: a service may be named like the beginning of another's id."""
+def test_lookup_tries_id_then_name_then_id_prefix() -> None:
+    """The order matters: a service's name may be a prefix of another service's id."""
     view = _view(WEB, service("abd2", "abc"), service("x", "abc1"))
 
     assert ["abc1"] == [s.id for s in view.services.lookup("abc1")]
@@ -36,7 +36,7 @@ def test_a_reference_is_an_id_or_else_a_name_or_else_the_beginning_of_an_id() ->
     assert [] == view.services.lookup("")
 
 
-def test_rows_come_in_the_order_of_their_ids() -> None:
+def test_rows_are_sorted_by_id() -> None:
     view = _view(*(task(i, WEB, slot=n + 1) for n, i in enumerate("qdzab")))
 
     assert list("abdqz") == [t.id for t in view.tasks]
@@ -59,6 +59,6 @@ def test_names_of_nodes_may_be_shared() -> None:
     assert ["n1", "n2"] == [n.id for n in view.nodes.by(name="SAME")]
 
 
-def test_what_must_be_there_and_is_not_is_an_error_of_its_kind() -> None:
+def test_need_raises_the_not_found_error_of_the_kind() -> None:
     with pytest.raises(NoSuchTask, match="task t9 not found"):
         _view().tasks.need("t9")

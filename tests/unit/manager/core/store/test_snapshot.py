@@ -1,4 +1,4 @@
-"""Dumps: the whole state in small pieces, back again, and never half."""
+"""Store snapshots: round trips, chunk sizes, truncation, and golden files."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from manager.core.store.migrate import SCHEMA
 from manager.core.store.snapshot import CHUNK_BYTES, CHUNK_OBJECTS, decode_snapshot, encode_snapshot
 from manager.core.store.state import StoreState, empty_state
 from manager.core.store.transaction import Transaction
-from tests.unit.manager.core.store.builders import after, node, service, task
-from tests.unit.manager.core.store.golden import FOLDER, golden_state
+from tests.unit.manager.core.store.builders import node, service, state_after, task
+from tests.unit.manager.core.store.golden import GOLDEN_DIRECTORY, golden_state
 
 
 def _state() -> StoreState:
@@ -25,10 +25,10 @@ def _state() -> StoreState:
             tx.tasks.create(task(f"t{number:04}", web, number + 1))
         tx.nodes.create(node("n1", "host"))
 
-    return after(create, index=12)
+    return state_after(create, index=12)
 
 
-def test_a_dump_gives_back_the_same_state() -> None:
+def test_snapshot_round_trips() -> None:
     state = _state()
 
     loaded = decode_snapshot(encode_snapshot(state), FieldReader())
@@ -42,20 +42,20 @@ def test_chunks_may_be_cut_anywhere() -> None:
     whole = b"".join(encode_snapshot(state))
 
     loaded = decode_snapshot(
-        (whole[at : at + 999] for at in range(0, len(whole), 999)), FieldReader()
+        (whole[offset : offset + 999] for offset in range(0, len(whole), 999)), FieldReader()
     )
 
     assert state == loaded
 
 
-def test_pieces_are_small_and_objects_still_share_their_specs() -> None:
-    pieces = list(encode_snapshot(_state()))
+def test_frames_are_small_and_objects_still_share_their_specs() -> None:
+    frames = list(encode_snapshot(_state()))
 
-    loaded = decode_snapshot(pieces, FieldReader())
+    loaded = decode_snapshot(frames, FieldReader())
 
-    assert max(len(piece) for piece in pieces) < CHUNK_BYTES
-    assert len(pieces) >= 6
-    assert 1 == len({id(found.spec) for found in loaded.tables["task"].objects.values()})
+    assert max(len(frame) for frame in frames) < CHUNK_BYTES
+    assert len(frames) >= 6
+    assert 1 == len({id(stored.spec) for stored in loaded.tables["task"].objects.values()})
 
 
 def _cut(data: bytes) -> Iterator[bytes]:
@@ -66,36 +66,36 @@ def _cut(data: bytes) -> Iterator[bytes]:
     yield data[4:]
 
 
-def test_a_dump_that_is_not_whole_is_refused() -> None:
-    pieces = list(encode_snapshot(_state()))
+def test_truncated_or_reordered_snapshot_is_rejected() -> None:
+    frames = list(encode_snapshot(_state()))
 
-    for wrong in (
-        *_cut(b"".join(pieces)),
-        b"".join(pieces[:-1]),
-        b"".join(pieces[1:]),
-        b"".join([*pieces[:2], *pieces[3:]]),
-        b"".join([*pieces[:2], *pieces[1:]]),
-        b"".join([*pieces, pieces[-1]]),
+    for damaged in (
+        *_cut(b"".join(frames)),
+        b"".join(frames[:-1]),
+        b"".join(frames[1:]),
+        b"".join([*frames[:2], *frames[3:]]),
+        b"".join([*frames[:2], *frames[1:]]),
+        b"".join([*frames, frames[-1]]),
     ):
         with pytest.raises(UnreadableState):
-            decode_snapshot([wrong], FieldReader())
+            decode_snapshot([damaged], FieldReader())
 
 
-def test_a_dump_of_a_newer_manager_is_refused_by_name() -> None:
-    piece = msgspec.msgpack.encode([SCHEMA + 1, {"type": "head"}])
+def test_snapshot_of_a_newer_schema_is_rejected() -> None:
+    frame = msgspec.msgpack.encode([SCHEMA + 1, {"type": "head"}])
 
     with pytest.raises(NewerSchema, match=f"it has schema {SCHEMA + 1}"):
-        decode_snapshot([len(piece).to_bytes(4, "big") + piece], FieldReader())
+        decode_snapshot([len(frame).to_bytes(4, "big") + frame], FieldReader())
 
 
-def test_an_empty_state_has_a_dump() -> None:
+def test_empty_state_round_trips() -> None:
     assert empty_state() == decode_snapshot(encode_snapshot(empty_state()), FieldReader())
 
 
 @pytest.mark.parametrize("schema", range(1, SCHEMA + 1))
-def test_dumps_of_all_schemas_so_far_are_read(schema: int) -> None:
-    """A manager that was upgraded reads what the one before wrote."""
-    data = (FOLDER / f"schema-{schema}.dump").read_bytes()
+def test_golden_snapshots_of_all_schemas_are_readable(schema: int) -> None:
+    """An upgraded manager reads the snapshots of earlier versions."""
+    data = (GOLDEN_DIRECTORY / f"schema-{schema}.dump").read_bytes()
 
     loaded = decode_snapshot([data], FieldReader())
 
@@ -103,8 +103,8 @@ def test_dumps_of_all_schemas_so_far_are_read(schema: int) -> None:
     assert golden_state(schema) == loaded
 
 
-def test_the_present_schema_is_written_as_the_golden_has_it() -> None:
-    """Who changes how objects are written raises the schema, and says how older ones are read."""
-    golden = (FOLDER / f"schema-{SCHEMA}.dump").read_bytes()
+def test_current_schema_matches_its_golden_snapshot() -> None:
+    """A change of the encoding needs a new schema, and a way to read the older ones."""
+    golden = (GOLDEN_DIRECTORY / f"schema-{SCHEMA}.dump").read_bytes()
 
     assert golden == b"".join(encode_snapshot(golden_state()))

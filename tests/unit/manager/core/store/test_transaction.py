@@ -1,4 +1,4 @@
-"""A transaction reads what it wrote, refuses what does not fit, and leaves nothing behind."""
+"""Transactions: reading their own writes, conflicts, size limits and undo."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from manager.core.store.errors import ChangeTooLarge, UnreadableState
 from manager.core.store.query import View
 from manager.core.store.state import MAX_TUPLE_IDS, empty_state
 from manager.core.store.transaction import Transaction
-from tests.unit.manager.core.store.builders import NOW_NS, after, applied, service, task
+from tests.unit.manager.core.store.builders import NOW_NS, apply_entry, service, state_after, task
 
 WEB = service("s1", "web", ("secret1",))
 
 
 def _transaction(*existing: str) -> Transaction:
-    state = after(*(lambda tx, i=i: tx.services.create(service(i, i)) for i in existing))
+    state = state_after(*(lambda tx, i=i: tx.services.create(service(i, i)) for i in existing))
     return Transaction(StoreDraft(state), NOW_NS)
 
 
@@ -38,7 +38,7 @@ def test_writes_are_read_back_by_id_and_by_every_index() -> None:
     assert [] == tx.tasks.by(service="s1", node="n2")
 
 
-def test_a_name_is_taken_whatever_its_case() -> None:
+def test_name_conflicts_are_case_insensitive() -> None:
     tx = _transaction("Web")
 
     with pytest.raises(ServiceExists, match="service web already exists"):
@@ -54,7 +54,7 @@ def test_a_name_is_free_again_after_removal() -> None:
     assert ["other"] == [s.id for s in tx.services.by(name="web")]
 
 
-def test_an_update_of_what_changed_since_is_out_of_sequence() -> None:
+def test_stale_update_is_out_of_sequence() -> None:
     tx = _transaction("web")
     old = tx.services.need("web")
     tx.services.update(replace(old, is_removed=True))
@@ -63,7 +63,7 @@ def test_an_update_of_what_changed_since_is_out_of_sequence() -> None:
         tx.services.update(replace(old, spec_version=7))
 
 
-def test_users_name_the_version_that_they_saw() -> None:
+def test_update_with_a_wrong_version_is_rejected() -> None:
     tx = _transaction("web")
     old = tx.services.need("web")
 
@@ -71,7 +71,7 @@ def test_users_name_the_version_that_they_saw() -> None:
         tx.services.update(old, version=old.meta.version_index + 5)
 
 
-def test_what_is_not_there_can_neither_be_updated_nor_removed() -> None:
+def test_missing_object_cannot_be_updated_or_removed() -> None:
     tx = _transaction()
 
     with pytest.raises(NoSuchService):
@@ -110,7 +110,7 @@ def test_a_failed_change_leaves_nothing_in_the_entry() -> None:
     builder.run(lambda tx: tx.services.create(service("other", "web")))
 
 
-def test_a_change_that_no_entry_can_hold_is_refused() -> None:
+def test_change_larger_than_an_entry_is_rejected() -> None:
     builder = EntryBuilder(empty_state(), NOW_NS, EntryLimits(max_bytes=300), FieldReader())
 
     with pytest.raises(ChangeTooLarge, match="the limit for one change is 300"):
@@ -119,7 +119,7 @@ def test_a_change_that_no_entry_can_hold_is_refused() -> None:
     assert builder.is_empty
 
 
-def test_a_change_for_which_there_is_no_room_waits_for_the_next_entry() -> None:
+def test_change_that_does_not_fit_raises_entry_full() -> None:
     builder = EntryBuilder(empty_state(), NOW_NS, EntryLimits(max_bytes=700), FieldReader())
     builder.run(lambda tx: tx.services.create(service("a", "x" * 200)))
 
@@ -130,8 +130,8 @@ def test_a_change_for_which_there_is_no_room_waits_for_the_next_entry() -> None:
     assert len(builder.encode()) < 700
 
 
-def test_a_value_that_cannot_be_read_back_is_the_error_of_its_change() -> None:
-    """Committed, it would stop every manager, again and again."""
+def test_undecodable_value_fails_only_its_own_change() -> None:
+    """If committed, it would stop every manager at every start."""
     builder = EntryBuilder(empty_state(), NOW_NS, EntryLimits(), FieldReader())
 
     with pytest.raises(UnreadableState, match=r"task.slot: Expected `int`, got `str`"):
@@ -141,7 +141,7 @@ def test_a_value_that_cannot_be_read_back_is_the_error_of_its_change() -> None:
     assert 1 == len(decode_command(builder.encode()).changes)
 
 
-def test_an_entry_is_only_adopted_where_it_was_expected() -> None:
+def test_entry_is_adopted_only_with_the_expected_state_index_and_data() -> None:
     state = empty_state()
     builder = EntryBuilder(state, NOW_NS, EntryLimits(), FieldReader())
     builder.run(lambda tx: tx.services.create(WEB))
@@ -150,52 +150,52 @@ def test_an_entry_is_only_adopted_where_it_was_expected() -> None:
     assert builder.adopt(state, 2, data) is None
     assert builder.adopt(empty_state(), 1, data) is None
     assert builder.adopt(state, 1, data + b" ") is None
-    assert applied(state, data, 1) == builder.adopt(state, 1, data)
+    assert apply_entry(state, data, 1) == builder.adopt(state, 1, data)
 
 
-def test_an_object_that_is_made_anew_is_the_same_everywhere() -> None:
-    state = after(lambda tx: tx.services.create(WEB))
+def test_recreated_object_is_equal_on_leader_and_followers() -> None:
+    state = state_after(lambda tx: tx.services.create(WEB))
     builder = EntryBuilder(state, NOW_NS + 9, EntryLimits(), FieldReader())
 
-    def anew(tx: Transaction) -> None:
+    def recreate(tx: Transaction) -> None:
         tx.services.remove("s1")
         tx.services.create(service("s1", "other"))
 
-    builder.run(anew)
+    builder.run(recreate)
     data = builder.encode()
 
-    assert applied(state, data, 2) == builder.adopt(state, 2, data)
+    assert apply_entry(state, data, 2) == builder.adopt(state, 2, data)
 
 
 def test_a_view_does_not_change() -> None:
-    state = after(lambda tx: tx.services.create(WEB))
+    state = state_after(lambda tx: tx.services.create(WEB))
     view = View(state)
 
-    after(lambda tx: tx.services.remove("s1"), state=state, index=2)
+    state_after(lambda tx: tx.services.remove("s1"), state=state, index=2)
 
     assert ["s1"] == [s.id for s in view.services]
     assert 1 == view.version == view.services.need("s1").meta.version_index
 
 
-def test_a_set_of_ids_is_the_same_whatever_size_it_once_had() -> None:
-    """Few ids are kept in another form than many; states that are alike must be equal."""
+def test_index_form_depends_only_on_its_size() -> None:
+    """Small sets are tuples and large ones maps; equal states must compare equal."""
     ids = [f"t{number:03}" for number in range(MAX_TUPLE_IDS * 3)]
 
-    def create(some: list[str]) -> Callable[[Transaction], None]:
+    def create(task_ids: list[str]) -> Callable[[Transaction], None]:
         def change(tx: Transaction) -> None:
-            for each in some:
-                tx.tasks.create(task(each, WEB))
+            for task_id in task_ids:
+                tx.tasks.create(task(task_id, WEB))
 
         return change
 
     def remove(tx: Transaction) -> None:
-        for each in ids[MAX_TUPLE_IDS:]:
-            tx.tasks.remove(each)
+        for task_id in ids[MAX_TUPLE_IDS:]:
+            tx.tasks.remove(task_id)
 
-    grown = after(create(ids))
-    assert ids == [each.id for each in View(grown).tasks.by(service="s1")]
+    grown = state_after(create(ids))
+    assert ids == [stored.id for stored in View(grown).tasks.by(service="s1")]
 
-    shrunk = after(remove, state=grown, index=2)
+    shrunk = state_after(remove, state=grown, index=2)
 
-    few = after(create(ids[MAX_TUPLE_IDS - 1 :: -1]))
+    few = state_after(create(ids[MAX_TUPLE_IDS - 1 :: -1]))
     assert shrunk.tables["task"].indexes == few.tables["task"].indexes

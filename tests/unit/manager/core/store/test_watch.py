@@ -1,4 +1,4 @@
-"""Watchers are told what they asked for, once, in order, or that they missed something."""
+"""Watchers receive matching events once and in order, or an error if they lag behind."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from manager.core.store.errors import LaggedBehind
 from manager.core.store.state import empty_state
 from manager.core.store.tables import SERVICES, TASKS
 from manager.core.store.watch import Mailbox, Watchers, WatchFilter
-from tests.unit.manager.core.store.builders import applied, entry, service, task
+from tests.unit.manager.core.store.builders import apply_entry, encode_entry, service, task
 
 WEB = service("s1", "web")
 
 
 class Feed:
-    """A state that is changed, and its watchers."""
+    """A changing state and its watchers."""
 
     def __init__(self, history_events: int = 100) -> None:
         self.state = empty_state()
@@ -35,7 +35,7 @@ class Feed:
         self.woken += 1
 
     def change(self, *changes: Change[object]) -> None:
-        result = applied(self.state, entry(self.state, *changes), self.state.version + 1)
+        result = apply_entry(self.state, encode_entry(self.state, *changes), self.state.version + 1)
         self.state = result.state
         self.watchers.publish(result.state.version, result.events)
 
@@ -94,11 +94,11 @@ def test_one_object_can_be_watched() -> None:
     assert ("b", Action.REMOVE, 2) == (event.object.id, event.action, event.version)
 
 
-def test_a_predicate_sifts() -> None:
+def test_where_predicate_filters_events() -> None:
     feed = Feed()
     mailbox = feed.watch(
         WatchFilter(
-            TASKS, where=lambda found: found.desired_state is TaskState.NEW and found.id > "a"
+            TASKS, where=lambda stored: stored.desired_state is TaskState.NEW and stored.id > "a"
         )
     )
 
@@ -107,7 +107,7 @@ def test_a_predicate_sifts() -> None:
     assert ["b"] == ids(mailbox.take())
 
 
-def test_two_matches_for_one_event_give_it_once() -> None:
+def test_event_that_matches_two_filters_is_delivered_once() -> None:
     feed = Feed()
     mailbox = feed.watch(
         WatchFilter(TASKS, keys={"node": "n1"}),
@@ -121,7 +121,7 @@ def test_two_matches_for_one_event_give_it_once() -> None:
     assert [["a"], ["a"], []] == [ids(mailbox.take()) for _ in range(3)]
 
 
-def test_the_past_is_replayed_from_a_version_on() -> None:
+def test_history_is_replayed_since_a_version() -> None:
     feed = Feed()
     for name in "abc":
         feed.change(create_task(name))
@@ -132,7 +132,7 @@ def test_the_past_is_replayed_from_a_version_on() -> None:
     assert [["b"], ["c"], ["d"]] == [ids(mailbox.take()) for _ in range(3)]
 
 
-def test_a_past_that_is_forgotten_is_an_error() -> None:
+def test_replay_from_an_evicted_version_raises_lagged_behind() -> None:
     feed = Feed(history_events=2)
     for name in "abc":
         feed.change(create_task(name))
@@ -142,7 +142,7 @@ def test_a_past_that_is_forgotten_is_an_error() -> None:
         feed.watch(WatchFilter(TASKS), since=0)
 
 
-def test_a_slow_watcher_is_told_and_the_others_are_not_held_up() -> None:
+def test_slow_watcher_lags_behind_without_blocking_others() -> None:
     feed = Feed()
     slow = feed.watch(WatchFilter(TASKS), limit=2)
     other = feed.watch(WatchFilter(TASKS))
@@ -155,7 +155,7 @@ def test_a_slow_watcher_is_told_and_the_others_are_not_held_up() -> None:
     assert [["a"], ["b"], ["c"]] == [ids(other.take()) for _ in range(3)]
 
 
-def test_a_state_from_elsewhere_tells_everybody_to_look_anew() -> None:
+def test_restored_snapshot_makes_all_watchers_lag_behind() -> None:
     feed = Feed()
     broad, narrow = feed.watch(WatchFilter(TASKS)), feed.watch(WatchFilter(TASKS, id="a"))
 
@@ -176,19 +176,19 @@ def test_a_state_from_elsewhere_tells_everybody_to_look_anew() -> None:
         (WatchFilter(TASKS), WatchFilter(SERVICES, id="s1")),
     ],
 )
-def test_who_is_removed_hears_no_more_and_leaves_nothing_behind(
+def test_removed_watcher_gets_no_events_and_leaks_nothing(
     matches: tuple[WatchFilter[Any], ...],
 ) -> None:
     feed = Feed()
     mailbox = feed.watch(*matches)
-    stays = feed.watch(*matches)
+    remaining = feed.watch(*matches)
 
     feed.watchers.remove(mailbox)
     feed.change(create_task("a", "n1"))
     assert [] == mailbox.take()
-    assert ["a"] == ids(stays.take())
+    assert ["a"] == ids(remaining.take())
 
-    feed.watchers.remove(stays)
+    feed.watchers.remove(remaining)
     assert not feed.watchers._by_kind
     assert not feed.watchers._by_key
     assert {} == {kind: used for kind, used in feed.watchers._indexes.items() if used}

@@ -104,7 +104,7 @@ def pool(**parts: str) -> dict[str, Any]:
         ),
     ],
 )
-def test_specs_that_make_no_sense_are_refused(body: dict[str, Any], message: str) -> None:
+def test_invalid_specs_are_rejected(body: dict[str, Any], message: str) -> None:
     with pytest.raises(SkepError) as refused:
         check_network_spec(msgspec.convert(body, NetworkSpec))
 
@@ -119,5 +119,5 @@ def test_specs_that_make_no_sense_are_refused(body: dict[str, Any], message: str
         pool(Subnet="fd00::/64", Gateway="fd00::1"),
     ],
 )
-def test_specs_that_make_sense_are_accepted(body: dict[str, Any]) -> None:
+def test_valid_specs_are_accepted(body: dict[str, Any]) -> None:
     check_network_spec(msgspec.convert(body, NetworkSpec))

@@ -20,7 +20,7 @@ from manager.core.validate.nodes import check_node_spec
         ({"Role": "worker", "Availability": "off"}, 'invalid Availability: "off"'),
     ],
 )
-def test_specs_that_make_no_sense_are_refused(body: dict[str, Any], message: str) -> None:
+def test_invalid_specs_are_rejected(body: dict[str, Any], message: str) -> None:
     with pytest.raises(SkepError) as refused:
         check_node_spec(msgspec.convert(body, NodeSpec))
 
@@ -28,5 +28,5 @@ def test_specs_that_make_no_sense_are_refused(body: dict[str, Any], message: str
 
 
 @pytest.mark.parametrize("body", [{"Role": "manager", "Availability": "drain"}])
-def test_specs_that_make_sense_are_accepted(body: dict[str, Any]) -> None:
+def test_valid_specs_are_accepted(body: dict[str, Any]) -> None:
     check_node_spec(msgspec.convert(body, NodeSpec))

@@ -69,22 +69,22 @@ def _check(spec: SecretSpec | ConfigSpec) -> None:
         check_config_spec(spec)
 
 
-def test_a_secret_of_a_driver_is_refused() -> None:
-    """There are none, and tasks would find an empty file."""
+def test_secret_with_a_driver_is_rejected() -> None:
+    """Secret drivers are not supported, so tasks would find an empty file."""
     with pytest.raises(Unimplemented, match="secret driver vault"):
         check_secret_spec(SecretSpec(Name="db", Driver=Driver(Name="vault")))
 
 
 @pytest.mark.parametrize(
-    ("data", "why"),
+    ("data", "message"),
     [
         (b"{{if .Task.Slot}}x", "unexpected EOF"),
         (b"{{.Task.Sloth}}", "field Sloth"),
         (b"\xff", "not text"),
     ],
 )
-def test_a_template_that_no_task_could_fill_is_refused(data: bytes, why: str) -> None:
-    with pytest.raises(InvalidSpec, match=why):
+def test_invalid_template_is_rejected(data: bytes, message: str) -> None:
+    with pytest.raises(InvalidSpec, match=message):
         check_config_spec(ConfigSpec(Name="c", Data=data, Templating=Driver(Name="golang")))
 
 
@@ -93,6 +93,6 @@ def test_template_that_needs_the_values_of_a_task_is_accepted() -> None:
     check_config_spec(ConfigSpec(Name="c", Data=data, Templating=Driver(Name="golang")))
 
 
-def test_a_template_may_speak_of_all_that_tasks_have() -> None:
+def test_template_may_use_all_task_fields_and_functions() -> None:
     data = b'{{.Node.Hostname}} {{secret "a"}} {{env "B"}} {{index .Service.Labels "x"}}'
     check_config_spec(ConfigSpec(Name="c", Data=data, Templating=Driver(Name="golang")))

@@ -1,4 +1,4 @@
-"""Specs of services that the managers refuse, each with Docker's words."""
+"""Validation of service specs, with Docker's error messages."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from manager.core.validate.services import REPLICA_LIMIT, check_service_spec
 
 REQUESTS = Path(__file__).parents[4] / "data" / "cluster_requests.jsonl"
 BODIES = [json.loads(line) for line in REQUESTS.read_text().splitlines()]
-SPECS = [each["body"] for each in BODIES if each["type"] == "services:ServiceSpec"]
-GOOD: dict[str, Any] = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}}
+SPECS = [request["body"] for request in BODIES if request["type"] == "services:ServiceSpec"]
+VALID: dict[str, Any] = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}}
 
 
-def changed(**parts: Any) -> dict[str, Any]:
-    """Return a good spec with parts put in, `a__b=` for a nested one."""
-    spec: dict[str, Any] = json.loads(json.dumps(GOOD))
+def spec_with(**parts: Any) -> dict[str, Any]:
+    """Return a valid spec with fields replaced; `a__b=` sets a nested one."""
+    spec: dict[str, Any] = json.loads(json.dumps(VALID))
     for path, value in parts.items():
         *parents, last = path.split("__")
         inner = spec
@@ -37,7 +37,7 @@ def changed(**parts: Any) -> dict[str, Any]:
 
 
 def task(**parts: Any) -> dict[str, Any]:
-    return changed(**{f"TaskTemplate__{path}": value for path, value in parts.items()})
+    return spec_with(**{f"TaskTemplate__{path}": value for path, value in parts.items()})
 
 
 def container(**parts: Any) -> dict[str, Any]:
@@ -62,18 +62,18 @@ def check(body: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("body", SPECS, ids=lambda body: body["Name"])
-def test_what_a_client_sends_is_accepted(body: dict[str, Any]) -> None:
+def test_recorded_client_specs_are_accepted(body: dict[str, Any]) -> None:
     check(body)
 
 
 @pytest.mark.parametrize(
-    ("body", "why"),
+    ("body", "message"),
     [
-        (changed(Name=""), "meta: name must be provided"),
-        (changed(Name="-web"), "name must be valid as a DNS name component"),
-        (changed(Name="web.db"), "name must be valid as a DNS name component"),
-        (changed(Name="web\n"), "name must be valid as a DNS name component"),
-        (changed(Name="w" * 64), "name must be 63 characters or fewer"),
+        (spec_with(Name=""), "meta: name must be provided"),
+        (spec_with(Name="-web"), "name must be valid as a DNS name component"),
+        (spec_with(Name="web.db"), "name must be valid as a DNS name component"),
+        (spec_with(Name="web\n"), "name must be valid as a DNS name component"),
+        (spec_with(Name="w" * 64), "name must be 63 characters or fewer"),
         (container(Image=""), "ContainerSpec: image reference must be provided"),
         (container(Image="A B"), 'ContainerSpec: "A B" is not a valid repository/tag'),
         (container(Hostname="{{.Nope}}"), 'template: expansion:1: executing "expansion" at <.Nope'),
@@ -163,49 +163,49 @@ def test_what_a_client_sends_is_accepted(body: dict[str, Any]) -> None:
             "constraint expected one operator from ==, !=",
         ),
         (
-            changed(Mode={"Replicated": {"Replicas": 10**9}}),
+            spec_with(Mode={"Replicated": {"Replicas": 10**9}}),
             f"Number of replicas must be at most {REPLICA_LIMIT}, not {10**9}",
         ),
         (
-            changed(Mode={"ReplicatedJob": {"TotalCompletions": 10**9}}),
+            spec_with(Mode={"ReplicatedJob": {"TotalCompletions": 10**9}}),
             f"Number of completions must be at most {REPLICA_LIMIT}, not {10**9}",
         ),
         (
-            changed(Mode={"GlobalJob": {}}, UpdateConfig={}),
+            spec_with(Mode={"GlobalJob": {}}, UpdateConfig={}),
             "Jobs may not have an update config",
         ),
-        (changed(UpdateConfig={"Delay": -1}), "TaskSpec: update-delay cannot be negative"),
-        (changed(UpdateConfig={"Monitor": -1}), "TaskSpec: update-monitor cannot be negative"),
+        (spec_with(UpdateConfig={"Delay": -1}), "TaskSpec: update-delay cannot be negative"),
+        (spec_with(UpdateConfig={"Monitor": -1}), "TaskSpec: update-monitor cannot be negative"),
         (
-            changed(RollbackConfig={"MaxFailureRatio": 1.1}),
+            spec_with(RollbackConfig={"MaxFailureRatio": 1.1}),
             "TaskSpec: update-maxfailureratio cannot be less than 0 or bigger than 1",
         ),
         (
-            changed(EndpointSpec={"Ports": [port(PublishedPort=1), port(PublishedPort=1)]}),
+            spec_with(EndpointSpec={"Ports": [port(PublishedPort=1), port(PublishedPort=1)]}),
             "EndpointSpec: duplicate published ports provided",
         ),
         (
-            changed(EndpointSpec={"Mode": "dnsrr", "Ports": [port()]}),
+            spec_with(EndpointSpec={"Mode": "dnsrr", "Ports": [port()]}),
             "EndpointSpec: port published with ingress mode can't be used with dnsrr mode",
         ),
         (
-            changed(EndpointSpec={"Ports": [port(PublishedPort=65536)]}),
+            spec_with(EndpointSpec={"Ports": [port(PublishedPort=65536)]}),
             "EndpointSpec: invalid published port 65536",
         ),
         (
-            changed(EndpointSpec={"Ports": [port(Protocol="icmp")]}),
+            spec_with(EndpointSpec={"Ports": [port(Protocol="icmp")]}),
             'EndpointSpec: invalid port protocol: "icmp"',
         ),
         (container(StopGracePeriod=2**70), "a value of the spec cannot be stored: "),
-        (changed(Labels={"a": "x" * 2_000_000}), "the spec is too large: "),
+        (spec_with(Labels={"a": "x" * 2_000_000}), "the spec is too large: "),
     ],
 )
-def test_specs_that_make_no_sense_are_refused(body: dict[str, Any], why: str) -> None:
+def test_invalid_specs_are_rejected(body: dict[str, Any], message: str) -> None:
     with pytest.raises(SkepError) as refused:
         check(body)
 
     assert 400 == refused.value.http
-    assert refused.value.message.startswith(f"rpc error: code = InvalidArgument desc = {why}")
+    assert refused.value.message.startswith(f"rpc error: code = InvalidArgument desc = {message}")
 
 
 @pytest.mark.parametrize(
@@ -221,7 +221,7 @@ def test_specs_that_make_no_sense_are_refused(body: dict[str, Any], why: str) ->
         ),
     ],
 )
-def test_specs_that_docker_takes_are_taken(body: dict[str, Any]) -> None:
+def test_unusual_specs_that_docker_accepts_are_accepted(body: dict[str, Any]) -> None:
     check(body)
 
 
@@ -234,13 +234,17 @@ def test_specs_that_docker_takes_are_taken(body: dict[str, Any]) -> None:
             'invalid RestartCondition: "always"',
         ),
         (
-            changed(UpdateConfig={"FailureAction": "x"}),
+            spec_with(UpdateConfig={"FailureAction": "x"}),
             400,
             "unrecognized update failure action x",
         ),
-        (changed(UpdateConfig={"Order": "x"}), 400, "unrecognized update order x"),
-        (changed(EndpointSpec={"Mode": "x"}), 400, 'invalid resolution mode: "x"'),
-        (changed(Mode={"Global": {}, "GlobalJob": {}}), 400, "must specify only one service mode"),
+        (spec_with(UpdateConfig={"Order": "x"}), 400, "unrecognized update order x"),
+        (spec_with(EndpointSpec={"Mode": "x"}), 400, 'invalid resolution mode: "x"'),
+        (
+            spec_with(Mode={"Global": {}, "GlobalJob": {}}),
+            400,
+            "must specify only one service mode",
+        ),
         (task(Runtime="x"), 400, "unsupported runtime"),
         (task(PluginSpec={}), 400, "mismatched Runtime and *Spec fields"),
         (
@@ -251,7 +255,7 @@ def test_specs_that_docker_takes_are_taken(body: dict[str, Any]) -> None:
         ),
     ],
 )
-def test_words_that_a_daemon_refuses_itself(
+def test_errors_of_the_daemon_have_no_rpc_prefix(
     body: dict[str, Any], status: int, message: str
 ) -> None:
     """Docker's daemon translates these before its managers see them, so they have no prefix."""
@@ -264,18 +268,18 @@ def test_words_that_a_daemon_refuses_itself(
 @pytest.mark.parametrize(
     "body",
     [
-        changed(Name="a"),
-        changed(Name="a" * 63),
-        changed(Name="a-_b"),
-        changed(Mode={"Replicated": {"Replicas": 0}}),
-        changed(Mode={"Replicated": {"Replicas": REPLICA_LIMIT}}),
-        changed(
+        spec_with(Name="a"),
+        spec_with(Name="a" * 63),
+        spec_with(Name="a-_b"),
+        spec_with(Mode={"Replicated": {"Replicas": 0}}),
+        spec_with(Mode={"Replicated": {"Replicas": REPLICA_LIMIT}}),
+        spec_with(
             EndpointSpec={
                 "Mode": "dnsrr",
                 "Ports": [port(PublishMode="host", PublishedPort=80)],
             }
         ),
-        changed(
+        spec_with(
             EndpointSpec={
                 "Ports": [port(PublishedPort=53), port(PublishedPort=53, Protocol="udp"), port()]
             }
@@ -285,12 +289,12 @@ def test_words_that_a_daemon_refuses_itself(
         task(Resources={"Limits": {"NanoCPUs": 10**6, "MemoryBytes": 4 << 20}, "SwapBytes": -1}),
     ],
 )
-def test_edges_are_accepted(body: dict[str, Any]) -> None:
+def test_boundary_values_are_accepted(body: dict[str, Any]) -> None:
     check(body)
 
 
 @given(st.text(alphabet="aA0-_.é", max_size=70))
-def test_names_are_accepted_where_dns_would_take_them(name: str) -> None:
+def test_name_must_be_a_valid_dns_label(name: str) -> None:
     inner = name.replace("-", "a").replace("_", "a")
     valid = (
         1 <= len(name) <= 63
@@ -301,7 +305,7 @@ def test_names_are_accepted_where_dns_would_take_them(name: str) -> None:
     )
 
     try:
-        check(changed(Name=name))
+        check(spec_with(Name=name))
     except SkepError:
         assert not valid
     else:
@@ -326,15 +330,15 @@ _TEXT = st.text(max_size=8)
         },
     )
 )
-def test_any_spec_is_accepted_or_refused_with_words(values: dict[str, Any]) -> None:
-    places = {
+def test_any_spec_is_accepted_or_raises_a_skep_error(values: dict[str, Any]) -> None:
+    paths = {
         "Name": "Name",
         "Delay": "TaskTemplate__RestartPolicy__Delay",
         "Image": "TaskTemplate__ContainerSpec__Image",
         "Hostname": "TaskTemplate__ContainerSpec__Hostname",
         "Memory": "TaskTemplate__Resources__Limits__MemoryBytes",
     }
-    body = changed(**{places[key]: value for key, value in values.items() if key in places})
+    body = spec_with(**{paths[key]: value for key, value in values.items() if key in paths})
     if "Constraint" in values:
         body["TaskTemplate"]["Placement"] = {"Constraints": [values["Constraint"]]}
     if "Port" in values:

@@ -40,7 +40,7 @@ PREFIX = "rpc error: code = InvalidArgument desc = "
         ),
     ],
 )
-def test_specs_that_make_no_sense_are_refused(body: dict[str, Any], message: str) -> None:
+def test_invalid_specs_are_rejected(body: dict[str, Any], message: str) -> None:
     with pytest.raises(SkepError) as refused:
         check_swarm_spec(msgspec.convert(body, SwarmSpec))
 
@@ -50,7 +50,7 @@ def test_specs_that_make_no_sense_are_refused(body: dict[str, Any], message: str
 @pytest.mark.parametrize(
     "body", [{}, {"Name": "default", "CAConfig": {"NodeCertExpiry": 3600 * 10**9}}]
 )
-def test_specs_that_make_sense_are_accepted(body: dict[str, Any]) -> None:
+def test_valid_specs_are_accepted(body: dict[str, Any]) -> None:
     check_swarm_spec(msgspec.convert(body, SwarmSpec))
 
 
@@ -72,14 +72,14 @@ def test_specs_that_make_sense_are_accepted(body: dict[str, Any]) -> None:
         ),
     ],
 )
-def test_pools_that_give_no_subnets_are_refused(pools: list[str], size: int, message: str) -> None:
+def test_invalid_address_pools_are_rejected(pools: list[str], size: int, message: str) -> None:
     with pytest.raises(SkepError) as refused:
         check_address_pools(pools, size)
 
     assert message == refused.value.message
 
 
-def test_pools_and_ports_that_make_sense_are_accepted() -> None:
+def test_valid_pools_and_ports_are_accepted() -> None:
     check_address_pools(["10.0.0.0/8", "11.0.0.0/24"], 24)
     check_address_pools([], 0)
     for port in (0, 1024, 4789, 49151):
@@ -87,6 +87,6 @@ def test_pools_and_ports_that_make_sense_are_accepted() -> None:
 
 
 @pytest.mark.parametrize("port", [1, 1023, 49152, 70000])
-def test_tunnels_use_unprivileged_ports(port: int) -> None:
+def test_data_path_port_outside_the_range_is_rejected(port: int) -> None:
     with pytest.raises(SkepError, match="1024 to 49151"):
         check_data_path_port(port)

@@ -95,13 +95,13 @@ async def test_canary_cannot_change_the_http_port_but_the_label_alone_can_be_cor
 async def test_rolling_update_that_changes_the_http_port_warns():
     async with service_cluster() as cluster:
         service_id = await cluster.create(version("one", "80", "rolling"))
-        seen = cluster.service(service_id).meta.version_index
+        current_version = cluster.service(service_id).meta.version_index
 
-        answer = await update_service(
-            cluster.cluster.env, service_id, seen, version("two", "81", "rolling")
+        response = await update_service(
+            cluster.cluster.env, service_id, current_version, version("two", "81", "rolling")
         )
 
-        assert "requests go to port 81 at once" in answer.Warnings[0]
+        assert "requests go to port 81 at once" in response.Warnings[0]
 
 
 async def test_canary_cannot_move_a_host_name_to_a_network_that_the_old_tasks_lack():

@@ -23,9 +23,9 @@ STACK = {"com.docker.stack.namespace": "shop"}
 
 @pytest.fixture
 async def cluster():
-    async with https_cluster() as made:
-        await made.add_secret("tls", FIRST.pem)
-        yield made
+    async with https_cluster() as started:
+        await started.add_secret("tls", FIRST.pem)
+        yield started
 
 
 async def rotate(cluster, name, data):

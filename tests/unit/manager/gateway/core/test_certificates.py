@@ -1,4 +1,4 @@
-"""Changed certificates reach the nodes, for the services concerned only."""
+"""Certificate changes reach the nodes, for the affected services only."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def test_nodes_get_a_rotated_certificate_for_all_services_of_its_name():
     }
 
 
-async def test_many_certificates_travel_in_small_messages_and_arrive_as_one_update():
+async def test_many_certificates_are_split_into_small_messages_and_rejoined():
     route = HttpRoute(port=80, certificates=(HostCertificate(names=("a",), pem=bytes(6000)),))
     services = tuple(OverlayService(id=str(n), names=("a",), http=route) for n in range(1000))
     change = NetworkUpdate(network_id="net", services=services)

@@ -47,7 +47,7 @@ class Canary:
         per_report: int = 100,
         report_s: float = 0.5,
     ) -> str:
-        """Serve requests until the time is over or the judge objects; return its reason."""
+        """Serve requests until the time is over or the canary fails; return the reason."""
         end_s = self.now_s + seconds
         while self.now_s < end_s and not self.judge.failure():
             self.now_s += report_s
@@ -80,7 +80,7 @@ def test_at_most_1_percent_of_1000_good_rollouts_fail() -> None:
     assert sum(map(bool, failures)) <= 10
 
 
-def test_twice_the_errors_are_found() -> None:
+def test_doubled_error_rate_is_detected() -> None:
     assert Canary(10).run(300, Version(0.02), Version(0.01), per_report=3000).startswith("errors")
 
 
@@ -91,7 +91,7 @@ def test_slow_traffic_is_collected_until_both_sides_have_requests() -> None:
     assert canary.judge.tally.total.canary.errors <= 15
 
 
-def test_a_long_good_time_does_not_hide_a_later_failure() -> None:
+def test_long_healthy_period_does_not_hide_a_later_failure() -> None:
     canary, usual = Canary(50), Version(0.05)
     assert canary.run(3600, usual, usual, per_report=10_000, report_s=10) == ""
 

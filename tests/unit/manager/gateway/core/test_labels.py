@@ -1,4 +1,4 @@
-"""The labels `skep.http.…`, as people write them and as they get them wrong."""
+"""Parsing and validation of the labels `skep.http.…`."""
 
 import re
 
@@ -12,8 +12,8 @@ from manager.gateway.core.labels import HttpSettings, http_settings, parse_http_
 
 
 def parse(**labels):
-    named = {f"skep.http.{key.replace('_', '-')}": text for key, text in labels.items()}
-    return parse_http_labels({"skep.http.port": "80", **named})
+    prefixed = {f"skep.http.{key.replace('_', '-')}": text for key, text in labels.items()}
+    return parse_http_labels({"skep.http.port": "80", **prefixed})
 
 
 def test_service_without_the_labels_has_no_settings():
@@ -36,7 +36,7 @@ def test_port_alone_turns_the_gateway_on(text):
         ("localhost", [("localhost", "")]),
     ],
 )
-def test_hosts_are_read_as_people_write_them(text, expected):
+def test_hosts_are_parsed_leniently(text, expected):
     assert [(rule.name, rule.path) for rule in parse(host=text).hosts] == expected
 
 

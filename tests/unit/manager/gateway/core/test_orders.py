@@ -1,4 +1,4 @@
-"""Times of retries and renewals."""
+"""ACME orders: retry back-off and renewal times."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ S = 10**9
 DAY = 24 * 3600 * S
 NOW = 1_700_000_000 * S
 SETTINGS = AcmeSettings(directory="https://ca.test/dir")
-MADE = make_certificate("a.test", start_ns=NOW, days=90)
-ORDER = PendingOrder(url="1", directory=SETTINGS.directory, key=MADE.key, placed_ns=NOW)
+KEY_PAIR = make_certificate("a.test", start_ns=NOW, days=90)
+ORDER = PendingOrder(url="1", directory=SETTINGS.directory, key=KEY_PAIR.key, placed_ns=NOW)
 ORDERED = Certificate(id="a", host="a.test", order=ORDER)
-ISSUED = with_chain(ORDERED, MADE.chain, NOW)
+ISSUED = with_chain(ORDERED, KEY_PAIR.chain, NOW)
 REFUSAL = AcmeError("no", is_refusal=True)
 
 
-def failed(error: AcmeError, times: int) -> Certificate:
+def after_failures(error: AcmeError, times: int) -> Certificate:
     certificate = ORDERED
     for _ in range(times):
         certificate = with_failure(certificate, error, SETTINGS, NOW)
@@ -49,17 +49,20 @@ def failed(error: AcmeError, times: int) -> Certificate:
     ],
 )
 def test_failures_back_off_and_only_refusals_end_the_order(error, times, step, pause_s):
-    assert next_step(failed(error, times), SETTINGS, NOW) == (step, NOW + pause_s * S)
+    assert next_step(after_failures(error, times), SETTINGS, NOW) == (step, NOW + pause_s * S)
 
 
 def test_changed_service_shortens_a_back_off_but_not_retry_after():
-    limited = failed(AcmeError("limit", retry_after_s=9000), 9)
+    limited = after_failures(AcmeError("limit", retry_after_s=9000), 9)
 
-    assert next_step(failed(REFUSAL, 9), SETTINGS, NOW + 1) == (OrderStep.PLACE, NOW + 60 * S)
+    assert next_step(after_failures(REFUSAL, 9), SETTINGS, NOW + 1) == (
+        OrderStep.PLACE,
+        NOW + 60 * S,
+    )
     assert next_step(limited, SETTINGS, NOW + 1) == (OrderStep.CONTINUE, NOW + 9000 * S)
 
 
-@pytest.mark.parametrize("certificate", [failed(REFUSAL, 9), ORDERED, ISSUED], ids=range(3))
+@pytest.mark.parametrize("certificate", [after_failures(REFUSAL, 9), ORDERED, ISSUED], ids=range(3))
 def test_new_directory_gets_an_order_at_once(certificate):
     assert next_step(certificate, AcmeSettings(directory="https://b.test"), NOW) == (
         OrderStep.PLACE,
@@ -76,7 +79,7 @@ def test_new_directory_gets_an_order_at_once(certificate):
         (NOW + 900 * DAY, NOW + 81 * DAY),
     ],
 )
-def test_renewal_follows_advice_within_bounds(advised, expected):
+def test_renewal_time_follows_ari_within_bounds(advised, expected):
     assert with_renewal_info(ISSUED, RenewalInfo(advised), NOW).issued.renew_ns == expected
 
 
@@ -84,12 +87,12 @@ def test_chain_for_another_key_or_name_is_a_refusal():
     with pytest.raises(AcmeError, match="does not match"):
         with_chain(ORDERED, make_certificate("a.test").chain, NOW)
     with pytest.raises(AcmeError, match="another name"):
-        with_chain(replace(ORDERED, host="b.test"), MADE.chain, NOW)
+        with_chain(replace(ORDERED, host="b.test"), KEY_PAIR.chain, NOW)
 
 
 def test_reason_is_one_short_line():
     assert str(AcmeError("a\n\x1b[2J" + "b" * 9999)) == "a  [2J" + "b" * 494
 
 
-def test_keys_stay_out_of_representations():
+def test_repr_hides_keys():
     assert "PRIVATE" not in repr([ORDERED, ISSUED])

@@ -1,4 +1,4 @@
-"""Certificates and keys in the forms in which people save them."""
+"""Parsing certificates and keys in the PEM variants that users save."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ from manager.gateway.core.pem import MAX_BYTES, UnusablePem, read_bundle
 from tests.fakes.web_certificates import make_certificate
 
 ROOT = make_certificate("root")
-MIDDLE = make_certificate("middle", issuer=ROOT)
-SHOP = make_certificate("Shop.example.com", "*.shop.example.com", "10.0.0.1", issuer=MIDDLE)
-LEAF = SHOP.chain.removesuffix(MIDDLE.chain)
+INTERMEDIATE = make_certificate("middle", issuer=ROOT)
+SHOP = make_certificate("Shop.example.com", "*.shop.example.com", "10.0.0.1", issuer=INTERMEDIATE)
+LEAF = SHOP.chain.removesuffix(INTERMEDIATE.chain)
 CURVE = b"-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n"
 
 
@@ -33,7 +33,7 @@ def key_as(key: bytes, form: PrivateFormat, password: bytes = b"") -> bytes:
 
 SPELLINGS = {
     "key first": SHOP.key + SHOP.chain,
-    "root first": ROOT.chain + SHOP.key + MIDDLE.chain + LEAF,
+    "root first": ROOT.chain + SHOP.key + INTERMEDIATE.chain + LEAF,
     "leaf twice": LEAF + SHOP.pem,
     "CRLF": SHOP.pem.replace(b"\n", b"\r\n"),
     "BOM": b"\xef\xbb\xbf" + SHOP.pem,
@@ -52,10 +52,11 @@ def test_every_spelling_gives_the_chain_in_order_and_then_the_key(spelling):
 
 
 def test_rsa_key_in_pkcs1_is_read():
-    made = make_certificate("a", key=rsa.generate_private_key(65537, 2048))
+    generated = make_certificate("a", key=rsa.generate_private_key(65537, 2048))
 
     assert (
-        read_bundle(key_as(made.key, PrivateFormat.TraditionalOpenSSL), made.chain).pem == made.pem
+        read_bundle(key_as(generated.key, PrivateFormat.TraditionalOpenSSL), generated.chain).pem
+        == generated.pem
     )
 
 
@@ -105,6 +106,6 @@ def test_unusable_text_is_refused_without_being_quoted(text, reason):
 
 
 @given(st.integers(0, len(SHOP.pem)), st.integers(0, 4), st.text("AQgw/+-\n\xff", max_size=4))
-def test_damaged_text_raises_no_other_error(at, length, inserted):
+def test_damaged_text_raises_no_other_error(offset, length, inserted):
     with suppress(UnusablePem):
-        read_bundle(SHOP.pem[:at] + inserted.encode() + SHOP.pem[at + length :])
+        read_bundle(SHOP.pem[:offset] + inserted.encode() + SHOP.pem[offset + length :])

@@ -34,7 +34,7 @@ def test_match_is_a_name_with_an_optional_value(label, text, expected):
         ("off", None, False),
     ],
 )
-def test_sticky_users_are_told_by_a_cookie_or_header(text, expected, sets_cookie):
+def test_sticky_sessions_use_a_cookie_or_header(text, expected, sets_cookie):
     split = split_of(ROLLOUT, {STICKY: text}, [])
 
     assert (split.sticky, split.sets_sticky_cookie) == (expected, sets_cookie)
@@ -49,7 +49,7 @@ def test_invalid_label_is_refused_by_name(label, text):
         parse_audience({label: text})
 
 
-def test_header_leads_to_the_new_side_at_share_zero():
+def test_header_routes_to_the_new_side_at_share_zero():
     assert split_of(ROLLOUT, BY_HEADER, ["task"]).matches == (RequestField(name="X-Canary"),)
 
 
@@ -60,7 +60,7 @@ def test_header_leads_to_the_new_side_at_share_zero():
         {"analysis": Analysis(smoke="test")},
     ],
 )
-def test_header_does_not_lead_to_a_failed_or_untested_version(changes):
+def test_header_does_not_route_to_a_failed_or_untested_version(changes):
     assert split_of(replace(ROLLOUT, **changes), BY_HEADER, ["task"]).matches == ()
 
 

@@ -51,7 +51,7 @@ async def test_problems_of_nodes_that_are_down_removed_or_without_gateway_are_le
         assert gateway_status(cluster.services.store.view(), reports, NOW_NS).Problems == []
 
 
-async def test_follower_says_that_it_lacks_the_reports_of_nodes():
+async def test_follower_reports_that_node_problems_are_unknown():
     async with https_cluster() as cluster:
         await cluster.services.create(https_spec("a.test", None))
         status = gateway_status(cluster.services.store.view(), None, NOW_NS)

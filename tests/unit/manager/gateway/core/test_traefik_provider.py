@@ -43,7 +43,7 @@ async def listed_versions(it, user_agent):
     return sorted(task["Spec"]["ForceUpdate"] for task in tasks)
 
 
-async def test_only_traefik_is_not_shown_the_side_without_traffic():
+async def test_side_without_traffic_is_hidden_only_from_traefik():
     async with overlay_harness() as it:
         service_id = await pause_rollout(it, "0:pause,100", {})
         assert await listed_versions(it, "Traefik 3.7.1") == [0, 0]
@@ -112,7 +112,7 @@ async def test_sides_with_traffic_are_weighted_by_the_share(steps, expected):
         assert {side["name"]: side["weight"] for side in sides} == expected
 
 
-async def test_twin_router_keeps_the_guards_and_the_rank_of_the_original():
+async def test_canary_router_keeps_middlewares_tls_and_priority_of_the_original():
     options = {"entrypoints": "a, b", "middlewares": "login,limit@file", "tls.options": "mutual"}
     options |= {"tls": "true", "tls.certresolver": "acme", "tls.domains[0].main": "a"}
     labels = {**PORT, **ROUTED, "skep.rollout.header": 'X-Beta=a"b'}
@@ -132,7 +132,7 @@ async def test_twin_router_keeps_the_guards_and_the_rank_of_the_original():
 
 
 @pytest.mark.parametrize("option", [{"parentrefs": "login"}, {"middlewares": "log in"}])
-async def test_router_that_cannot_be_copied_whole_gets_no_twin(option):
+async def test_router_with_an_unsupported_option_is_not_copied(option):
     labels = {**PORT, **ROUTED, "skep.rollout.header": "X-Beta"}
     async with overlay_harness() as it:
         await pause_rollout(it, "0:pause", labels | {ROUTER + k: v for k, v in option.items()})

@@ -1,4 +1,4 @@
-"""An update warns of set-ups that defeat its share or fail requests."""
+"""An update warns of setups that defeat its traffic share or fail requests."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def assert_phrases(warnings, phrases):
         (PORT, {"replicas": 1, "UpdateConfig": UpdateConfig(Order="start-first")}, []),
     ],
 )
-async def test_update_names_the_cure_for_its_set_up(labels, fields, phrases):
+async def test_update_warning_names_the_fix_for_its_setup(labels, fields, phrases):
     async with overlay_harness() as it:
         assert_phrases(await warnings_of(it, labels, **fields), phrases)
 
