@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from manager.core.raft.messages import Message, MessageKind
-from tests.sim.broken import older_terms_commit_by_counting, stale_acknowledgements_count
+from tests.sim.manual_cluster import ManualCluster
+from tests.sim.mutations import older_terms_commit_by_counting, stale_acknowledgements_count
 from tests.sim.schedule.oracle import InvariantViolation
 from tests.sim.schedule.plan import Plan
-from tests.sim.stage import ManualCluster
 
 _LARGE = b"x" * 190  # fills an append alone
 

@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from tests.sim.broken import MUTATIONS, Mutation
+from tests.sim.mutations import MUTATIONS, Mutation
 from tests.sim.schedule.cluster import Cluster
 from tests.sim.schedule.plan import harsh_plan_for_seed, plan_for_seed
 
