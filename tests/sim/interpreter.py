@@ -258,7 +258,7 @@ class Interpreter:
         self._is_quiet = before
 
     def _run_round(self, ids: tuple[int, ...]) -> bool:
-        """Handle Ready batches, then deliver, append and apply; return whether any work was done."""
+        """Handle Ready batches, then deliver, append and apply; return whether work was done."""
         has_worked = False
         for id_ in ids:
             if self._nodes[id_].raft.has_ready():
