@@ -106,9 +106,9 @@ async def test_rolling_update_that_changes_the_http_port_warns():
 
 async def test_canary_cannot_move_a_host_name_to_a_network_that_the_old_tasks_lack():
     labels = {"skep.http.port": "80", "skep.http.host": "a.test", "skep.rollout.strategy": "canary"}
-    async with overlay_harness() as it:
-        await it.cluster.store.update(lambda tx: add_network(tx, ingress_network()))
-        service_id = await it.cluster.create(replace(spec(replicas(1)), Labels=labels))
+    async with overlay_harness() as harness:
+        await harness.cluster.store.update(lambda tx: add_network(tx, ingress_network()))
+        service_id = await harness.cluster.create(replace(spec(replicas(1)), Labels=labels))
 
         with pytest.raises(InvalidSpec, match="would not be on the network"):
-            await it.cluster.change(service_id, replace(on_net(1), Labels=labels))
+            await harness.cluster.change(service_id, replace(on_net(1), Labels=labels))

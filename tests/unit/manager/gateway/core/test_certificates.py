@@ -24,8 +24,8 @@ from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
 
 async def test_nodes_get_a_rotated_certificate_for_all_services_of_its_name():
     first, second, other = (make_certificate(name).pem for name in ("a.test", "a.test", "b.test"))
-    async with overlay_harness() as it:
-        env, ids = it.cluster.cluster.env, {}
+    async with overlay_harness() as harness:
+        env, ids = harness.cluster.cluster.env, {}
         for name, data in (("one", first), ("two", other)):
             await create_contents(env, SECRET, SecretSpec(Name=name, Data=data))
         for name, host, secret in (
@@ -34,19 +34,19 @@ async def test_nodes_get_a_rotated_certificate_for_all_services_of_its_name():
             ("blog", "b.test", "two"),
         ):
             spec = replace(https_spec(host, secret, name), TaskTemplate=on_net(1).TaskTemplate)
-            ids[name] = await it.cluster.create(spec)
+            ids[name] = await harness.cluster.create(spec)
 
         def served(name):
-            services = it.views["w2"].networks.get("net", ({}, {}))[1]
+            services = harness.views["w2"].networks.get("net", ({}, {}))[1]
             return ids[name] in services and [c.pem for c in services[ids[name]].http.certificates]
 
-        await it.cluster.settle(lambda: served("api") == served("web") == [first])
-        with it.cluster.store.watch(WatchFilter(SECRETS)) as changes:
+        await harness.cluster.settle(lambda: served("api") == served("web") == [first])
+        with harness.cluster.store.watch(WatchFilter(SECRETS)) as changes:
             await rotate_contents(env, SECRET, "one", second, "")
-            view, events = it.cluster.store.view(), await anext(changes)
-        await it.cluster.settle(lambda: served("api") == served("web") == [second])
+            view, events = harness.cluster.store.view(), await anext(changes)
+        await harness.cluster.settle(lambda: served("api") == served("web") == [second])
         await remove_service(env, "web")
-        await it.cluster.settle(lambda: served("api") == [])
+        await harness.cluster.settle(lambda: served("api") == [])
 
     assert {s.spec.Name for event in events for s in affected_services(view, event)} == {
         "api",

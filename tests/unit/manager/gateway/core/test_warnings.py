@@ -26,11 +26,11 @@ ON_HOST = EndpointSpec(Ports=[PortConfig(TargetPort=80, PublishedPort=80, Publis
 OUTAGE = "use --update-order start-first"
 
 
-async def warnings_of(it, labels, replicas=2, **fields):
+async def warnings_of(harness, labels, replicas=2, **fields):
     spec = replace(on_net(replicas), Labels=labels, **fields)
-    service_id = await it.cluster.create(spec)
+    service_id = await harness.cluster.create(spec)
     forced = replace(spec, TaskTemplate=replace(spec.TaskTemplate, ForceUpdate=1))
-    return await update(it.cluster, service_id, forced) or []
+    return await update(harness.cluster, service_id, forced) or []
 
 
 def assert_phrases(warnings, phrases):
@@ -74,15 +74,15 @@ def assert_phrases(warnings, phrases):
     ],
 )
 async def test_update_warning_names_the_fix_for_its_setup(labels, fields, phrases):
-    async with overlay_harness() as it:
-        assert_phrases(await warnings_of(it, labels, **fields), phrases)
+    async with overlay_harness() as harness:
+        assert_phrases(await warnings_of(harness, labels, **fields), phrases)
 
 
 async def test_scaling_down_to_one_replica_has_no_warning():
-    async with overlay_harness() as it:
-        service_id = await it.cluster.create(replace(on_net(2), Labels=PORT))
+    async with overlay_harness() as harness:
+        service_id = await harness.cluster.create(replace(on_net(2), Labels=PORT))
 
-        assert await update(it.cluster, service_id, replace(on_net(1), Labels=PORT)) is None
+        assert await update(harness.cluster, service_id, replace(on_net(1), Labels=PORT)) is None
 
 
 async def test_services_that_resolve_the_tasks_are_named():
@@ -93,13 +93,13 @@ async def test_services_that_resolve_the_tasks_are_named():
         "by-variable": ContainerSpec(Image="a", Env=["UPSTREAM=tasks.web"]),
         "other-name": ContainerSpec(Image="a", Args=["tasks.web-admin"]),
     }
-    async with overlay_harness() as it:
-        await it.cluster.store.update(lambda tx: tx.configs.create(config))
+    async with overlay_harness() as harness:
+        await harness.cluster.store.update(lambda tx: tx.configs.create(config))
         for name, container in containers.items():
             template = replace(on_net(0).TaskTemplate, ContainerSpec=container)
-            await it.cluster.create(replace(on_net(0), Name=name, TaskTemplate=template))
+            await harness.cluster.create(replace(on_net(0), Name=name, TaskTemplate=template))
 
-        warnings = await warnings_of(it, CANARY | PORT)
+        warnings = await warnings_of(harness, CANARY | PORT)
 
     assert_phrases(warnings, ["tasks.web is used by by-config, by-variable, whose"])
 
@@ -110,18 +110,18 @@ async def test_nodes_of_a_release_without_a_gateway_are_named():
         engine = replace(node.description.Engine, EngineVersion="0.2.0")
         tx.nodes.update(replace(node, description=replace(node.description, Engine=engine)))
 
-    async with overlay_harness() as it:
-        await it.cluster.store.update(downgrade)
+    async with overlay_harness() as harness:
+        await harness.cluster.store.update(downgrade)
 
-        assert_phrases(await warnings_of(it, CANARY | PORT), ["on host-w1 has no gateway"])
+        assert_phrases(await warnings_of(harness, CANARY | PORT), ["on host-w1 has no gateway"])
 
 
 async def test_nodes_whose_gateway_has_a_problem_are_named():
     reports = {"w1": GatewayReport(), "w2": GatewayReport(problem="haproxy is missing")}
-    async with overlay_harness() as it:
-        await warnings_of(it, CANARY | PORT)
+    async with overlay_harness() as harness:
+        await warnings_of(harness, CANARY | PORT)
 
-        warnings = await it.cluster.store.update(
+        warnings = await harness.cluster.store.update(
             lambda tx: list(gateway_warnings(tx, tx.services.find(name="web"), reports))
         )
 
