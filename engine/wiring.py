@@ -50,7 +50,7 @@ from engine.containers.restore import restore as restore_containers
 from engine.containers.restore import shutdown as shut_down_containers
 from engine.containers.store import ContainerStore
 from engine.core.containers.container_state import Status
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
 from engine.images.release import release_unused_layers
@@ -234,7 +234,7 @@ def _create_images_env(
         registry=registry,
         transfers=transfers,
         uploads=uploads,
-        platform=Platform(os="linux", architecture=host_info.platform),
+        platform=OciPlatform(os="linux", architecture=host_info.platform),
     )
 
 

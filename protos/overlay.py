@@ -10,12 +10,12 @@ from api.errors import Unsupported
 from api.types.cluster_networks import ClusterNetwork, PortConfig
 from api.types.gateway import GatewayReport, HttpRoute
 from api.types.overlay import (
+    AttachmentAddresses,
     Member,
     NetworkUpdate,
     OverlayKey,
     OverlayService,
     OverlayUpdate,
-    Place,
     TargetsChange,
 )
 from api.wire_version import VERSION, version_of
@@ -42,16 +42,16 @@ def from_wire(message: overlay_pb2.OverlayMessage) -> OverlayUpdate:
     )
 
 
-def attachment_to_wire(attachment: Place) -> overlay_pb2.AttachResponse:
+def attachment_to_wire(attachment: AttachmentAddresses) -> overlay_pb2.AttachResponse:
     """Return the message of a container's attachment."""
     return overlay_pb2.AttachResponse(
         network=_network_to_wire(attachment.network), addresses=attachment.addresses
     )
 
 
-def attachment_from_wire(response: overlay_pb2.AttachResponse) -> Place:
+def attachment_from_wire(response: overlay_pb2.AttachResponse) -> AttachmentAddresses:
     """Return a container's attachment. Errors: Unsupported when the managers are newer."""
-    return Place(_network_from_wire(response.network), tuple(response.addresses))
+    return AttachmentAddresses(_network_from_wire(response.network), tuple(response.addresses))
 
 
 def report_to_wire(session_id: str, report: GatewayReport) -> overlay_pb2.ReportRequest:

@@ -35,7 +35,7 @@ from api.errors import SkepError, Unavailable
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
 from api.types.nodes import NodeAvailability, NodeRole
-from api.types.overlay import OverlayUpdate, Place, Settled
+from api.types.overlay import AttachmentAddresses, OverlayUpdate, Settled
 from api.types.tasks import TaskStatus
 from pki.channels import Credentials, open_channel
 from pki.handshake_errors import diagnose_handshake
@@ -173,7 +173,7 @@ class _GrpcDispatcher:
         network: str,
         names: Sequence[str],
         addresses: Sequence[str],
-    ) -> Place:
+    ) -> AttachmentAddresses:
         """Reserve addresses on a network for a container."""
         request = overlay_wire.AttachRequest(
             session_id=session_id,

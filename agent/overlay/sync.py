@@ -17,7 +17,7 @@ from agent.ports.dispatcher import DispatcherClient, SessionClosed
 from agent.ports.overlay import OverlayPlane
 from api.errors import SkepError, Unavailable, Unsupported
 from api.types.cluster_networks import ClusterNetwork
-from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate, Place, Settled
+from api.types.overlay import AttachmentAddresses, NetworkUpdate, OverlayKey, OverlayUpdate, Settled
 from process.backoff import Backoff
 from process.clock import Clock
 from process.notifier import Notifier
@@ -119,7 +119,7 @@ class OverlaySync:
 
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str] = ()
-    ) -> Place:
+    ) -> AttachmentAddresses:
         """Reserve a container's addresses on a network, and create the network here.
 
         Errors:  NotFound, Forbidden and others from the managers; NoManagers without a session.

@@ -12,7 +12,7 @@ from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
 from api.types.logs import LogOptions, LogPosition
 from api.types.nodes import NodeAvailability, NodeDescription, NodeRole
-from api.types.overlay import OverlayUpdate, Place, Settled
+from api.types.overlay import AttachmentAddresses, OverlayUpdate, Settled
 from api.types.tasks import TaskStatus
 
 if TYPE_CHECKING:  # gRPC uses much memory, and a daemon without a swarm needs none of it
@@ -145,7 +145,7 @@ class DispatcherClient(Protocol):
         network: str,
         names: Sequence[str],
         addresses: Sequence[str],
-    ) -> Place:
+    ) -> AttachmentAddresses:
         """Reserve addresses on a network, by its id or name, for a standalone container.
 
         The container may request static addresses, one per family and without a prefix length.

@@ -110,8 +110,8 @@ class Settled(Struct, frozen=True):
     is_draining: bool = False
 
 
-class Place(Struct, frozen=True):
-    """A container's place on a network: its addresses there in CIDR form."""
+class AttachmentAddresses(Struct, frozen=True):
+    """A standalone container's attachment: the network, and its addresses there in CIDR form."""
 
     network: ClusterNetwork
     addresses: tuple[str, ...]

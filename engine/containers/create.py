@@ -33,7 +33,7 @@ from engine.core.containers import create_checks
 from engine.core.containers.container_state import LifecycleState
 from engine.core.containers.merge import command_line, merge
 from engine.core.containers.names import check_name, random_name
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform, matches_platform, parse_platform
 from engine.core.runtime.bind_defaults import (
     check_data_root_propagation,
@@ -114,7 +114,7 @@ async def create(
     return ContainerCreateResponse(container_id, [*platform_warnings, *warnings])
 
 
-def _platform_warning(image: ImageRecord, host: Platform) -> str:
+def _platform_warning(image: ImageRecord, host: OciPlatform) -> str:
     """Return the warning that the image's platform differs from the host's."""
     return (
         f"The requested image's platform ({format_platform(image.platform)}) does not match the "

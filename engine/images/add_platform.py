@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from api.references import parse_normalized
 from engine.core.images.index_document import attested_digest
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import matches_platform, normalized
 from engine.images.create_index import store_image_entry, store_index
 from engine.images.env import ImagesEnv
@@ -47,7 +47,7 @@ async def add_platform(env: ImagesEnv, image: ImageRecord, names: Sequence[str])
 
 
 async def _other_platform_entries(
-    env: ImagesEnv, platform: Platform, name: str, holds: ExitStack
+    env: ImagesEnv, platform: OciPlatform, name: str, holds: ExitStack
 ) -> list[IndexEntry]:
     """Return a name's index entries for other platforms, including attestations."""
     index, image = env.store.indexes.of(name), env.store.find(env.store.target(name) or "")
@@ -60,7 +60,7 @@ async def _other_platform_entries(
         entry.descriptor.digest
         for entry in entries
         if entry.image
-        and normalized(entry.descriptor.platform or Platform()) == normalized(platform)
+        and normalized(entry.descriptor.platform or OciPlatform()) == normalized(platform)
     }
     return [
         entry
@@ -75,6 +75,6 @@ def _native_image(env: ImagesEnv, entries: Sequence[IndexEntry]) -> str:
     native = (
         entry
         for entry in images
-        if matches_platform(entry.descriptor.platform or Platform(), env.platform)
+        if matches_platform(entry.descriptor.platform or OciPlatform(), env.platform)
     )
     return next(native, images[0]).image

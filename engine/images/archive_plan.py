@@ -21,7 +21,7 @@ from engine.core.images.manifest import (
     Descriptor,
     ImageIndex,
     Manifest,
-    Platform,
+    OciPlatform,
     read_manifest,
 )
 from engine.core.images.media_types import INDEXES, is_config
@@ -82,7 +82,7 @@ class _InvalidDockerManifest(InvalidArgument):
 
 
 def plan_archive(
-    staging: StagedArchive, host_platform: Platform, requested: Platform | None = None
+    staging: StagedArchive, host_platform: OciPlatform, requested: OciPlatform | None = None
 ) -> list[PlannedImage]:
     """Return the images to load; from an index, select the image for one platform.
 
@@ -148,7 +148,7 @@ def _has_index(staging: StagedArchive) -> bool:
 
 
 def _plan_oci(
-    staging: StagedArchive, host_platform: Platform, requested: Platform | None
+    staging: StagedArchive, host_platform: OciPlatform, requested: OciPlatform | None
 ) -> list[PlannedImage]:
     index = read_manifest(staging.read("index.json", MAX_MANIFEST_BYTES))
     if not isinstance(index, ImageIndex):
@@ -188,7 +188,7 @@ def _plan_oci(
 
 
 def _select_manifest(
-    staging: StagedArchive, descriptor: Descriptor, platform: Platform
+    staging: StagedArchive, descriptor: Descriptor, platform: OciPlatform
 ) -> tuple[Descriptor, Manifest] | None:
     """Return a descriptor's image manifest; for an index, the best match for the platform."""
     if REFERENCE_TYPE in descriptor.annotations:

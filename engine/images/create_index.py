@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from engine.core.images.digest import digest_of
 from engine.core.images.index_document import as_attestation, describe, encode_index
-from engine.core.images.manifest import OCI_INDEX, OCI_MANIFEST, Descriptor, Manifest, Platform
+from engine.core.images.manifest import OCI_INDEX, OCI_MANIFEST, Descriptor, Manifest, OciPlatform
 from engine.core.images.push_plan import encode_manifest
 from engine.images.env import ImagesEnv
 from engine.images.manifests import manifest_of
@@ -26,7 +26,7 @@ class PlatformImage:
     """
 
     image: ImageRecord
-    platform: Platform
+    platform: OciPlatform
     attestations: Sequence[IndexEntry] = ()
 
 
@@ -66,7 +66,7 @@ async def store_index(
 
 
 async def store_image_entry(
-    env: ImagesEnv, image: ImageRecord, platform: Platform, holds: ExitStack
+    env: ImagesEnv, image: ImageRecord, platform: OciPlatform, holds: ExitStack
 ) -> IndexEntry:
     """Store an image's manifest; return its index entry. Errors: NoSpaceLeft, Internal."""
     descriptor, document = manifest_of(env, image)

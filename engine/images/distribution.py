@@ -9,7 +9,7 @@ from msgspec import Struct, field
 from api.references import Reference, parse_normalized
 from api.types.registry import AuthConfig
 from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
-from engine.core.images.manifest import Descriptor, ImageIndex, Platform, read_manifest
+from engine.core.images.manifest import Descriptor, ImageIndex, OciPlatform, read_manifest
 from engine.core.images.media_types import is_config
 from engine.core.images.pull_plan import check_type
 from engine.core.images.registry_errors import RegistryUnreachable
@@ -26,7 +26,7 @@ class DistributionInspect(Struct, frozen=True):
     """The manifest that a name has in its registry, and its platforms."""
 
     descriptor: Descriptor = field(name="Descriptor")
-    platforms: list[Platform] = field(name="Platforms")
+    platforms: list[OciPlatform] = field(name="Platforms")
 
 
 async def inspect_distribution(
@@ -58,7 +58,7 @@ async def _inspect(
     elif is_config(manifest.config.mediaType) and manifest.config.size <= MAX_CONFIG_BYTES:
         config = read_config(await env.registry.read_blob(reference, manifest.config, auth))
         platforms = [
-            Platform(os=config.os, architecture=config.architecture, variant=config.variant)
+            OciPlatform(os=config.os, architecture=config.architecture, variant=config.variant)
         ]
     else:
         platforms = []

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.events.bus import EventBus
 from engine.images.store import ImageStore
 from engine.images.transfers import Transfers
@@ -42,4 +42,4 @@ class ImagesEnv:
     registry: Registry
     transfers: Transfers
     uploads: Transfers
-    platform: Platform
+    platform: OciPlatform

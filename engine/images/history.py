@@ -6,7 +6,7 @@ from api.references import parse_normalized
 from api.types.images import ImageHistoryItem
 from engine.core.images.image_config import History, read_config
 from engine.core.images.image_filters import ImageFacts
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.images.select_platform import choose_image
@@ -15,7 +15,9 @@ _MISSING = "<missing>"
 _SECOND_NS = 1_000_000_000
 
 
-def history(env: ImagesEnv, ref: str, platform: Platform | None = None) -> list[ImageHistoryItem]:
+def history(
+    env: ImagesEnv, ref: str, platform: OciPlatform | None = None
+) -> list[ImageHistoryItem]:
     """Return the history entries, newest first; only the newest has an id.
 
     Errors:  NoSuchImage; NotFound when it is for another platform than requested.

@@ -11,7 +11,7 @@ from api.errors import InvalidArgument, Unsupported
 from api.types.containers import ContainerConfig
 from engine.core.images.image_config import ConfigRootFS, History, ImageConfigFile, encode_config
 from engine.core.images.image_names import new_name
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.record import ImageRecord
@@ -34,7 +34,7 @@ class ImportSpec:
     tag: str = ""
     message: str = ""
     apply_changes: Callable[[ContainerConfig], ContainerConfig] = lambda config: config
-    platform: Platform | None = None
+    platform: OciPlatform | None = None
 
 
 def check_source(text: str) -> None:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from api.references import parse_normalized
 from api.types.containers import ContainerConfig, DriverData
 from api.types.images import FullImageConfig, ImageConfig, ImageInspect, ImageMetadata, RootFS
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.images.env import ImagesEnv
 from engine.images.manifests import manifest_summaries
 from engine.images.record import ImageRecord
@@ -26,7 +26,7 @@ def inspect(
     ref: str,
     *,
     version: tuple[int, int],
-    platform: Platform | None = None,
+    platform: OciPlatform | None = None,
     manifests: bool = False,
 ) -> ImageInspect:
     """Return an image in the form of an API version.

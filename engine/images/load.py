@@ -10,7 +10,7 @@ from api.ids import short_id
 from engine.core.images.chain import chain_ids
 from engine.core.images.digest import blob_member
 from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform, matches_platform
 from engine.images.archive_plan import PlannedImage, PlannedIndex, plan_archive
 from engine.images.env import ImagesEnv
@@ -35,7 +35,7 @@ class LoadedImage:
 async def load(
     env: ImagesEnv,
     chunks: AsyncIterator[bytes],
-    platform: Platform | None = None,
+    platform: OciPlatform | None = None,
     progress: ProgressOutput = NO_PROGRESS,
 ) -> AsyncIterator[LoadedImage]:
     """Load the images of an archive, and yield each.
@@ -58,11 +58,11 @@ async def load(
 
 
 def _check_platform(
-    staging: StagedArchive, planned: PlannedImage, requested: Platform | None
+    staging: StagedArchive, planned: PlannedImage, requested: OciPlatform | None
 ) -> None:
     """Reject an image that does not match the requested platform. Errors: NotFound."""
     config = read_config(staging.read(planned.config, MAX_CONFIG_BYTES))
-    actual = Platform(os=config.os, architecture=config.architecture, variant=config.variant)
+    actual = OciPlatform(os=config.os, architecture=config.architecture, variant=config.variant)
     if requested is not None and not matches_platform(actual, requested):
         name = planned.references[0] if planned.references else planned.config
         raise NotFound(

@@ -13,7 +13,7 @@ from engine.core.errors import NoSpaceLeft
 from engine.core.images.digest import algorithm_of, digest_of
 from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
 from engine.core.images.image_names import check_new
-from engine.core.images.manifest import Descriptor, ImageIndex, Manifest, Platform, read_manifest
+from engine.core.images.manifest import Descriptor, ImageIndex, Manifest, OciPlatform, read_manifest
 from engine.core.images.platform import format_platform, matches_platform, parse_platform
 from engine.core.images.pull_plan import (
     LayerPlan,
@@ -38,7 +38,7 @@ from process.error_groups import single
 class PlatformMismatch(NotFound):
     """The image is for another platform than requested."""
 
-    def __init__(self, reference: Reference, requested: Platform, actual: Platform) -> None:
+    def __init__(self, reference: Reference, requested: OciPlatform, actual: OciPlatform) -> None:
         super().__init__(
             f"image with reference {reference.familiar} was found but does not match the "
             f"specified platform: wanted {format_platform(requested)}, actual: "
@@ -54,7 +54,7 @@ class _PullRequest:
     """
 
     platform: str
-    requested: Platform
+    requested: OciPlatform
     auth: AuthConfig | None
     keeps_others: bool = False
 
@@ -148,7 +148,7 @@ async def _pull_one(
     resolved = await _resolve(env, reference, fetched, request)
     manifest = resolved.manifest
     config = read_config(resolved.config)
-    actual = Platform(os=config.os, architecture=config.architecture, variant=config.variant)
+    actual = OciPlatform(os=config.os, architecture=config.architecture, variant=config.variant)
     if request.platform and not matches_platform(actual, request.requested):
         raise PlatformMismatch(reference, request.requested, actual)
     plans = plan_layers(

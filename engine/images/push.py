@@ -15,7 +15,7 @@ from engine.core.images.manifest import (
     DOCKER_MANIFEST,
     OCI_MANIFEST,
     Manifest,
-    Platform,
+    OciPlatform,
     read_manifest,
 )
 from engine.core.images.platform import format_platform
@@ -78,7 +78,7 @@ async def push(
     env: ImagesEnv,
     name: str,
     tag: str,
-    platform: Platform | None,
+    platform: OciPlatform | None,
     auth: AuthConfig | None,
     progress: ProgressOutput = NO_PROGRESS,
     accompany: ManifestHook | None = None,
@@ -98,7 +98,7 @@ async def push(
 async def _push_all(
     env: ImagesEnv,
     base_reference: Reference,
-    platform: Platform | None,
+    platform: OciPlatform | None,
     auth: AuthConfig | None,
     progress: ProgressOutput,
     accompany: ManifestHook | None,
@@ -120,7 +120,9 @@ async def _push_all(
     return pushed
 
 
-def _select_image(env: ImagesEnv, reference: Reference, requested: Platform | None) -> ImageRecord:
+def _select_image(
+    env: ImagesEnv, reference: Reference, requested: OciPlatform | None
+) -> ImageRecord:
     """Return the image of a tag; for an index, the image for a platform. Errors: NotFound."""
     if requested is None:
         return choose_image(env, str(reference))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct, field
 
 from api.types.containers import ContainerConfig
-from engine.core.images.manifest import Descriptor, Platform
+from engine.core.images.manifest import Descriptor, OciPlatform
 
 
 class ImageRecord(Struct, frozen=True, kw_only=True):
@@ -37,9 +37,9 @@ class ImageRecord(Struct, frozen=True, kw_only=True):
     tagged_ns: int = 0
 
     @property
-    def platform(self) -> Platform:
+    def platform(self) -> OciPlatform:
         """The platform that the image runs on."""
-        return Platform(os=self.os, architecture=self.architecture, variant=self.variant)
+        return OciPlatform(os=self.os, architecture=self.architecture, variant=self.variant)
 
     @property
     def blobs(self) -> list[str]:

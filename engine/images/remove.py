@@ -9,7 +9,7 @@ from api.ids import short_id
 from api.references import Reference, parse_normalized
 from api.types.images import ImageDeleteItem
 from engine.core.images.image_removal import ContainerUse, plan_removal
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.record import ImageRecord
@@ -18,7 +18,7 @@ from engine.images.select_platform import check_platform, entries_for, is_id
 
 
 async def remove(
-    env: ImagesEnv, ref: str, *, force: bool = False, platforms: Sequence[Platform] = ()
+    env: ImagesEnv, ref: str, *, force: bool = False, platforms: Sequence[OciPlatform] = ()
 ) -> list[ImageDeleteItem]:
     """Remove a name of an image, and delete the image and its layers when it was the last use.
 
@@ -76,7 +76,7 @@ async def delete_image(env: ImagesEnv, image: ImageRecord, names: int) -> list[I
 
 
 def _check_platforms(
-    env: ImagesEnv, image: ImageRecord, ref: str, platforms: Sequence[Platform]
+    env: ImagesEnv, image: ImageRecord, ref: str, platforms: Sequence[OciPlatform]
 ) -> None:
     """Reject a removal that matches none of the platforms, or only part of an index.
 

@@ -17,7 +17,7 @@ from api.errors import NoSuchImage
 from api.references import Reference, parse_normalized
 from engine.core.images.digest import blob_member, hex_of, is_canonical
 from engine.core.images.index_document import attested_digest, describe, filter_index
-from engine.core.images.manifest import OCI_INDEX, OCI_LAYER, Descriptor, Platform
+from engine.core.images.manifest import OCI_INDEX, OCI_LAYER, Descriptor, OciPlatform
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.layer_compression import layers_to_decompress
@@ -69,7 +69,7 @@ class _ArchiveEntry:
 
 
 def save(
-    env: ImagesEnv, refs: Sequence[str], platforms: Sequence[Platform] = ()
+    env: ImagesEnv, refs: Sequence[str], platforms: Sequence[OciPlatform] = ()
 ) -> AsyncIterator[bytes]:
     """Return the archive's bytes; all images are looked up before this returns.
 
@@ -80,7 +80,7 @@ def save(
 
 
 def _select_images(
-    env: ImagesEnv, refs: Sequence[str], platforms: Sequence[Platform]
+    env: ImagesEnv, refs: Sequence[str], platforms: Sequence[OciPlatform]
 ) -> Sequence[SavedImage]:
     images: dict[tuple[str, bytes], SavedImage] = {}
 
@@ -113,7 +113,7 @@ def _select_images(
 
 
 def saved_index(
-    env: ImagesEnv, index: IndexRecord, platforms: Sequence[Platform] = ()
+    env: ImagesEnv, index: IndexRecord, platforms: Sequence[OciPlatform] = ()
 ) -> SavedIndex | None:
     """Return the whole index, or its part for `platforms`; None if that is a single image."""
     document = env.blobs.read(index.descriptor.digest)

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 
 from api.errors import NotFound
 from engine.core.images.digest import is_canonical
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import best_match, format_platform, matches_platform
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
 
 
-def choose_image(env: ImagesEnv, ref: str, *platforms: Platform) -> ImageRecord:
+def choose_image(env: ImagesEnv, ref: str, *platforms: OciPlatform) -> ImageRecord:
     """Return the image of a reference; for an index, the image of the first matching platform.
 
     Without platforms, return the image that the reference points to directly.
@@ -25,13 +25,15 @@ def choose_image(env: ImagesEnv, ref: str, *platforms: Platform) -> ImageRecord:
     return image
 
 
-def _find_in_index(env: ImagesEnv, ref: str, platforms: Sequence[Platform]) -> ImageRecord | None:
+def _find_in_index(
+    env: ImagesEnv, ref: str, platforms: Sequence[OciPlatform]
+) -> ImageRecord | None:
     index = env.store.index_of(ref)
     entries = entries_for(index, platforms) if index else []
     return env.store.find(entries[0].image) if entries else None
 
 
-def entries_for(index: IndexRecord, platforms: Sequence[Platform]) -> list[IndexEntry]:
+def entries_for(index: IndexRecord, platforms: Sequence[OciPlatform]) -> list[IndexEntry]:
     """Return the index entries that best match the platforms, in the platforms' order."""
     images = {entry.descriptor.digest: entry for entry in index.entries if entry.image}
     descriptors = [entry.descriptor for entry in images.values()]
@@ -48,7 +50,7 @@ def is_id(image: ImageRecord, ref: str) -> bool:
     return image.id.removeprefix("sha256:").startswith(bare) or is_canonical(f"sha256:{bare}")
 
 
-def check_platform(image: ImageRecord, ref: str, *platforms: Platform) -> None:
+def check_platform(image: ImageRecord, ref: str, *platforms: OciPlatform) -> None:
     """Reject an image that matches none of the requested platforms. Errors: NotFound."""
     if platforms and not any(matches_platform(image.platform, platform) for platform in platforms):
         requested = ", ".join(map(format_platform, platforms))

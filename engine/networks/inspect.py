@@ -19,8 +19,6 @@ from engine.networks.record import NetworkRecord, SandboxRecord, SubnetRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
 from process.times import to_api_time
 
-_SECOND_NS = 1_000_000_000
-
 
 async def inspect(env: NetworksEnv, ref: str) -> Network:
     """Return a network with the containers on it. Errors: NoSuchNetwork, AmbiguousPrefix."""

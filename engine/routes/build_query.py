@@ -30,7 +30,7 @@ from engine.builder.plan.options import (
 from engine.builder.requests import BuildRequest, CacheEntry, Export
 from engine.core.images.image_filters import read_until
 from engine.core.images.image_names import check_new
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import parse_platform
 
 T = TypeVar("T")
@@ -49,7 +49,7 @@ class _Output(msgspec.Struct, rename={"kind": "Type", "attributes": "Attrs"}):
     attributes: dict[str, str] | None = None
 
 
-def parse_build_request(query: Query, native_platform: Platform) -> BuildRequest:
+def parse_build_request(query: Query, native_platform: OciPlatform) -> BuildRequest:
     """Return the build that a query describes. Errors: InvalidArgument."""
     if query.boolean("squash"):
         raise InvalidArgument("squash is not supported: copy the result into a stage of its own")
@@ -158,7 +158,7 @@ def _parse_tag(text: str) -> str:
     return str(check_new(reference).with_default_tag())
 
 
-def _parse_options(query: Query, native_platform: Platform) -> BuildOptions:
+def _parse_options(query: Query, native_platform: OciPlatform) -> BuildOptions:
     network = query.text("networkmode")
     platform = query.text("platform")
     arguments = _parse_json(query, "buildargs", dict[str, str | None]) or {}

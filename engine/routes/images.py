@@ -18,7 +18,7 @@ from api.references import parse_normalized
 from api.types.registry import AuthConfig
 from api.versions import understood, version_of
 from engine.builder.dockerfile.changes import apply_changes
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import normalized, parse_platform
 from engine.images.credentials import parse_credentials
 from engine.images.env import ImagesEnv
@@ -131,7 +131,7 @@ async def load_images(request: Request, env: Images, query: Query) -> Response:
 
 
 async def load_lines(
-    env: ImagesEnv, chunks: AsyncIterator[bytes], platform: Platform | None, *, quiet: bool
+    env: ImagesEnv, chunks: AsyncIterator[bytes], platform: OciPlatform | None, *, quiet: bool
 ) -> AsyncIterator[bytes]:
     """Load an archive; return its progress lines, unless quiet, and the images' names."""
 
@@ -206,7 +206,7 @@ async def push_image(name: str, request: Request, env: Images, query: Query) -> 
 
 
 async def push_lines(
-    env: ImagesEnv, name: str, tag: str, platform: Platform | None, auth: AuthConfig | None
+    env: ImagesEnv, name: str, tag: str, platform: OciPlatform | None, auth: AuthConfig | None
 ) -> AsyncIterator[bytes]:
     """Push an image; return its progress lines."""
 
@@ -224,13 +224,13 @@ async def remove_image(name: str, request: Request, env: Images, query: Query) -
     return Answer(await remove(env, name, force=query.boolean("force"), platforms=platforms))
 
 
-def _platform(query: Query) -> Platform | None:
+def _platform(query: Query) -> OciPlatform | None:
     """Return the `platform` argument. Errors: InvalidArgument."""
     platforms = _platforms(query)
     return platforms[0] if platforms else None
 
 
-def _archive_platforms(request: Request, query: Query) -> list[Platform]:
+def _archive_platforms(request: Request, query: Query) -> list[OciPlatform]:
     """Return the platforms to save or load. Errors: InvalidArgument."""
     version = version_of(request)
     platforms = _platforms(query.in_version(version, {"platform": (1, 48)}))
@@ -242,13 +242,13 @@ def _archive_platforms(request: Request, query: Query) -> list[Platform]:
     return platforms
 
 
-def _platforms(query: Query, name: str = "platform") -> list[Platform]:
+def _platforms(query: Query, name: str = "platform") -> list[OciPlatform]:
     """Return all arguments of one name, parsed as JSON. Errors: InvalidArgument."""
     return [_decode_platform(text) for text in query.texts(name) if text]
 
 
-def _decode_platform(text: str) -> Platform:
+def _decode_platform(text: str) -> OciPlatform:
     try:
-        return normalized(decode_like_go(text, Platform))
+        return normalized(decode_like_go(text, OciPlatform))
     except msgspec.MsgspecError as error:
         raise InvalidArgument(f"failed to parse platform: {error}") from error

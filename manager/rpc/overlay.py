@@ -9,7 +9,7 @@ from typing import Any
 import grpc.aio
 from msgspec.structs import replace
 
-from api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate, Place
+from api.types.overlay import AttachmentAddresses, NetworkUpdate, OverlayService, OverlayUpdate
 from manager.cluster.attachments import AttachmentRequest, attach, prune_attachments
 from manager.core.cluster_network import network_to_api
 from manager.gateway.core.reports import GatewayReports
@@ -107,7 +107,7 @@ class OverlayRpcService(OverlayServicer):
             request.container_id,
             AttachmentRequest(request.network, [*request.names], [*request.addresses]),
         )
-        return attachment_to_wire(Place(network_to_api(network), tuple(addresses)))
+        return attachment_to_wire(AttachmentAddresses(network_to_api(network), tuple(addresses)))
 
     async def Keep(self, request: wire.KeepRequest, context: Context) -> wire.KeepResponse:
         """Release the network addresses of the caller's containers, except these.

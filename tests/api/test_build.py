@@ -34,7 +34,7 @@ from engine.builder.progress.events import Vertex, VertexLog, VertexStatus
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, BuildResult, Export
 from engine.builder.sources.uploaded_contexts import UploadedClient
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.routes import build
 from tests.api.served import Client, Reply, serve
 from tests.fakes.build_client import FakeBuildClient
@@ -176,7 +176,7 @@ async def client(
         uploads=FakeUploads(tmp_path),
         active_builds=ActiveBuilds(),
         clock=FakeClock(),
-        images=SimpleNamespace(platform=Platform(os="linux", architecture="amd64")),
+        images=SimpleNamespace(platform=OciPlatform(os="linux", architecture="amd64")),
     )
     app.include_router(build.router)
     async with serve(app, tmp_path / "api.sock") as connected:
@@ -261,7 +261,7 @@ async def test_all_arguments_reach_the_builder(client: Client, builder: FakeOper
     assert {"ref": "a:1"} == request.cache_from[0].attributes
     assert (("h", "1.2.3.4"), ("six", "::1")) == options.add_hosts
     assert ("host", (), True) == (options.network, options.no_cache, options.pull)
-    assert (Platform(os="linux", architecture="arm64"),) == options.platforms
+    assert (OciPlatform(os="linux", architecture="arm64"),) == options.platforms
     assert (
         StepLimits(
             shm_bytes=1,

@@ -25,9 +25,9 @@ from engine.builder.progress.events import CANCELED, Vertex, VertexLog
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, BuildResult, BuiltImage, Export
 from engine.core.images.image_config import ImageConfigFile
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 
-MACHINE = Platform(os="linux", architecture="amd64")
+MACHINE = OciPlatform(os="linux", architecture="amd64")
 DIGEST = f"sha256:{'5' * 64}"
 
 
@@ -106,7 +106,7 @@ class FakeBuilder:
         )
         return DeferredBuildServer(env)
 
-    async def platforms(self, env: BuildEnv) -> list[Platform]:
+    async def platforms(self, env: BuildEnv) -> list[OciPlatform]:
         """Return the native platform only."""
         return [MACHINE]
 

@@ -20,7 +20,7 @@ from api.errors import SkepError, Unavailable
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
 from api.types.nodes import NodeAvailability, NodeRole
-from api.types.overlay import OverlayUpdate, Place, Settled
+from api.types.overlay import AttachmentAddresses, OverlayUpdate, Settled
 from api.types.tasks import TaskStatus
 from pki.channels import Credentials
 
@@ -73,7 +73,7 @@ class FakeManager:
     draining: list[set[str]] = field(default_factory=list)
     gateway_reports: list[GatewayReport] = field(default_factory=list)
     report_errors: list[SkepError] = field(default_factory=list)
-    attachments: list[Place] = field(default_factory=list)
+    attachments: list[AttachmentAddresses] = field(default_factory=list)
     kept_attachments: list[set[tuple[str, str]]] = field(default_factory=list)
     renewals: int = 0
     overlay_updates: asyncio.Queue[OverlayUpdate] = field(default_factory=asyncio.Queue)
@@ -157,7 +157,7 @@ class FakeManager:
         network: str,
         names: Sequence[str],
         addresses: Sequence[str],
-    ) -> Place:
+    ) -> AttachmentAddresses:
         """Return a prepared attachment."""
         del session_id, container_id, network, names, addresses
         return self.attachments.pop()

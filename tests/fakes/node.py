@@ -14,7 +14,7 @@ from engine.containers.in_use import image_uses
 from engine.containers.live import LiveContainers
 from engine.containers.store import ContainerStore
 from engine.core.errors import RuntimeFailed
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.runtime.cdi import CdiSpec
 from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.events.bus import EventBus
@@ -527,7 +527,7 @@ class Daemon:
                 events=self.events,
                 clock=machine.clock,
                 uses=image_uses(self.store),
-                platform=Platform(os="linux", architecture="amd64"),
+                platform=OciPlatform(os="linux", architecture="amd64"),
             ),
         )
         volumes = VolumesEnv(

@@ -21,9 +21,9 @@ from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.plan import plan_build
 from engine.builder.plan.steps import BaseImage, ImageRequest, MissingImages
 from engine.core.images.image_config import ImageConfigFile
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 
-_MACHINE = Platform(os="linux", architecture="amd64")
+_MACHINE = OciPlatform(os="linux", architecture="amd64")
 _IMAGE = BaseImage(
     reference="a", digest="a", chain_ids=("a",), config=ImageConfigFile(config=ContainerConfig())
 )

@@ -33,6 +33,7 @@ from api.errors import Internal, InvalidArgument, NotFound, SkepError
 from engine.adapters.ext4_topdir import set_topdir_flag
 from engine.adapters.images import docker_layout
 from engine.adapters.images.disk_usage import usage_of
+from engine.adapters.images.rootfs_directory import allow_traversal, stage_rootfs
 from engine.adapters.images.unlisted import has_inherited, inherit_attributes
 from engine.adapters.images.unpack_process import UnpackProcesses
 from engine.adapters.mounts import detach, unshare_mounts, unshare_working_directory
@@ -69,7 +70,7 @@ class OverlaySnapshotter:
         for directory in (self._layers, self._links, self._roots):
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             set_topdir_flag(directory)
-        self._allow_traversal(self._roots)
+        allow_traversal(self._roots, self._owner)
         self._trash = Trash(data_root / "trash")
         self._processes = UnpackProcesses(ids)
         self._executor = ThreadPoolExecutor(_MAX_THREADS, "overlay", self._init_thread)
@@ -312,7 +313,7 @@ class OverlaySnapshotter:
     ) -> None:
         staging = staging_in(self._roots)
         try:
-            self._stage_rootfs(staging, links, marker_files)
+            stage_rootfs(staging, links, marker_files, self._owner)
             if _DOCKERENV in marker_files:  # a container's rootfs, not a build step's
                 docker_layout.adapt_new_rootfs(staging, container_id)
             if durable:
@@ -323,36 +324,6 @@ class OverlaySnapshotter:
         except OSError:
             self._trash.discard(staging)
             raise
-
-    def _stage_rootfs(
-        self, directory: Path, links: Sequence[str], marker_files: Sequence[str]
-    ) -> None:
-        directory.mkdir(mode=0o700)
-        self._allow_traversal(directory)
-        upper = directory / "upper"
-        upper.mkdir(mode=0o755)
-        os.chown(upper, *self._owner)
-        for name in marker_files:
-            self._create_marker_file(upper / name)
-        (directory / "work").mkdir(mode=0o700)
-        (directory / "merged").mkdir(mode=0o700)
-        upper.chmod(0o755)
-        (directory / "layers").write_text("\n".join(links))
-
-    def _create_marker_file(self, path: Path) -> None:
-        """Create the empty file by which programs detect that they run in a container."""
-        fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o755)
-        try:
-            os.fchmod(fd, 0o755)
-            os.fchown(fd, *self._owner)
-        finally:
-            os.close(fd)
-
-    def _allow_traversal(self, directory: Path) -> None:
-        """Let the user namespace's root traverse a directory, which the OCI runtime needs."""
-        if self._owner != (0, 0):
-            os.chown(directory, 0, self._owner[1])
-            directory.chmod(0o710)
 
     def _mount(self, container_id: str) -> None:
         directory = self._roots / container_id

@@ -14,7 +14,7 @@ from engine.builder.plan.builtin_args import HOSTNAME
 from engine.builder.plan.export_options import parse_bool_attribute
 from engine.builder.plan.options import CONTEXT, BuildOptions, StepLimits, remote_context_kind
 from engine.builder.requests import BuildRequest, CacheEntry
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import parse_platform
 
 HOST_NETWORK = "network.host"
@@ -69,7 +69,7 @@ def parse_frontend_request(
     frontend: str,
     attributes: Mapping[str, str],
     entitlements: Collection[str],
-    native_platform: Platform,
+    native_platform: OciPlatform,
 ) -> FrontendRequest:
     """Parse a request to the Dockerfile frontend. Unknown attributes produce a warning.
 
@@ -124,7 +124,7 @@ def _check_frontend(frontend: str, attributes: Mapping[str, str]) -> None:
 
 
 def _parse_options(
-    attributes: Mapping[str, str], entitlements: Collection[str], native_platform: Platform
+    attributes: Mapping[str, str], entitlements: Collection[str], native_platform: OciPlatform
 ) -> BuildOptions:
     arguments = _select_by_prefix(attributes, "build-arg:")
     no_cache = attributes.get("no-cache")

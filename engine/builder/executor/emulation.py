@@ -12,7 +12,7 @@ from engine.builder.env import BuildEnv
 from engine.builder.executor.runc import Output
 from engine.containers.env import ContainersEnv
 from engine.core.images.binfmt import HEADER_BYTES, emulated_platforms, platform_of, read_handlers
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform, matches_platform
 
 _STDERR = 2
@@ -27,7 +27,7 @@ _INSTALL_HINT = (
 class UnsupportedBinaryPlatform(Unsupported):
     """The command's binary is built for a platform that this host cannot execute."""
 
-    def __init__(self, program: str, platform: Platform, reason: str) -> None:
+    def __init__(self, program: str, platform: OciPlatform, reason: str) -> None:
         super().__init__(f"{program} is a program for {format_platform(platform)}, {reason}")
 
 
@@ -49,7 +49,7 @@ class StderrTail:
         return _EXEC_ERROR.search(self._tail) is not None
 
 
-async def list_supported_platforms(env: BuildEnv) -> list[Platform]:
+async def list_supported_platforms(env: BuildEnv) -> list[OciPlatform]:
     """Return the platforms that this host can execute, the native one first."""
     handlers = read_handlers(await env.containers.kernel.binfmt_handlers())
     native = env.images.platform

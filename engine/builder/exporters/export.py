@@ -31,7 +31,7 @@ from engine.builder.progress.report import StatusLines, report_step, vertex_id
 from engine.builder.requests import STAGE_IDS, BuildResult, Export
 from engine.builder.sources.credentials import get_registry_auth
 from engine.core.images.image_names import new_name
-from engine.core.images.manifest import OCI_MANIFEST, Platform
+from engine.core.images.manifest import OCI_MANIFEST, OciPlatform
 from engine.images.push import ManifestHook, push
 from engine.images.upload import PushTarget
 
@@ -155,7 +155,7 @@ def _warn_unnamed(lines: StatusLines, *, is_pushed: bool, attested: bool, annota
 
 
 def _rewrite_manifest(
-    attributes: Mapping[str, str], platform: Platform, attest: ManifestHook | None
+    attributes: Mapping[str, str], platform: OciPlatform, attest: ManifestHook | None
 ) -> ManifestHook | None:
     """Return the push hook that applies annotations and `oci-mediatypes`, then calls `attest`."""
     annotations = manifest_annotations(attributes, platform)

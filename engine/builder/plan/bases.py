@@ -29,7 +29,7 @@ from engine.builder.plan.steps import (
 )
 from engine.builder.plan.unset import apply_reset
 from engine.core.images.image_config import ConfigRootFS, ImageConfigFile
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import normalized
 
 _DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -94,7 +94,7 @@ def resolve_from_source(state: StageState, name: str) -> tuple[StageState, Sourc
 
 
 def _check_platform(state: StageState, image: BaseImage) -> None:
-    actual = Platform(os=image.config.os, architecture=image.config.architecture)
+    actual = OciPlatform(os=image.config.os, architecture=image.config.architecture)
     expected = state.resolved.platform
     if actual.os and actual.architecture:
         names = [
@@ -140,7 +140,7 @@ def _start_from_files(state: StageState, files: Source) -> StageState:
     return replace(state, step_count=1, rootfs_step=step.id, layers=(step.id,), steps=(step,))
 
 
-def _empty_image(platform: Platform) -> ImageConfigFile:
+def _empty_image(platform: OciPlatform) -> ImageConfigFile:
     return ImageConfigFile(
         architecture=platform.architecture,
         variant=platform.variant,

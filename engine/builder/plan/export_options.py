@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from api.errors import InvalidArgument, Unsupported
 from api.go_text import read_bool
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import normalized, parse_platform
 
 _ANNOTATION = re.compile(r"annotation(?:-([a-z-]+))?(?:\[([\w/.-]+)\])?\.(\S+)")
@@ -91,7 +91,7 @@ def parse_annotations(attributes: Mapping[str, str]) -> list[Annotation]:
     return annotations
 
 
-def manifest_annotations(attributes: Mapping[str, str], platform: Platform) -> dict[str, str]:
+def manifest_annotations(attributes: Mapping[str, str], platform: OciPlatform) -> dict[str, str]:
     """Return the annotations of one platform's manifest. Errors: InvalidArgument."""
     annotations = sorted(
         parse_annotations(attributes), key=lambda annotation: (annotation.key, annotation.platform)
@@ -167,7 +167,7 @@ def _is_supported_annotation(name: str) -> bool:
     return match is not None and match[1] in {None, "manifest", "index"}
 
 
-def _is_platform(text: str, platform: Platform) -> bool:
+def _is_platform(text: str, platform: OciPlatform) -> bool:
     return normalized(parse_platform(text, platform)) == normalized(platform)
 
 

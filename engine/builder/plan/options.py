@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
 from engine.builder.plan.git_url import is_http_url
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 
 CONTEXT = "context"  # the name of the main build context among the local contexts
 CPU_PERIOD_US = 100_000  # the kernel's default
@@ -80,7 +80,7 @@ class BuildOptions:
     target: str = ""
     build_args: Mapping[str, str | None] = field(default_factory=dict)
     labels: Mapping[str, str] = field(default_factory=dict)
-    platforms: tuple[Platform, ...] = ()
+    platforms: tuple[OciPlatform, ...] = ()
     no_cache: tuple[str, ...] | None = None
     pull: bool = False
     named_contexts: Mapping[str, str] = field(default_factory=dict)

@@ -20,7 +20,7 @@ from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.scope import PlatformScope, create_scopes
 from engine.builder.plan.steps import BaseImage, ImageRequest, MissingImages, RunCommand
 from engine.builder.plan.walk_stages import PlannedStages, plan_stages
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 
 Row = dict[str, Any]
 
@@ -59,7 +59,7 @@ def build_outline(
     dockerfile: Dockerfile,
     options: BuildOptions,
     images: Mapping[ImageRequest, BaseImage],
-    build_platform: Platform,
+    build_platform: OciPlatform,
 ) -> SubrequestResult | MissingImages:
     """Return the build arguments, secrets and SSH agents that a target uses.
 

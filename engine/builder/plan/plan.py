@@ -25,14 +25,14 @@ from engine.builder.plan.steps import (
 )
 from engine.builder.plan.walk_stages import plan_stages
 from engine.core.images.image_config import ImageConfigFile
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 
 
 def plan_build(
     dockerfile: Dockerfile,
     options: BuildOptions,
     images: Mapping[ImageRequest, BaseImage],
-    build_platform: Platform,
+    build_platform: OciPlatform,
     linter: Linter | None = None,
     ignored: Container[str] = (),
 ) -> BuildPlan | MissingImages:
@@ -75,7 +75,7 @@ def plan_build(
 
 
 def _find_sbom_generator(
-    options: BuildOptions, images: Mapping[ImageRequest, BaseImage], build_platform: Platform
+    options: BuildOptions, images: Mapping[ImageRequest, BaseImage], build_platform: OciPlatform
 ) -> BaseImage | ImageRequest | None:
     if not options.sbom_generator:
         return None
@@ -107,7 +107,7 @@ def _build_target(scope: PlatformScope, state: StageState) -> BuildTarget:
     )
 
 
-def _with_platform(image: ImageConfigFile, platform: Platform) -> ImageConfigFile:
+def _with_platform(image: ImageConfigFile, platform: OciPlatform) -> ImageConfigFile:
     """Return the config with its platform set to the requested one."""
     return structs.replace(
         image,

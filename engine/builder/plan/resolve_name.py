@@ -14,7 +14,7 @@ from engine.builder.plan.steps import (
     RemoteFile,
     Source,
 )
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform
 
 SCRATCH = "scratch"
@@ -23,7 +23,7 @@ SCRATCH = "scratch"
 Origin = int | ImageRequest | Source | None
 
 
-def resolve_external_name(options: BuildOptions, name: str, platform: Platform) -> Origin:
+def resolve_external_name(options: BuildOptions, name: str, platform: OciPlatform) -> Origin:
     """Resolve a name that is not a stage: to a named context, else to an image.
 
     Errors:  InvalidArgument.
@@ -36,7 +36,7 @@ def resolve_external_name(options: BuildOptions, name: str, platform: Platform) 
     return _image_request(name, platform)
 
 
-def find_named_context(options: BuildOptions, name: str, platform: Platform) -> str:
+def find_named_context(options: BuildOptions, name: str, platform: OciPlatform) -> str:
     """Return the URL of the named context that replaces a stage or an image, "" for none."""
     if name.lower() in {SCRATCH, CONTEXT} or not options.named_contexts:
         return ""
@@ -48,7 +48,7 @@ def find_named_context(options: BuildOptions, name: str, platform: Platform) -> 
     return contexts.get(f"{name}::{format_platform(platform)}") or contexts.get(name, "")
 
 
-def _image_request(name: str, platform: Platform) -> ImageRequest:
+def _image_request(name: str, platform: OciPlatform) -> ImageRequest:
     try:
         reference = parse_normalized(name).with_default_tag()
     except InvalidArgument as error:
@@ -56,7 +56,7 @@ def _image_request(name: str, platform: Platform) -> ImageRequest:
     return ImageRequest(str(reference), format_platform(platform))
 
 
-def _resolve_context_url(name: str, url: str, platform: Platform) -> Origin:
+def _resolve_context_url(name: str, url: str, platform: OciPlatform) -> Origin:
     kind, colon, rest = url.partition(":")
     if not colon:
         raise InvalidArgument(

@@ -31,7 +31,7 @@ from engine.builder.plan.steps import (
     UseImage,
 )
 from engine.builder.plan.walk_stages import PlannedStages
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform
 
 SBOM_OUTPUT_DIR = "/run/out"
@@ -41,7 +41,7 @@ _CORE, _EXTRAS = "/run/src/core", "/run/src/extras"
 _SCAN_STAGE, _SCAN_CONTEXT = "BUILDKIT_SBOM_SCAN_STAGE", "BUILDKIT_SBOM_SCAN_CONTEXT"
 
 
-def generator_request(options: BuildOptions, build_platform: Platform) -> ImageRequest:
+def generator_request(options: BuildOptions, build_platform: OciPlatform) -> ImageRequest:
     """Return the request for the scanner image, which runs natively. Errors: DockerfileError."""
     try:
         reference = parse_normalized(options.sbom_generator).with_default_tag()

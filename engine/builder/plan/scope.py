@@ -14,7 +14,7 @@ from engine.builder.linter.warnings import Linter
 from engine.builder.plan.export_options import parse_epoch_s
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import BaseImage, ImageRequest
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform, normalized
 
 _EPOCH = "SOURCE_DATE_EPOCH"
@@ -32,7 +32,7 @@ class PlatformScope:
     dockerfile: Dockerfile
     options: BuildOptions
     images: Mapping[ImageRequest, BaseImage]
-    platform: Platform
+    platform: OciPlatform
     arguments: Mapping[str, str]
     linter: Linter = field(default_factory=Linter)
     ignored: Container[str] = ()
@@ -49,7 +49,7 @@ def create_scopes(
     dockerfile: Dockerfile,
     options: BuildOptions,
     images: Mapping[ImageRequest, BaseImage],
-    build_platform: Platform,
+    build_platform: OciPlatform,
 ) -> list[PlatformScope]:
     """Return a scope for each target platform. Errors: DockerfileError."""
     build_platform, budget = normalized(build_platform), ExpansionBudget()
@@ -69,8 +69,8 @@ def create_scopes(
 def _global_arguments(
     dockerfile: Dockerfile,
     options: BuildOptions,
-    platform: Platform,
-    build_platform: Platform,
+    platform: OciPlatform,
+    build_platform: OciPlatform,
     budget: ExpansionBudget,
 ) -> dict[str, str]:
     """Return the ARGs visible to FROM: the platform ARGs, and those before the first FROM.
@@ -100,7 +100,7 @@ def _global_arguments(
     return values
 
 
-def _platform_arguments(prefix: str, platform: Platform) -> dict[str, str]:
+def _platform_arguments(prefix: str, platform: OciPlatform) -> dict[str, str]:
     return {
         f"{prefix}PLATFORM": format_platform(platform),
         f"{prefix}OS": platform.os,

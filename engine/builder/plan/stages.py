@@ -13,7 +13,7 @@ from engine.builder.dockerfile.instructions import Copy, Dockerfile, Instruction
 from engine.builder.dockerfile.suggest import suggest
 from engine.builder.plan.resolve_name import Origin, find_named_context, resolve_external_name
 from engine.builder.plan.scope import PlatformScope
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import parse_platform
 
 _STAGE_BYTES = 512
@@ -30,7 +30,7 @@ class ResolvedStage:
     number: int
     stage: Stage
     label: str
-    platform: Platform
+    platform: OciPlatform
     base: Origin
     instructions: tuple[Instruction, ...]
     is_replaced: bool = False
@@ -112,7 +112,7 @@ def _has_labels(dockerfile: Dockerfile) -> bool:
     )
 
 
-def _resolve_platform(scope: PlatformScope, stage: Stage) -> Platform:
+def _resolve_platform(scope: PlatformScope, stage: Stage) -> OciPlatform:
     if not stage.platform:
         return scope.platform
     text = expand(stage.platform, scope.arguments, scope.dockerfile.escape, budget=scope.budget)

@@ -11,7 +11,7 @@ from engine.builder.dockerfile.budget import BudgetExceeded, ExpansionBudget
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.heredocs import script_heredoc
 from engine.builder.dockerfile.instructions import Instruction, Run
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform
 
 # Single quotes and the escape character prevent expansion.
@@ -33,7 +33,7 @@ def format_step_name(
     return f"[{prefix}] {'ONBUILD ' if is_trigger else ''}{redact_credentials(text)}"
 
 
-def format_platforms(platform: Platform, variables: Mapping[str, str]) -> str:
+def format_platforms(platform: OciPlatform, variables: Mapping[str, str]) -> str:
     """Return a stage's platform, followed by `->target` if it cross-compiles."""
     text = format_platform(platform)
     target = variables.get("TARGETPLATFORM", text)

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 
 from engine.builder.dockerfile.instructions import LineRange
 from engine.core.images.image_config import ImageConfigFile
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -221,7 +221,7 @@ class BuildTarget:
     step that generates the SBOM, if one was requested.
     """
 
-    platform: Platform
+    platform: OciPlatform
     rootfs_step: str | None
     config: ImageConfigFile
     layers: tuple[str, ...] = ()

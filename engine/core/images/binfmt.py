@@ -10,7 +10,7 @@ import struct
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 
 HEADER_BYTES = 128
 """The bytes of a binary that the kernel compares with a handler's magic."""
@@ -74,7 +74,7 @@ def read_handlers(files: Iterable[str]) -> list[BinfmtHandler]:
     return handlers
 
 
-def platform_of(header: bytes) -> Platform | None:
+def platform_of(header: bytes) -> OciPlatform | None:
     """Return a binary's platform from its header; None for scripts and unknown formats."""
     if len(header) < 20 or not header.startswith(_ELF):
         return None
@@ -83,13 +83,13 @@ def platform_of(header: bytes) -> Platform | None:
     architecture, variants = _MACHINES.get((header[4], header[5], machine), ("", ("",)))
     if not architecture:
         return None
-    return Platform(os="linux", architecture=architecture, variant=variants[0])
+    return OciPlatform(os="linux", architecture=architecture, variant=variants[0])
 
 
-def emulated_platforms(handlers: Sequence[BinfmtHandler]) -> list[Platform]:
+def emulated_platforms(handlers: Sequence[BinfmtHandler]) -> list[OciPlatform]:
     """Return the platforms that the handlers can emulate inside a container."""
     return [
-        Platform(os="linux", architecture=architecture, variant=variant)
+        OciPlatform(os="linux", architecture=architecture, variant=variant)
         for key, (architecture, variants) in _MACHINES.items()
         if any(handler.is_fixed and handler.matches(_header(*key)) for handler in handlers)
         for variant in variants

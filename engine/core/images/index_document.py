@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from engine.core.images.digest import digest_of
-from engine.core.images.manifest import OCI_INDEX, Descriptor, ImageIndex, Platform
+from engine.core.images.manifest import OCI_INDEX, Descriptor, ImageIndex, OciPlatform
 
 REFERENCE_TYPE = "vnd.docker.reference.type"
 REFERENCE_DIGEST = "vnd.docker.reference.digest"
@@ -45,7 +45,7 @@ def as_attestation(manifest: Descriptor, image: Descriptor) -> Descriptor:
     """Return the index entry that marks `manifest` as the attestation manifest of `image`."""
     return replace(
         manifest,
-        platform=Platform(architecture="unknown", os="unknown"),
+        platform=OciPlatform(architecture="unknown", os="unknown"),
         annotations={REFERENCE_DIGEST: image.digest, REFERENCE_TYPE: ATTESTATION},
     )
 

@@ -30,7 +30,7 @@ _SIZE_LIMIT = 1 << 63
 _VERSIONS = frozenset({0, 2})  # some tools omit schemaVersion, and other readers ignore it
 
 
-class Platform(Struct, frozen=True, omit_defaults=True, kw_only=True):
+class OciPlatform(Struct, frozen=True, omit_defaults=True, kw_only=True):
     """The platform of an image, with GOOS and GOARCH values."""
 
     architecture: str = ""
@@ -48,7 +48,7 @@ class Descriptor(Struct, frozen=True, omit_defaults=True, kw_only=True):
     size: int
     urls: list[str] = field(default_factory=list)
     annotations: dict[str, str] = field(default_factory=dict)
-    platform: Platform | None = None
+    platform: OciPlatform | None = None
     artifactType: str = ""  # noqa: N815 the spec's spelling
 
 

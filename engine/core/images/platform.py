@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument
-from engine.core.images.manifest import Descriptor, Platform
+from engine.core.images.manifest import Descriptor, OciPlatform
 
 _PART = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
 _ARCHITECTURES = {
@@ -39,7 +39,7 @@ _KNOWN_ARCHITECTURES = frozenset({
 _ARM_VARIANTS = ("v8", "v7", "v6", "v5")
 
 
-def normalized(platform: Platform) -> Platform:
+def normalized(platform: OciPlatform) -> OciPlatform:
     """Return the platform with the canonical spelling of its architecture and variant."""
     architecture = platform.architecture.lower()
     architecture, implied = _ARCHITECTURES.get(architecture, (architecture, ""))
@@ -55,7 +55,7 @@ def normalized(platform: Platform) -> Platform:
     )
 
 
-def parse_platform(text: str, default: Platform) -> Platform:
+def parse_platform(text: str, default: OciPlatform) -> OciPlatform:
     """Parse `os[/architecture[/variant]]` or a bare architecture; "" is the default platform.
 
     Errors:  InvalidArgument.
@@ -70,20 +70,20 @@ def parse_platform(text: str, default: Platform) -> Platform:
     if len(parts) == 1:
         if parts[0].lower() in _SYSTEMS:
             return normalized(replace(default, os=parts[0]))
-        platform = normalized(Platform(os=default.os, architecture=parts[0]))
+        platform = normalized(OciPlatform(os=default.os, architecture=parts[0]))
         if platform.architecture not in _KNOWN_ARCHITECTURES:
             raise InvalidArgument(f'"{text}": unknown operating system or architecture')
         return platform
     variant = parts[2] if len(parts) == 3 else ""
-    return normalized(Platform(os=parts[0], architecture=parts[1], variant=variant))
+    return normalized(OciPlatform(os=parts[0], architecture=parts[1], variant=variant))
 
 
-def format_platform(platform: Platform) -> str:
+def format_platform(platform: OciPlatform) -> str:
     """Format a platform, for example as `linux/arm/v7`."""
     return "/".join(part for part in (platform.os, platform.architecture, platform.variant) if part)
 
 
-def compatible_platforms(requested: Platform) -> list[tuple[str, str, str]]:
+def compatible_platforms(requested: OciPlatform) -> list[tuple[str, str, str]]:
     """Return (os, architecture, variant) of the images that a platform can run, best first."""
     requested = normalized(requested)
     system, architecture, variant = requested.os, requested.architecture, requested.variant
@@ -98,7 +98,7 @@ def compatible_platforms(requested: Platform) -> list[tuple[str, str, str]]:
     return candidates
 
 
-def best_match(manifests: Sequence[Descriptor], requested: Platform) -> Descriptor | None:
+def best_match(manifests: Sequence[Descriptor], requested: OciPlatform) -> Descriptor | None:
     """Return the index entry that matches a platform best, the first on a tie; None if none does.
 
     An entry without a platform matches any, but ranks last.
@@ -119,7 +119,7 @@ def _may_be_any(entry: Descriptor) -> bool:
     return entry.platform is None and "vnd.docker.reference.type" not in entry.annotations
 
 
-def matches_platform(image: Platform, requested: Platform) -> bool:
+def matches_platform(image: OciPlatform, requested: OciPlatform) -> bool:
     """Return whether an image runs on a platform; an image without one matches any."""
     if not image.architecture:
         return True

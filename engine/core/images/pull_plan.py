@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from api.errors import InvalidArgument, NotFound
 from engine.core.images.chain import chain_ids
-from engine.core.images.manifest import MAX_LAYERS, Descriptor, ImageIndex, Manifest, Platform
+from engine.core.images.manifest import MAX_LAYERS, Descriptor, ImageIndex, Manifest, OciPlatform
 from engine.core.images.media_types import INDEXES, SCHEMA_1, is_config, is_layer
 from engine.core.images.platform import best_match, format_platform
 
@@ -15,7 +15,7 @@ from engine.core.images.platform import best_match, format_platform
 class NoMatchingManifest(NotFound):
     """An index has no image for this platform."""
 
-    def __init__(self, platform: Platform) -> None:
+    def __init__(self, platform: OciPlatform) -> None:
         name = format_platform(platform)
         super().__init__(f"no matching manifest for {name} in the manifest list entries")
 
@@ -65,7 +65,7 @@ def check_type(name: str, content_type: str, manifest: Manifest | ImageIndex) ->
         )
 
 
-def choose_manifest(index: ImageIndex, platform: Platform) -> Descriptor:
+def choose_manifest(index: ImageIndex, platform: OciPlatform) -> Descriptor:
     """Return the entry for a platform. Errors: NoMatchingManifest."""
     entry = best_match(index.manifests, platform)
     if entry is None:

@@ -13,7 +13,7 @@ import msgspec
 from engine.adapters.images.blobs import FileBlobStore
 from engine.adapters.images.overlayfs import OverlaySnapshotter
 from engine.adapters.registry.registry import LazyRegistry
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv, ImageUse
 from engine.images.store import ImageStore
@@ -49,7 +49,7 @@ class Images:
             registry=LazyRegistry(settings),
             transfers=Transfers(settings),
             uploads=Transfers(settings, concurrent_uploads),
-            platform=Platform(os="linux", architecture="amd64"),
+            platform=OciPlatform(os="linux", architecture="amd64"),
         )
 
     async def load(self, archive: bytes, step: int = 65536) -> list[dict[str, Any]]:

@@ -15,7 +15,7 @@ import pytest
 import pytest_asyncio
 
 from api.errors import Conflict, NotFound
-from engine.core.images.manifest import OCI_CONFIG, OCI_INDEX, Descriptor, Manifest, Platform
+from engine.core.images.manifest import OCI_CONFIG, OCI_INDEX, Descriptor, Manifest, OciPlatform
 from engine.core.images.media_types import ACCEPTED_MANIFESTS
 from engine.images.create_index import (
     IndexSpec,
@@ -43,7 +43,7 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 NAME = "docker.io/library/x:latest"
 NOW = (1, 56)
-AMD64, ARM64 = (Platform(os="linux", architecture=each) for each in ("amd64", "arm64"))
+AMD64, ARM64 = (OciPlatform(os="linux", architecture=each) for each in ("amd64", "arm64"))
 BASE = make_layer([ImageFile("base", b"base")])
 
 
@@ -101,7 +101,9 @@ async def test_one_row_is_shown_and_each_platform_found(images: Images) -> None:
     assert amd64 == inspect(images.env, "x", version=NOW).Id
     assert arm64 == inspect(images.env, "x", version=NOW, platform=ARM64).Id
     with pytest.raises(NotFound):
-        inspect(images.env, "x", version=NOW, platform=Platform(os="linux", architecture="s390x"))
+        inspect(
+            images.env, "x", version=NOW, platform=OciPlatform(os="linux", architecture="s390x")
+        )
 
 
 async def test_all_of_it_is_kept_while_it_has_a_name(images: Images) -> None:
@@ -162,7 +164,7 @@ async def test_a_change_by_an_older_release_is_noticed(images: Images) -> None:
     assert 2 == len(list_images(images.env, {}, version=NOW))
 
 
-async def saved(images: Images, *platforms: Platform) -> bytes:
+async def saved(images: Images, *platforms: OciPlatform) -> bytes:
     """Return the archive of `x`."""
     return b"".join([chunk async for chunk in save(images.env, ["x"], platforms)])
 

@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from api.errors import NotFound
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.images.history import history
 from engine.images.inspect import inspect
 from engine.images.list import list_images
@@ -26,8 +26,8 @@ from tests.integration.node.node import Node
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
-AMD64 = Platform(os="linux", architecture="amd64")
-ARM64 = Platform(os="linux", architecture="arm64")
+AMD64 = OciPlatform(os="linux", architecture="amd64")
+ARM64 = OciPlatform(os="linux", architecture="arm64")
 NOW = (1, 56)
 
 
@@ -38,7 +38,7 @@ async def loaded(tmp_path: Path) -> Images:
     return images
 
 
-async def saved(images: Images, *platforms: Platform) -> dict[str, bytes]:
+async def saved(images: Images, *platforms: OciPlatform) -> dict[str, bytes]:
     """Return the members of a saved busybox by name."""
     content = b"".join([piece async for piece in save(images.env, ["busybox"], platforms)])
     with tarfile.open(fileobj=io.BytesIO(content)) as tar:

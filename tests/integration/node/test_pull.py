@@ -22,7 +22,7 @@ from api.types.registry import AuthConfig
 from engine.adapters.images.blobs import FileBlobStore
 from engine.adapters.images.overlayfs import OverlaySnapshotter
 from engine.adapters.registry.registry import LazyRegistry
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.registry_errors import RegistryUnreachable
 from engine.events.bus import EventBus
 from engine.images.distribution import inspect_distribution
@@ -48,7 +48,7 @@ pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
     pytest.mark.skipif(BINARY is None, reason="needs docker-registry"),
 ]
-AMD64 = Platform(os="linux", architecture="amd64")
+AMD64 = OciPlatform(os="linux", architecture="amd64")
 
 
 @pytest.fixture(scope="module")

@@ -19,7 +19,7 @@ from aiohttp import web
 
 from api.errors import InvalidArgument
 from api.types.registry import AuthConfig
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.images.remove import remove
 from engine.images.tag import tag
 from engine.routes.images import pull_lines, push_lines
@@ -240,7 +240,7 @@ async def test_another_platform_than_asked_for_is_not_pushed(
 ) -> None:
     """API 1.46: `platform` chooses among those that are here."""
     await tag(images.env, "busybox", f"{registry.host}/p/arm", "latest")
-    wanted = Platform(os="linux", architecture="arm64")
+    wanted = OciPlatform(os="linux", architecture="arm64")
 
     stream = await push_lines(images.env, f"{registry.host}/p/arm", "latest", wanted, None)
     lines = decoded(b"".join([line async for line in stream]))

@@ -8,12 +8,12 @@ import pytest
 from api.errors import Unsupported
 from api.types.cluster_networks import ClusterNetwork, PortConfig
 from api.types.overlay import (
+    AttachmentAddresses,
     Member,
     NetworkUpdate,
     OverlayKey,
     OverlayService,
     OverlayUpdate,
-    Place,
     TargetsChange,
 )
 from api.wire_version import VERSION
@@ -123,14 +123,14 @@ def test_port_protocol_defaults_to_tcp() -> None:
 
 
 def test_attachment_round_trip() -> None:
-    attachment = Place(NETWORK, ("10.0.7.2/24",))
+    attachment = AttachmentAddresses(NETWORK, ("10.0.7.2/24",))
 
     assert attachment == attachment_from_wire(attachment_to_wire(attachment))
 
 
 def test_a_network_of_a_newer_version_is_refused() -> None:
     """Its newer fields would be lost."""
-    newer = attachment_to_wire(Place(NETWORK, ()))
+    newer = attachment_to_wire(AttachmentAddresses(NETWORK, ()))
     newer.network.version = VERSION + 1
 
     with pytest.raises(Unsupported, match="upgrade it"):

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from engine.builder.cache.core.keys import inputs_of
 from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.plan.steps import BaseImage, BuildStep, BuildTarget, ImageRequest, StepFiles
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,7 +31,7 @@ class ProvenanceCapture:
     images: Mapping[ImageRequest, BaseImage]
     digests: Mapping[str, str] = field(default_factory=dict)
     inputs: Mapping[str, tuple[ProvenanceCapture, BuildTarget]] = field(default_factory=dict)
-    build_platform: Platform
+    build_platform: OciPlatform
     network: str = ""
     started_ns: int = 0
 

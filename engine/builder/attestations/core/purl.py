@@ -8,11 +8,11 @@ from __future__ import annotations
 from urllib.parse import quote
 
 from api.references import parse_normalized
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform, normalized
 
 
-def image_purl(reference: str, platform: Platform | None) -> str:
+def image_purl(reference: str, platform: OciPlatform | None) -> str:
     """Return `pkg:docker/alpine@3.17?platform=linux%2Famd64`. Errors: InvalidReference."""
     parsed = parse_normalized(reference)
     if not parsed.digest:

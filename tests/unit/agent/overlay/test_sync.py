@@ -12,7 +12,7 @@ from agent.overlay.sync import NoManagers, OverlaySync
 from agent.ports.dispatcher import SessionClosed
 from api.errors import Unavailable
 from api.types.cluster_networks import ClusterNetwork, NetworkSpec
-from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate, Place, Settled
+from api.types.overlay import AttachmentAddresses, NetworkUpdate, OverlayKey, OverlayUpdate, Settled
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.overlay_plane import FakeOverlayPlane
@@ -159,7 +159,7 @@ async def test_attach_needs_session_and_creates_network() -> None:
     harness = OverlayHarness()
     with pytest.raises(NoManagers):
         await harness.overlays.attach("c", "a_name", ["c"])
-    harness.manager.attachments.append(Place(network("a"), ("10.0.1.2/24",)))
+    harness.manager.attachments.append(AttachmentAddresses(network("a"), ("10.0.1.2/24",)))
 
     async with harness.session():
         harness.send_update(1, is_complete=True)
@@ -190,11 +190,11 @@ async def test_first_address_release_is_immediate_and_later_ones_are_batched() -
 async def test_address_release_waits_for_pending_attach() -> None:
     """An attachment in progress would be missing from the list of those to keep."""
     harness = OverlayHarness()
-    response: asyncio.Future[Place] = asyncio.get_running_loop().create_future()
+    response: asyncio.Future[AttachmentAddresses] = asyncio.get_running_loop().create_future()
 
     started = asyncio.Event()
 
-    async def slow(*_: object) -> Place:
+    async def slow(*_: object) -> AttachmentAddresses:
         started.set()
         return await response
 
@@ -209,7 +209,7 @@ async def test_address_release_waits_for_pending_attach() -> None:
             _tick(harness)
             await asyncio.sleep(0)
         releases_during_attach = len(harness.manager.kept_attachments)
-        response.set_result(Place(network("a"), ("10.0.1.2/24",)))
+        response.set_result(AttachmentAddresses(network("a"), ("10.0.1.2/24",)))
         await attaching
         await until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 2)
 

@@ -8,10 +8,10 @@ from api.errors import Forbidden, InvalidArgument, SkepError, Unsupported
 from engine.builder.buildkit.frontend_attributes import FrontendRequest, parse_frontend_request
 from engine.builder.plan.options import BuildOptions, StepLimits
 from engine.builder.requests import BuildRequest, CacheEntry
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 
-MACHINE = Platform(os="linux", architecture="amd64")
-ARM = Platform(os="linux", architecture="arm", variant="v7")
+MACHINE = OciPlatform(os="linux", architecture="amd64")
+ARM = OciPlatform(os="linux", architecture="arm", variant="v7")
 HOST = "network.host"
 
 

@@ -11,9 +11,9 @@ from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.plan import plan_build
 from engine.builder.plan.steps import BaseImage, BuildPlan, BuildTarget, ImageRequest, MissingImages
 from engine.core.images.image_config import History, ImageConfigFile
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 
-MACHINE = Platform(os="linux", architecture="amd64")
+MACHINE = OciPlatform(os="linux", architecture="amd64")
 
 
 def image_config(**config: Any) -> ImageConfigFile:

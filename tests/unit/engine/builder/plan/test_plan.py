@@ -7,7 +7,7 @@ import pytest
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.plan.steps import CopyFiles, MakeDirectory, RunCommand, UseImage
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 from tests.unit.engine.builder.plan.plans import (
     history,
     image_config,
@@ -156,8 +156,8 @@ def test_each_platform_gets_its_own_target():
         "FROM --platform=$BUILDPLATFORM base AS build\nARG TARGETARCH TARGETPLATFORM\n"
         "RUN make $TARGETARCH\nFROM base\nCOPY --from=build /x /\n",
         platforms=(
-            Platform(os="linux", architecture="amd64"),
-            Platform(os="linux", architecture="arm64"),
+            OciPlatform(os="linux", architecture="amd64"),
+            OciPlatform(os="linux", architecture="arm64"),
         ),
     )
 

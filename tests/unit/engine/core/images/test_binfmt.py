@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from engine.core.images.binfmt import emulated_platforms, platform_of, read_handlers
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 
 # As Debian's qemu-user-static registers it, without and with the flag F.
 ARM64 = """enabled
@@ -25,8 +25,8 @@ JAVA = "enabled\ninterpreter /usr/bin/jexec\nflags: \nextension .jar\n"
 
 def test_emulated_platforms_need_enabled_fixed_handlers() -> None:
     """Without the flag F, a container would not find the interpreter."""
-    arm64 = Platform(os="linux", architecture="arm64")
-    arm = [Platform(os="linux", architecture="arm", variant=variant) for variant in ("v7", "v6")]
+    arm64 = OciPlatform(os="linux", architecture="arm64")
+    arm = [OciPlatform(os="linux", architecture="arm", variant=variant) for variant in ("v7", "v6")]
 
     assert [arm64, *arm] == emulated_platforms(read_handlers([JAVA, ARM64, ARM]))
     assert [] == emulated_platforms(read_handlers([ARM64.replace("OCF", "OC")]))
@@ -37,5 +37,5 @@ def test_platform_is_read_from_the_elf_header() -> None:
     """Scripts and truncated headers have no platform."""
     own = bytes.fromhex("7f454c46020101000000000000000000 03003e0001000000")
 
-    assert platform_of(own) == Platform(os="linux", architecture="amd64")
+    assert platform_of(own) == OciPlatform(os="linux", architecture="amd64")
     assert platform_of(b"#!/bin/sh\n") is platform_of(own[:19]) is None

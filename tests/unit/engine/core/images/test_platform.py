@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from api.errors import InvalidArgument
-from engine.core.images.manifest import Descriptor, Platform
+from engine.core.images.manifest import Descriptor, OciPlatform
 from engine.core.images.platform import (
     best_match,
     format_platform,
@@ -13,13 +13,13 @@ from engine.core.images.platform import (
     parse_platform,
 )
 
-AMD64 = Platform(os="linux", architecture="amd64")
+AMD64 = OciPlatform(os="linux", architecture="amd64")
 
 
 def entry(text: str) -> Descriptor:
     """Return an index entry for a platform, with the platform's text as its media type."""
     parts = [*text.split("/"), ""]
-    platform = Platform(os=parts[0], architecture=parts[1], variant=parts[2])
+    platform = OciPlatform(os=parts[0], architecture=parts[1], variant=parts[2])
     return Descriptor(mediaType=text, digest="", size=0, platform=platform)
 
 
@@ -91,5 +91,5 @@ def test_entry_without_platform_is_the_last_choice() -> None:
 
 def test_image_without_platform_matches_any() -> None:
     """Old images have none."""
-    assert matches_platform(Platform(), AMD64)
-    assert not matches_platform(Platform(os="linux", architecture="arm64"), AMD64)
+    assert matches_platform(OciPlatform(), AMD64)
+    assert not matches_platform(OciPlatform(os="linux", architecture="arm64"), AMD64)

@@ -14,7 +14,7 @@ from engine.core.images.manifest import (
     Descriptor,
     ImageIndex,
     Manifest,
-    Platform,
+    OciPlatform,
 )
 from engine.core.images.media_types import SCHEMA_1, is_layer
 from engine.core.images.pull_plan import (
@@ -118,5 +118,5 @@ def test_legacy_config_media_types_are_accepted(kind: str) -> None:
 def test_index_without_the_platform_raises_dockers_error() -> None:
     with pytest.raises(NoMatchingManifest, match="no matching manifest for linux/amd64 in the man"):
         choose_manifest(
-            ImageIndex(schemaVersion=2, manifests=[]), Platform(os="linux", architecture="amd64")
+            ImageIndex(schemaVersion=2, manifests=[]), OciPlatform(os="linux", architecture="amd64")
         )

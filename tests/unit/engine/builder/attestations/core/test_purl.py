@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from engine.builder.attestations.core.purl import image_purl
-from engine.core.images.manifest import Platform
+from engine.core.images.manifest import OciPlatform
 
-ARM = Platform(os="linux", architecture="arm64")
+ARM = OciPlatform(os="linux", architecture="arm64")
 DIGEST = "sha256:" + "1" * 64
 
 
