@@ -80,7 +80,7 @@ class NodeCertificates:
         self._public: _PublicCertificate | None = None
         self._credentials: Credentials | None = None
         self._passphrase: bytes | None = None
-        self._signal = Notifier()
+        self._changed = Notifier()
         self._renewal_requested = asyncio.Event()
         self._write_lock = asyncio.Lock()
 
@@ -178,13 +178,13 @@ class NodeCertificates:
                 self._set_public(roots, self._public.chain)
                 if self._credentials is not None:
                     self._credentials = dataclasses.replace(self._credentials, roots=roots)
-            self._signal.notify()
+            self._changed.notify()
         if find_issuer(self._public.leaf, new_roots[-1:]) is None:
             self.request_renewal()
 
     async def changed(self) -> None:
         """Wait for the next change of certificate, key or trusted roots."""
-        await self._signal.wait()
+        await self._changed.wait()
 
     async def release(self, forget_manager: Callable[[], Awaitable[None]]) -> None:
         """Store the key unencrypted; then call `forget_manager` to delete the manager's keys."""
@@ -196,7 +196,7 @@ class NodeCertificates:
                     await self._store.change_passphrase(self._passphrase, None)
             await forget_manager()
             self._passphrase = None
-        self._signal.notify()
+        self._changed.notify()
 
     async def _load(self) -> None:
         public = await self._store.read_public()
@@ -208,9 +208,9 @@ class NodeCertificates:
             keys = await self._store.read_manager_keys()
             if keys is not None and not keys.is_locked:
                 self._passphrase = unwrap(keys, None, KEY_FILE).node_key
-        is_open = self._passphrase is not None or not await self._store.is_key_encrypted()
-        self._credentials = await self._store.load(self._passphrase) if is_open else None
-        self._signal.notify()
+        is_unlocked = self._passphrase is not None or not await self._store.is_key_encrypted()
+        self._credentials = await self._store.load(self._passphrase) if is_unlocked else None
+        self._changed.notify()
 
     async def _renewal_loop(self, managers: ManagerAddresses) -> None:
         failures = 0
@@ -273,7 +273,7 @@ class NodeCertificates:
             await self._store.replace(credentials, self._passphrase if is_manager else None)
             self._set_public(issued.roots, issued.chain)
             self._credentials = credentials
-        self._signal.notify()
+        self._changed.notify()
 
     async def _encryption_loop(self) -> None:
         """Encrypt the key once the local manager has keys; load it once the manager is unlocked."""
