@@ -68,7 +68,7 @@ def secret_names(labels: Labels, label: str) -> list[str]:
 def check_named_secrets(view: View | Transaction, labels: Labels, stored: Labels) -> None:
     """Reject a label that names a missing or unusable secret.
 
-    stored: the object's present labels. They pass unchanged: an older release did not check them.
+    stored: the object's current labels. They pass unchanged: an older release did not check them.
     Errors:  InvalidSpec.
     """
     for label, name in _iter_references(labels):

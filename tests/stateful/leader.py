@@ -72,7 +72,7 @@ class Leader(SmallCluster):
         self._snapshot, self.log.entries = ([*self.store.snapshot()], self.log.index), []
 
     def successor(self) -> Leader:
-        """Return a manager that has only what this one has replicated."""
+        """Return a manager that has only the state that this one has replicated."""
         other = Leader(self.clock)
         other._snapshot = self._snapshot
         if self._snapshot is not None:

@@ -77,7 +77,7 @@ class AddressAllocator:
         return addresses
 
     def reserve(self, owner: str, attachments: Attachments) -> None:
-        """Record an owner's present addresses, and release its former ones."""
+        """Record an owner's current addresses, and release its former ones."""
         before = self._owned.pop(owner, {})
         if not before and not attachments:
             return

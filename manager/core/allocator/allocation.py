@@ -79,7 +79,7 @@ class Allocation:
             self.ingress_id = "" if is_gone else network.id
 
     def note_service(self, service: Service, *, is_gone: bool = False) -> None:
-        """Record a service's present allocations; a removed service releases its own."""
+        """Record a service's current allocations; a removed service releases its own."""
         if is_gone or service.is_removed:
             self.ports.release(service.id)
             self.addresses.release(service.id)

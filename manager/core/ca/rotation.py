@@ -31,7 +31,7 @@ class KeepRoot:
 
 @dataclass(frozen=True, slots=True)
 class CancelRotation:
-    """Keep the present root and end the rotation; `key` signs from now on."""
+    """Keep the current root and end the rotation; `key` signs from now on."""
 
     key: str = field(repr=False)
 
@@ -57,7 +57,7 @@ RotationPlan: TypeAlias = KeepRoot | CancelRotation | ContinueRotation | StartRo
 def plan(root: RootCA, config: CAConfig) -> RotationPlan:
     """Return the step that a spec requests; its certificates are normalized and checked.
 
-    A known certificate without a key keeps its present key. So a spec that a client reads, without
+    A known certificate without a key keeps its current key. So a spec that a client reads, without
     keys, and sends back changes nothing.
     Errors:  InvalidSpec if neither a key nor an external CA could sign for the desired root.
     """
@@ -107,7 +107,7 @@ def start_rotation(
 
 
 def cancel_rotation(root: RootCA, key: str, forced: int) -> RootCA:
-    """Return the CA with its present root and no rotation."""
+    """Return the CA with its current root and no rotation."""
     return replace(root, key=key, rotation=None, last_forced=forced)
 
 

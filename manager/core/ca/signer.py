@@ -30,7 +30,7 @@ def signer_of(root: RootCA) -> Signer:
 
 
 def trusted_roots(root: RootCA) -> tuple[str, ...]:
-    """Return the roots that all nodes trust: the present one and, in a rotation, the new one."""
+    """Return the roots that all nodes trust: the current one and, in a rotation, the new one."""
     if root.rotation is not None:
         return root.certificate, root.rotation.certificate
     return (root.certificate,)

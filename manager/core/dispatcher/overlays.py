@@ -54,6 +54,8 @@ class DirtySet:
 
 @dataclass(slots=True)
 class _SentState:
+    """The state of one network as it was last sent to a node."""
+
     version: int
     is_encrypted: bool
     members: dict[str, Member] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""Services: the present and previous spec, and the state of endpoint, update and job."""
+"""Services: the current and previous spec, and the state of endpoint, update and job."""
 
 from __future__ import annotations
 

@@ -104,7 +104,7 @@ class ServiceDraft:
         return self._slots
 
     def source_of(self, task: Task) -> Service:
-        """Return the service with a task's spec: the present or, in a rollout, the stable one."""
+        """Return the service with a task's spec: the current or, in a rollout, the stable one."""
         stable, node = self.view.stable, self.nodes.get(task.node_id)
         if stable is None or is_on_new_side(self.service, stable.spec, task, node):
             return self.service

@@ -24,7 +24,7 @@ def enforce(
 ) -> list[RejectTask]:
     """Return the tasks whose constraints or reservations their node no longer meets.
 
-    Includes tasks that the node cannot read after a downgrade. Checks the service's present
+    Includes tasks that the node cannot read after a downgrade. Checks the service's current
     constraints; when resources are short, the oldest tasks keep theirs. A paused node keeps its
     tasks; other steps empty nodes that are down or drained.
     """

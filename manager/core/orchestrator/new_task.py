@@ -24,7 +24,7 @@ def new_task(
     node_id: str = "",
     source: Service | None = None,
 ) -> Task:
-    """Return a new task with the service's present spec, or with that of `source`.
+    """Return a new task with the service's current spec, or with that of `source`.
 
     The allocator processes it next.
     """

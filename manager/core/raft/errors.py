@@ -33,7 +33,7 @@ class MessageRefused(InvalidArgument):
 
 
 class LogCorrupt(Internal):
-    """The stored parts contradict one another. Nothing is dropped to make them fit."""
+    """The stored state is inconsistent. It is never repaired by dropping parts."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(

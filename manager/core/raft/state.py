@@ -80,12 +80,12 @@ class RaftState:
         return HardState(term=self.term, vote=self.vote, commit=self.log.committed)
 
     def send(self, message: Message) -> None:
-        """Send a message that does not depend on the present state being stored."""
+        """Send a message that does not depend on the current state being stored."""
         assert message.to != self.id, "a message to oneself waits until the state is stored"
         self.outbox.append(message)
 
     def send_when_stored(self, message: Message) -> None:
-        """Send a message, possibly to this member itself, once the present state is stored."""
+        """Send a message, possibly to this member itself, once the current state is stored."""
         self.when_stored.append(message)
 
     def reset(self, term: int) -> None:

@@ -41,7 +41,7 @@ def active_rollout(view: View | Transaction, service_id: str) -> Rollout | None:
 
 
 def stable_service(view: View | Transaction, service: Service, rollout: Rollout) -> Service:
-    """Return a service with its spec from before the rollout, but its present size and labels."""
+    """Return a service with its spec from before the rollout, but its current size and labels."""
     return as_revision(service, _get_revision(view, service, rollout.stable))
 
 
@@ -98,7 +98,7 @@ def change_service(tx: Transaction, before: Service, after: Service, author: str
 
 
 def _update_analysis(tx: Transaction, rollout: Rollout, policy: RolloutPolicy) -> Rollout:
-    """Give a rollout the checks of its service's present labels.
+    """Give a rollout the checks of its service's current labels.
 
     The smoke test stays, because the steps depend on it.
     """
@@ -246,7 +246,7 @@ def _is_replaceable(tx: Transaction, stable: Service, task: Task) -> bool:
 
 
 def split_sides(view: View | Transaction, service: Service) -> tuple[list[Task], list[Task]]:
-    """Return the service's tasks with its present spec, and the others."""
+    """Return the service's tasks with its current spec, and the others."""
     new: list[Task] = []
     old: list[Task] = []
     rollout = active_rollout(view, service.id)

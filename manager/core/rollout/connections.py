@@ -78,7 +78,7 @@ class TaskSides(Struct, frozen=True, kw_only=True):
 
 
 class ConnectionTally:
-    """The connections to each side during a rollout, and those at its present share."""
+    """The connections to each side during a rollout, and those at its current share."""
 
     def __init__(self) -> None:
         self.new = self.old = ConnectionCount()

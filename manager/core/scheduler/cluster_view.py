@@ -117,7 +117,7 @@ class ClusterView:
         return service_nodes
 
     def layout(self, requirements: Requirements) -> Layout:
-        """Return the nodes that suit the tasks, with their present loads."""
+        """Return the nodes that suit the tasks, with their current loads."""
         key = (requirements.placement_key, requirements.preferences)
         layout = self._layouts.get(key)
         if layout is None:

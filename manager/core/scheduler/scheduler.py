@@ -101,7 +101,7 @@ class Scheduler:
         self._free(task_id)
 
     def forget(self, task: Task) -> None:
-        """Undo a decision that was not committed; `task` is the present object."""
+        """Undo a decision that was not committed; `task` is the current object."""
         self.set_task(task, 0)
 
     def schedule(self, now_ns: int) -> Iterator[list[Decision]]:

@@ -39,7 +39,7 @@ class DecisionTree:
     def __init__(
         self, requirements: Requirements, layout: Layout, service_nodes: Iterable[ServiceNode]
     ) -> None:
-        self._needs = requirements
+        self._requirements = requirements
         self._pipeline = FilterPipeline(requirements)
         self._leaves: list[_Leaf] = []
         self._counts: dict[Path, int] = {}
@@ -69,7 +69,7 @@ class DecisionTree:
         tasks = self._counts.get(path, 0)
         if isinstance(layout_node, Pool):
             leaf = _Leaf(
-                self._needs.service_id,
+                self._requirements.service_id,
                 self._pipeline,
                 layout_node,
                 tasks,

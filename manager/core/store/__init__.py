@@ -11,10 +11,10 @@ runs on the leader. One log entry (a *command*) holds several changes.
 
 Invariants:
 - Objects, and lists and maps inside them, are never changed in place.
-- A command names its predecessor, and is a no-op after any other. So changes that a deposed leader
-  computed from an old state have no effect, and run again on the present one.
+- A command names its predecessor, and is void (a no-op) after any other. So changes that a deposed
+  leader computed from an old state have no effect, and run again on the current one.
 - A change may run more than once, so it only reads and writes its transaction. Its caller gets the
-  result, or error, only when the change has certainly seen the present state: after the commit, or
+  result, or error, only when the change has certainly seen the current state: after the commit, or
   after a read barrier if it wrote nothing.
 - An object's version is the index of its entry; an update names the version that it is based on.
 - Commands and snapshots are written in the state's schema, not this release's. The leader raises it
@@ -25,9 +25,9 @@ Invariants:
 - The store never waits for a watcher: a slow one learns that it missed events, and reads the state
   again.
 - Snapshots of every schema are in tests/data/store, and must stay readable.
-- The garbage collector examines objects only once (`collector.py`). They have no cycles, and a full
-  collection over a million objects would stop the process for a second. Stored Structs have
-  `gc=False`.
+- The garbage collector examines objects only once (`startup/gc_tuning.py`). They have no cycles,
+  and a full collection over a million objects would stop the process for a second. Stored Structs
+  have `gc=False`.
 
 Limits: 1.5 MB and about 400 objects per entry; 2,000 past events; 50,000 unread events per watcher.
 

@@ -147,7 +147,7 @@ class CommandWriter:
 
 
 def decode_command(data: bytes) -> Command:
-    """Return the command, with its fields converted to the present schema.
+    """Return the command, with its fields converted to the current schema.
 
     Errors:  NewerSchema, UnreadableState.
     """

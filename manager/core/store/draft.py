@@ -189,7 +189,7 @@ class TableDraft(Generic[T]):
         return old
 
     def freeze(self) -> TableState[T]:
-        """Return the table in its present state."""
+        """Return the table in its current state."""
         indexes = {name: index.freeze() for name, index in self._indexes.items()}
         return TableState(self.table, self._objects.freeze(), indexes)
 
@@ -217,6 +217,6 @@ class StoreDraft:
         return cast("TableDraft[T]", draft)
 
     def freeze(self, *, version: int, sequence: int) -> StoreState:
-        """Return the present state."""
+        """Return the current state."""
         changed = {kind: draft.freeze() for kind, draft in self._tables.items()}
         return StoreState(version, sequence, {**self._base.tables, **changed}, self.schema)

@@ -30,7 +30,7 @@ _LENGTH_BYTES: Final = 4
 
 
 class Row(Struct, frozen=True, array_like=True, gc=False):
-    """One object: its meta, own fields, and positions of shared ones."""
+    """One object: its metadata, own fields, and `places`, the positions of shared fields."""
 
     id: str
     version_index: int
@@ -204,7 +204,7 @@ class _SnapshotLoader:
     ) -> tuple[Mapping[str, Raw], Mapping[str, int]]:
         if not needs_steps(schema):
             return row.own, row.places
-        own = {**row.own, **{name: chunk.shared[offset] for name, offset in row.places.items()}}
+        own = {**row.own, **{name: chunk.shared[index] for name, index in row.places.items()}}
         return migrate_fields(schema, chunk.kind, own), {}
 
 

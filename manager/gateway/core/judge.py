@@ -21,9 +21,9 @@ _LATENCY_BATCH_NS: Final = 10**9
 
 
 class RequestJudge:
-    """The tests of one rollout. Call `sync` with its present state before any other method.
+    """The tests of one rollout. Call `sync` with its current state before any other method.
 
-    Only requests of the present period are judged, so a failure that a user has resumed from does
+    Only requests of the current period are judged, so a failure that a user has resumed from does
     not count again. A new leader starts with the counts of that period.
     """
 
@@ -37,7 +37,7 @@ class RequestJudge:
         self._start_period()
 
     def sync(self, rollout: Rollout, labels: Mapping[str, str]) -> None:
-        """Adopt the rollout's present state, and its service's present labels."""
+        """Adopt the rollout's current state, and its service's current labels."""
         before, self.rollout = self.rollout, rollout
         if labels != self._labels:
             self._relabel(labels)

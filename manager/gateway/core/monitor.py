@@ -39,7 +39,7 @@ class RolloutMonitor:
     board: CheckResultCache
 
     def measure(self, view: View, rollout: Rollout) -> RolloutMetrics:
-        """Return the present metrics of a rollout, or the last ones if it has just ended."""
+        """Return the current metrics of a rollout, or the last ones if it has just ended."""
         if rollout.is_over:
             return self.measure_ended(rollout)
         return self._build_metrics(rollout, self.reports.judge_of(view, rollout))

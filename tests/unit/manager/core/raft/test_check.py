@@ -102,7 +102,7 @@ def _entries(*terms: int, first: int = 1) -> list[Entry]:
         "ends before the snapshot",
         "another term than the snapshot",
         "begins after the snapshot",
-        "ends before what was committed",
+        "ends before the commit index",
         "term of an entry was never reached",
         "hard state is lost",
         "hard state is lost, all is in the snapshot",
