@@ -21,14 +21,14 @@ _WRITE_FOREVER = """
 import asyncio, sys
 from pathlib import Path
 from engine.adapters.database import open_records
-from engine.ports.records import Change
+from engine.ports.records import RecordChange
 
 async def main():
     records = await open_records(Path(sys.argv[1]))
     turn = 0
     while True:
         turn += 1
-        await records.apply([Change("volume", str(turn), b"x"), Change("image", str(turn), b"x")])
+        await records.apply([RecordChange(kind, str(turn), b"x") for kind in ("volume", "image")])
         print(turn, flush=True)
 
 asyncio.run(main())

@@ -24,7 +24,7 @@ def host(data_root: Path, **runtimes: RuntimeBinary) -> LinuxHost:
 async def test_facts_are_the_kernels(tmp_path: Path) -> None:
     machine = await host(tmp_path).info()
 
-    assert (os.uname().release, os.uname().info) == (machine.kernel, machine.architecture)
+    assert (os.uname().release, os.uname().machine) == (machine.kernel, machine.architecture)
     assert machine.cpus == len(os.sched_getaffinity(0))
     assert machine.memory_bytes > 1 << 28
     assert machine.cgroup_version in {1, 2}
