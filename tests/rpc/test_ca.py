@@ -358,7 +358,7 @@ async def test_follower_hands_requests_on_to_the_leader(tmp_path: Path) -> None:
 async def test_follower_without_a_leader_says_so_at_once(tmp_path: Path) -> None:
     async with managers(tmp_path, 2) as cluster, joiners(cluster, "n1") as (node,):
         follower = cluster.servers[1]
-        follower.leadership.move(is_leader=False, leader_address=None)
+        follower.leadership.set_leader(is_leader=False, leader_address=None)
 
         with pytest.raises(NoLeader):
             await node.join(cluster.object.root.worker_token, follower.address)
@@ -368,8 +368,8 @@ async def test_request_is_not_handed_around(tmp_path: Path) -> None:
     """Two managers that each take the other for the leader."""
     async with managers(tmp_path, 2) as cluster, joiners(cluster, "n1") as (node,):
         first, second = cluster.servers
-        first.leadership.move(is_leader=False, leader_address=second.address)
-        second.leadership.move(is_leader=False, leader_address=first.address)
+        first.leadership.set_leader(is_leader=False, leader_address=second.address)
+        second.leadership.set_leader(is_leader=False, leader_address=first.address)
 
         with pytest.raises(NoLeader):
             await node.join(cluster.object.root.worker_token, first.address)
