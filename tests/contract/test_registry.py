@@ -153,7 +153,7 @@ async def test_a_refused_mount_is_no_mount(client: Registry, server: TokenRegist
 async def test_a_redirect_out_of_http_is_refused(
     client: Registry, server: TokenRegistry, target: str
 ) -> None:
-    """A registry chooses the target of its redirects (docs/security.md)."""
+    """A registry chooses the target of its redirects (tests/SECURITY.md)."""
     server.answers = {"/v2/x/manifests/latest": target}
 
     with pytest.raises(SkepError, match="refusing the registry's redirect"):
@@ -187,7 +187,7 @@ async def test_a_huge_manifest_is_refused(client: Registry, server: TokenRegistr
 async def test_a_manifest_of_another_digest_is_refused(
     client: Registry, server: TokenRegistry
 ) -> None:
-    """A manifest asked for by digest cannot be exchanged (docs/security.md)."""
+    """A manifest asked for by digest cannot be exchanged (tests/SECURITY.md)."""
     wanted = digest_of(b"other")
     server.answers = {f"/v2/x/manifests/{wanted}": MANIFEST}
 

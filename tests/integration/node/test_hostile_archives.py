@@ -1,6 +1,6 @@
 """Hostile archives over the API: refused with a reason, or kept inside; nothing is left behind.
 
-Rows 6 and 7 of docs/security.md; the same for single layers is in test_images_unpack.
+tests/SECURITY.md lists these attacks; the same for single layers is in test_images_unpack.
 """
 
 from __future__ import annotations

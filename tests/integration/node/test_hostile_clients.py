@@ -1,6 +1,6 @@
 """Clients that vanish in the middle: what they held is let go, and what they began goes on or ends.
 
-Rows 11, 27 and 32 of docs/security.md.
+tests/SECURITY.md lists these attacks.
 """
 
 from __future__ import annotations

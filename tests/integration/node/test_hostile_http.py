@@ -1,6 +1,6 @@
 """Requests that no client of good faith sends; after each the daemon is as well as before.
 
-Rows 7, 10, 23, 27 and 32 of docs/security.md.
+tests/SECURITY.md lists these attacks.
 """
 
 from __future__ import annotations

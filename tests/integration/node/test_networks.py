@@ -188,7 +188,7 @@ async def test_isolation_table_is_restored_and_ends_with_the_last_container(bed:
 
 
 async def test_a_port_published_on_loopback_is_not_reached_over_other_addresses(bed: Bed) -> None:
-    """Other containers and hosts count as strangers (docs/security.md)."""
+    """Other containers and hosts count as strangers (tests/SECURITY.md)."""
     box = await open_sandbox(bed.env, request("a1", bindings("127.0.0.1")))
     other = await open_sandbox(bed.env, request("a2"))
     gateway = box.endpoints["bridge"].Gateway

@@ -9,7 +9,7 @@ ROOT = Path(__file__).parents[3]
 
 
 def test_every_named_test_exists() -> None:
-    page = (ROOT / "docs/security.md").read_text()
+    page = (ROOT / "tests/SECURITY.md").read_text()
     named = []
     for file, name in re.findall(r"`(tests/[\w/]+\.py)?::(\w+)`", page):
         named.append((file or named[-1][0], name))

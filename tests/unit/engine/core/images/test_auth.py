@@ -92,7 +92,7 @@ def test_auth_field_is_split_into_username_and_password() -> None:
 
 
 def test_password_does_not_appear_in_repr() -> None:
-    """It could reach tracebacks and logs (docs/security.md)."""
+    """It could reach tracebacks and logs (tests/SECURITY.md)."""
     assert "secret" not in repr(AuthConfig(username="a", password="secret"))
 
 

@@ -60,7 +60,7 @@ def test_plan_marks_unpacked_and_fetched_layers() -> None:
 
 
 def test_config_with_other_layer_count_is_rejected() -> None:
-    """Manifest and configuration must describe the same image (docs/security.md)."""
+    """Manifest and configuration must describe the same image (tests/SECURITY.md)."""
     with pytest.raises(InvalidArgument, match="lists 2 layers, its manifest 3"):
         plan_layers(manifest(), DIFFS[:2], lambda _: True, lambda _: True)
 
