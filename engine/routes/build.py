@@ -40,7 +40,7 @@ async def build_image(request: Request, env: Builds, server: BuildKit, query: Qu
     spec = ClassicBuildSpec(
         request=parse_build_request(query, env.images.platform),
         exports=parse_exporters(query),
-        logins=_parse_credentials(request.headers.get("x-registry-config", "")),
+        credentials=_parse_credentials(request.headers.get("x-registry-config", "")),
         build_id=build_id,
         session=query.text("session"),
         context_source=parse_context_source(query),

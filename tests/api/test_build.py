@@ -53,7 +53,7 @@ class FakeUploads:
     async def receive(
         self,
         chunks: AsyncIterator[bytes] | None,
-        logins: Mapping[str, RegistryCredentials],
+        registry_credentials: Mapping[str, RegistryCredentials],
         *,
         is_classic: bool = False,
     ) -> AsyncIterator[BuildClient]:
@@ -61,7 +61,7 @@ class FakeUploads:
             self._unpack(b"".join([chunk async for chunk in chunks]))
         (self.root / "files").mkdir(exist_ok=True)
         (self.root / "ignored").mkdir()
-        yield UploadedClient(self.root / "files", self.root / "ignored", logins)
+        yield UploadedClient(self.root / "files", self.root / "ignored", registry_credentials)
 
     def _unpack(self, content: bytes) -> None:
         try:
@@ -83,7 +83,7 @@ class FakeSessions:
         return FakeBuildClient(folders=folders, secrets={"s": b"secret"})
 
     async def get_trace_encoder(self) -> Trace:
-        return lambda news: [type(event).__name__.encode() for event in news]
+        return lambda events: [type(event).__name__.encode() for event in events]
 
 
 class FakeOperations:
@@ -92,7 +92,7 @@ class FakeOperations:
     def __init__(self) -> None:
         self.requests: list[BuildRequest] = []
         self.exports: list[Export] = []
-        self.logins: list[RegistryCredentials | None] = []
+        self.registry_credentials: list[RegistryCredentials | None] = []
         self.secrets: list[bytes | None] = []
         self.files: list[str] = []
         self.released = 0
@@ -103,7 +103,7 @@ class FakeOperations:
         self, env: BuildEnv, request: BuildRequest, client: BuildClient, journal: ProgressJournal
     ) -> BuildResult:
         self.requests.append(request)
-        self.logins.append(await client.credentials("docker.io"))
+        self.registry_credentials.append(await client.credentials("docker.io"))
         self.secrets.append(await client.secret("s"))
         async with client.open_directory(LocalFilesRequest("context"), lambda _: None) as root:
             self.files = sorted(path.name for path in root.iterdir())
@@ -359,7 +359,7 @@ async def test_credentials_are_read_from_x_registry_config(
     await post(client, context(Dockerfile="FROM a"), f"X-Registry-Config: {header}\r\n")
     await post(client, context(Dockerfile="FROM a"), "X-Registry-Config: nonsense\r\n")
 
-    assert [RegistryCredentials("ann", "a")] == builder.logins[:1]
+    assert [RegistryCredentials("ann", "a")] == builder.registry_credentials[:1]
 
 
 @pytest.mark.parametrize(

@@ -61,7 +61,7 @@ class NoUploads:
     def receive(
         self,
         chunks: AsyncIterator[bytes] | None,
-        logins: Mapping[str, RegistryCredentials],
+        credentials: Mapping[str, RegistryCredentials],
         *,
         is_classic: bool = False,
     ) -> AbstractAsyncContextManager[BuildClient]:

@@ -79,9 +79,8 @@ class BridgeService:
     async def _ping(self, _: wire.PingRequest, call: Call) -> wire.PongResponse:
         if call.header(_BUILD_HEADER):
             with suppress(NotFound):
-                await self._find_build(
-                    call
-                )  # signals to `Control.Solve` that the client is connected
+                # This signals to `Control.Solve` that the client is connected.
+                await self._find_build(call)
         frontend_caps, llb_caps = (
             [wire.APICap(ID=name, Enabled=True) for name in names]
             for names in (_FRONTEND_CAPS, _LLB_CAPS)

@@ -121,7 +121,7 @@ class BuildRegistry:
     def start(self, request: SolveRequest) -> ClientBuild:
         """Start the build of a `Control.Solve` request. Errors: InvalidArgument, Conflict."""
         if not request.Ref:
-            raise InvalidArgument("a build without a name")
+            raise InvalidArgument("the build request has no ref")
         build = self._ensure_entry(request.Ref)
         if build.started.is_set():
             raise Conflict(f"build {request.Ref} exists already")

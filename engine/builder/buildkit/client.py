@@ -60,25 +60,25 @@ class SessionClient:
 
     @asynccontextmanager
     async def open_directory(
-        self, wanted: LocalFilesRequest, progress: Callable[[int], None]
+        self, request: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AsyncIterator[Path]:
         """Implement `BuildClient.open_directory`."""
-        if wanted.name == CONTEXT and self.uploaded:
-            async with self.uploaded.open_directory(wanted, progress) as root:
+        if request.name == CONTEXT and self.uploaded:
+            async with self.uploaded.open_directory(request, progress) as root:
                 yield root
             return
         # Builds that read different parts of a directory get separate copies. A sync deletes the
         # files that were not requested, so with one copy each build would transfer its files again.
-        shared_key = self._session_of(wanted.name).shared_key
+        shared_key = self._session_of(request.name).shared_key
         names = (
-            wanted.name,
-            self.shared_key_hints.get(wanted.name, ""),
+            request.name,
+            self.shared_key_hints.get(request.name, ""),
             shared_key,
-            *sorted(wanted.follow),
+            *sorted(request.follow),
         )
         key = "\0".join(names)
         async with self.cache_dirs.lease_local_copy(key) as root:
-            async with self._open_file_sync(wanted) as call:
+            async with self._open_file_sync(request) as call:
                 await receive_directory(call, root, progress)
             yield root
 
@@ -136,10 +136,10 @@ class SessionClient:
             while await call.receive():
                 pass
 
-    async def send_directory(self, exporter: int, root: Path, folder: str = "") -> None:
+    async def send_directory(self, exporter: int, root: Path, subdirectory: str = "") -> None:
         """Implement `BuildClient.send_directory`."""
         async with self._open_file_send(exporter) as call:
-            await send_directory(call, root, folder)
+            await send_directory(call, root, subdirectory)
 
     def content_store(self, name: str) -> Registry:
         """Implement `BuildClient.content_store`."""
@@ -157,19 +157,19 @@ class SessionClient:
         return self.other_sessions.get(name, self.session)
 
     @asynccontextmanager
-    async def _open_file_sync(self, wanted: LocalFilesRequest) -> AsyncIterator[Call]:
+    async def _open_file_sync(self, request: LocalFilesRequest) -> AsyncIterator[Call]:
         headers = [
-            *encode_headers("dir-name", [wanted.name]),
-            *encode_headers("followpaths", wanted.follow),
-            *encode_headers("exclude-patterns", wanted.exclude),
+            *encode_headers("dir-name", [request.name]),
+            *encode_headers("followpaths", request.follow),
+            *encode_headers("exclude-patterns", request.exclude),
         ]
-        async with self._session_of(wanted.name).call(_FILE_SYNC, headers) as call:
+        async with self._session_of(request.name).call(_FILE_SYNC, headers) as call:
             yield call
 
     @asynccontextmanager
     async def _open_file_send(self, exporter: int) -> AsyncIterator[Call]:
         if not self.session.supports(_FILE_SEND):
-            raise Unsupported("the client has no place for the result of the build")
+            raise Unsupported("the client offers no destination for the build result")
         headers = [("buildkit-attachable-exporter-id", str(exporter))]
         async with self.session.call(_FILE_SEND, headers) as call:
             yield call

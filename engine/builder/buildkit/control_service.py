@@ -109,12 +109,12 @@ class ControlService:
     ) -> AsyncGenerator[wire.StatusResponse, None]:
         """Stream a build's progress from its start, also if the build has finished."""
         if request.Ref not in self._builds and await self._history.has(request.Ref):
-            for response in to_responses(await self._history.news(request.Ref)):
+            for response in to_responses(await self._history.read_events(request.Ref)):
                 yield response
             return
         build = await self._builds.find(request.Ref)
-        async for news in build.journal.follow():
-            for response in to_responses(news):
+        async for events in build.journal.follow():
+            for response in to_responses(events):
                 yield response
 
     async def _session(self, call: Call) -> None:

@@ -20,17 +20,13 @@ _SPECIAL_BITS = ((1 << 23, stat.S_ISUID), (1 << 22, stat.S_ISGID), (1 << 20, sta
 @lru_cache(1024)  # a build context has few distinct modes
 def from_go(mode: int) -> int:
     """Convert a Go file mode to an `st_mode`."""
-    kind = next(
-        (unix_bits for go_bits, unix_bits in _FILE_TYPES if mode & go_bits == go_bits), stat.S_IFREG
-    )
-    special_bits = sum(unix_bits for go_bits, unix_bits in _SPECIAL_BITS if mode & go_bits)
+    kind = next((unix for go, unix in _FILE_TYPES if mode & go == go), stat.S_IFREG)
+    special_bits = sum(unix for go, unix in _SPECIAL_BITS if mode & go)
     return kind | special_bits | mode & _PERMISSIONS
 
 
 def to_go(mode: int) -> int:
     """Convert an `st_mode` to a Go file mode."""
-    kind = next(
-        (go_bits for go_bits, unix_bits in _FILE_TYPES if stat.S_IFMT(mode) == unix_bits), 0
-    )
-    special_bits = sum(go_bits for go_bits, unix_bits in _SPECIAL_BITS if mode & unix_bits)
+    kind = next((go for go, unix in _FILE_TYPES if stat.S_IFMT(mode) == unix), 0)
+    special_bits = sum(go for go, unix in _SPECIAL_BITS if mode & unix)
     return kind | special_bits | mode & _PERMISSIONS

@@ -112,21 +112,21 @@ def parse_frontend_request(
 
 def _check_frontend(frontend: str, attributes: Mapping[str, str]) -> None:
     source = attributes.get("source", "")
-    is_own = DOCKERFILE_FRONTEND in {frontend, source}
-    if not is_own and not (frontend == "gateway.v0" and _DOCKERFILE_IMAGE.fullmatch(source)):
+    is_builtin = DOCKERFILE_FRONTEND in {frontend, source}
+    if not is_builtin and not (frontend == "gateway.v0" and _DOCKERFILE_IMAGE.fullmatch(source)):
         raise Unsupported(
             f"frontend {source or frontend} is not supported: only Dockerfiles are built here"
         )
-    for feature in filter(None, attributes.get("frontend.caps", "").split(",")):
-        name = feature.removeprefix("moby.buildkit.frontend.")
+    for capability in filter(None, attributes.get("frontend.caps", "").split(",")):
+        name = capability.removeprefix("moby.buildkit.frontend.")
         if not name.endswith("+forward") and name not in _FRONTEND_CAPS:
-            raise Unsupported(f"the client needs {feature}, which is not supported")
+            raise Unsupported(f"the client needs {capability}, which is not supported")
 
 
 def _parse_options(
     attributes: Mapping[str, str], entitlements: Collection[str], native_platform: OciPlatform
 ) -> BuildOptions:
-    arguments = _select_by_prefix(attributes, "build-arg:")
+    build_args = _select_by_prefix(attributes, "build-arg:")
     no_cache = attributes.get("no-cache")
     network = attributes.get("force-network-mode", "")
     if network == "host" and HOST_NETWORK not in entitlements:
@@ -134,7 +134,7 @@ def _parse_options(
     platforms = _parse_list(attributes, "platform")
     return BuildOptions(
         target=attributes.get("target", ""),
-        build_args=arguments,
+        build_args=build_args,
         labels=_select_by_prefix(attributes, "label:"),
         platforms=tuple(parse_platform(platform, native_platform) for platform in platforms),
         no_cache=None if no_cache is None else tuple(_parse_list(attributes, "no-cache")),
@@ -146,7 +146,7 @@ def _parse_options(
         network="" if network == "sandbox" else network,
         allow_insecure=INSECURE in entitlements,
         allow_host_network=HOST_NETWORK in entitlements,
-        hostname=arguments.get(HOSTNAME) or attributes.get("hostname", ""),
+        hostname=build_args.get(HOSTNAME) or attributes.get("hostname", ""),
         context_kind=remote_context_kind(attributes.get("context", "")),
         limits=StepLimits(
             shm_bytes=_parse_int(attributes, "shm-size"),

@@ -81,7 +81,7 @@ class BuildHistory:
         self.changed = Notifier()
 
     async def all(self) -> list[HistoryRecord]:
-        """Return all builds, the oldest first."""
+        """Return all records, the oldest first."""
         async with self._disk_lock:
             if not self._is_loaded:
                 self._builds = await asyncio.to_thread(self._load)
@@ -89,11 +89,11 @@ class BuildHistory:
         return sorted(self._builds.values(), key=lambda build: build.started_ns)
 
     async def add(
-        self, build: HistoryRecord, news: Sequence[ProgressEvent], documents: Sequence[str] = ()
+        self, build: HistoryRecord, events: Sequence[ProgressEvent], documents: Sequence[str] = ()
     ) -> None:
         """Store a record with its provenance documents, and evict the oldest records."""
         await self.all()
-        await self._put(build, documents, [msgspec.json.encode(event) for event in news])
+        await self._put(build, documents, [msgspec.json.encode(event) for event in events])
         for old in [record for record in await self.all() if not record.is_pinned][:-_MAX_RECORDS]:
             await self.remove(old.ref)
 
@@ -102,8 +102,8 @@ class BuildHistory:
         await self.all()
         return ref in self._builds
 
-    async def news(self, ref: str) -> list[ProgressEvent]:
-        """Return all news of a build. Errors: NotFound."""
+    async def read_events(self, ref: str) -> list[ProgressEvent]:
+        """Return all progress events of a build. Errors: NotFound."""
         decoder = msgspec.json.Decoder(ProgressEvent)
         return [decoder.decode(line) for line in (await self._read_lines(ref))[1:]]
 
@@ -113,9 +113,9 @@ class BuildHistory:
 
     async def pin(self, ref: str, *, is_pinned: bool) -> None:
         """Pin a record, which protects it from eviction, or unpin it. Errors: NotFound."""
-        first, *news = await self._read_lines(ref)
+        first, *events = await self._read_lines(ref)
         documents = msgspec.json.decode(first, type=_StoredRecord).documents
-        await self._put(replace(self._builds[ref], is_pinned=is_pinned), documents, news)
+        await self._put(replace(self._builds[ref], is_pinned=is_pinned), documents, events)
 
     async def remove(self, ref: str) -> None:
         """Delete a record, if it exists."""
@@ -137,11 +137,11 @@ class BuildHistory:
             return await asyncio.to_thread(_read, self._path(ref))
 
     async def _put(
-        self, build: HistoryRecord, documents: Sequence[str], news: Sequence[bytes]
+        self, build: HistoryRecord, documents: Sequence[str], events: Sequence[bytes]
     ) -> None:
         stored = _StoredRecord(**msgspec.structs.asdict(build), documents=list(documents))
         async with self._disk_lock:
-            lines = [msgspec.json.encode(stored), *news]
+            lines = [msgspec.json.encode(stored), *events]
             await finish_in_thread(_write, self._path(build.ref), lines)
             self._builds[build.ref] = build
         self.changed.notify()

@@ -22,10 +22,10 @@ LOG_TYPE = "application/vnd.buildkit.status.v0"
 _CHUNK_BYTES = 1 << 20
 
 
-def digest_log(news: Iterable[ProgressEvent]) -> tuple[str, int]:
+def digest_log(events: Iterable[ProgressEvent]) -> tuple[str, int]:
     """Return the digest and the size of a build's log."""
     digest, size = hashlib.sha256(), 0
-    for chunk in _encode_log(news):
+    for chunk in _encode_log(events):
         digest.update(chunk)
         size += len(chunk)
     return f"sha256:{digest.hexdigest()}", size
@@ -54,7 +54,7 @@ class HistoryContentService:
     ) -> AsyncGenerator[wire.ReadContentResponse, None]:
         ref, _size, index = await self._find(request.digest)
         if index is None:
-            content = b"".join(_encode_log(await self._history.news(ref)))
+            content = b"".join(_encode_log(await self._history.read_events(ref)))
         else:
             content = (await self._history.read_provenance(ref))[index].encode()
         end = request.offset + request.size if request.size else len(content)
@@ -76,7 +76,7 @@ class HistoryContentService:
         raise NotFound(f"content {digest[:100]}: not found")
 
 
-def _encode_log(news: Iterable[ProgressEvent]) -> Iterator[bytes]:
-    for response in to_responses(news):
+def _encode_log(events: Iterable[ProgressEvent]) -> Iterator[bytes]:
+    for response in to_responses(events):
         message = response.SerializeToString()
         yield len(message).to_bytes(4, "little") + message

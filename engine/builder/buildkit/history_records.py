@@ -33,11 +33,11 @@ async def create_history_record(
 
     `outcome` is the exporter response, or the error.
     """
-    request, news = build.request, build.journal.events
+    request, events = build.request, build.journal.events
     (log_digest, log_size), (provenance, documents) = await asyncio.to_thread(
-        lambda: (digest_log(news), generate_provenance(build))
+        lambda: (digest_log(events), generate_provenance(build))
     )
-    steps = {event.id: event for event in news if isinstance(event, Vertex)}.values()
+    steps = {event.id: event for event in events if isinstance(event, Vertex)}.values()
     error = outcome if isinstance(outcome, Status) else Status()
     record = HistoryRecord(
         ref=build.ref,
@@ -54,7 +54,7 @@ async def create_history_record(
         steps=len(steps),
         cached=sum(step.is_cached for step in steps),
         completed=sum(step.completed_ns > 0 for step in steps),
-        warnings=sum(isinstance(event, VertexWarning) for event in news),
+        warnings=sum(isinstance(event, VertexWarning) for event in events),
         log_digest=log_digest,
         log_size=log_size,
         provenance=provenance,

@@ -21,10 +21,10 @@ _MAX_MESSAGE_BYTES = 1 << 20  # per message; old clients accept at most 4 MB
 _VERTEX_BYTES = 1 << 10  # a generous estimate, which also bounds the time to encode a message
 
 
-def to_responses(news: Iterable[ProgressEvent]) -> Iterator[control_pb2.StatusResponse]:
+def to_responses(events: Iterable[ProgressEvent]) -> Iterator[control_pb2.StatusResponse]:
     """Yield the events in order, in messages of limited size."""
     response, size = control_pb2.StatusResponse(), 0
-    for event in news:
+    for event in events:
         match event:
             case Vertex():
                 response.vertexes.append(_to_vertex(event))
@@ -50,9 +50,9 @@ def to_responses(news: Iterable[ProgressEvent]) -> Iterator[control_pb2.StatusRe
     yield response
 
 
-def encode_trace(news: Sequence[ProgressEvent]) -> Iterator[bytes]:
+def encode_trace(events: Sequence[ProgressEvent]) -> Iterator[bytes]:
     """Yield the events as serialized `StatusResponse` messages."""
-    return (response.SerializeToString() for response in to_responses(news))
+    return (response.SerializeToString() for response in to_responses(events))
 
 
 def to_timestamp(at_ns: int) -> Timestamp | None:
@@ -70,38 +70,38 @@ def to_ranges(lines: Sequence[LineRange]) -> list[Range]:
     return [Range(start=Position(line=span.first), end=Position(line=span.last)) for span in lines]
 
 
-def _to_vertex(news: Vertex) -> control_pb2.Vertex:
+def _to_vertex(vertex: Vertex) -> control_pb2.Vertex:
     return control_pb2.Vertex(
-        digest=news.id,
-        inputs=news.inputs,
-        name=news.name,
-        cached=news.is_cached,
-        started=to_timestamp(news.started_ns),
-        completed=to_timestamp(news.completed_ns),
-        error=news.error,
+        digest=vertex.id,
+        inputs=vertex.inputs,
+        name=vertex.name,
+        cached=vertex.is_cached,
+        started=to_timestamp(vertex.started_ns),
+        completed=to_timestamp(vertex.completed_ns),
+        error=vertex.error,
     )
 
 
-def _to_status(news: VertexStatus) -> control_pb2.VertexStatus:
+def _to_status(status: VertexStatus) -> control_pb2.VertexStatus:
     return control_pb2.VertexStatus(
-        ID=news.id,
-        vertex=news.step,
-        name=news.name,
-        current=news.current,
-        total=news.total,
-        timestamp=to_timestamp(news.at_ns),
-        started=to_timestamp(news.started_ns),
-        completed=to_timestamp(news.completed_ns),
+        ID=status.id,
+        vertex=status.step,
+        name=status.name,
+        current=status.current,
+        total=status.total,
+        timestamp=to_timestamp(status.at_ns),
+        started=to_timestamp(status.started_ns),
+        completed=to_timestamp(status.completed_ns),
     )
 
 
-def _to_warning(news: VertexWarning) -> control_pb2.VertexWarning:
+def _to_warning(warning: VertexWarning) -> control_pb2.VertexWarning:
     return control_pb2.VertexWarning(
-        vertex=news.step,
-        level=news.level,
-        short=news.short.encode(),
-        detail=[line.encode() for line in news.detail],
-        url=news.url,
-        info=to_source_info(news.filename, news.source),
-        ranges=to_ranges([LineRange(first, last) for first, last in news.lines]),
+        vertex=warning.step,
+        level=warning.level,
+        short=warning.short.encode(),
+        detail=[line.encode() for line in warning.detail],
+        url=warning.url,
+        info=to_source_info(warning.filename, warning.source),
+        ranges=to_ranges([LineRange(first, last) for first, last in warning.lines]),
     )

@@ -37,7 +37,7 @@ class LayerCache:
         self._stored_use_ns: dict[str, int] = {}
         self._unwritten: dict[str, None] = {}
         self._synced: dict[str, str] = {}  # layers whose files are synced, with their blob digests
-        self._writing = asyncio.Lock()  # keeps changes in order while one waits for the disk
+        self._write_lock = asyncio.Lock()  # keeps changes in order while one waits for the disk
         self.duplicates: set[str] = set()
         self.bases: list[ImageRecord] = []
         self.has_grown = True
@@ -81,14 +81,14 @@ class LayerCache:
         self._set(record)
         self._unwritten[record.id] = None
 
-    def unwritten(self) -> list[StepRecord]:
+    def list_unwritten(self) -> list[StepRecord]:
         """Return the records that the next `write` persists."""
         return [self._steps[layer_id] for layer_id in self._unwritten if layer_id in self._steps]
 
     async def write(self) -> None:
         """Persist the added records. Errors: Internal; the next call retries."""
-        async with self._writing:  # steps that finish during one sync share the next
-            records = self.unwritten()
+        async with self._write_lock:  # steps that finish during one sync share the next
+            records = self.list_unwritten()
             pending, self._unwritten = self._unwritten, {}
             try:
                 await self._write(records)
@@ -99,7 +99,7 @@ class LayerCache:
     async def write_ahead(self, records: Sequence[StepRecord]) -> None:
         """Persist records before the change that they describe. Readers still see the old ones."""
         if records:
-            async with self._writing:
+            async with self._write_lock:
                 await self._write(records)
 
     def adopt(self, record: StepRecord) -> None:
@@ -118,7 +118,7 @@ class LayerCache:
             if now_ns - self._stored_use_ns.get(layer_id, 0) >= _USE_WRITE_INTERVAL_NS:
                 stale_ids.append(layer_id)
         if stale_ids:
-            async with self._writing:
+            async with self._write_lock:
                 await self._write(
                     [self._steps[stale_id] for stale_id in stale_ids if stale_id in self._steps]
                 )
@@ -131,9 +131,8 @@ class LayerCache:
         Errors:  Internal; the records reappear at the next start.
         """
         released_layers: list[str] = []
-        existing_ids = [
-            layer_id for layer_id in layer_ids if layer_id in self._steps
-        ]  # prunes may overlap
+        # A concurrent prune may have dropped some already.
+        existing_ids = [layer_id for layer_id in layer_ids if layer_id in self._steps]
         dropped = [
             self._steps.pop(layer_id) for layer_id in existing_ids if not self.is_used(layer_id)
         ]
@@ -145,7 +144,7 @@ class LayerCache:
                 if self._by_key.get(key) == record.id:
                     del self._by_key[key]
         if dropped:
-            async with self._writing:
+            async with self._write_lock:
                 for record in dropped:
                     self._synced.pop(record.id, None)
                 await self._records.apply(

@@ -45,7 +45,7 @@ class ClassicBuildSpec:
 
     request: BuildRequest
     exports: tuple[Export, ...]
-    logins: Mapping[str, RegistryCredentials] = field(default_factory=dict)
+    credentials: Mapping[str, RegistryCredentials] = field(default_factory=dict)
     build_id: str = ""
     session: str = ""
     context_source: ContextSource = ContextSource.BODY
@@ -97,7 +97,7 @@ async def _open_client(
         if spec.context_source is ContextSource.OTHER_REQUEST:
             content = await stack.enter_async_context(env.active_builds.take_context(spec.build_id))
         files = await stack.enter_async_context(
-            env.uploads.receive(content, spec.logins, is_classic=not spec.wants_trace)
+            env.uploads.receive(content, spec.credentials, is_classic=not spec.wants_trace)
         )
         yield UploadWithSession(files, session) if session else files
 
@@ -133,9 +133,9 @@ async def _stream_progress(encoder: ProgressEncoder) -> AsyncIterator[ProgressJo
     journal = ProgressJournal()
 
     async def follow() -> None:
-        async for news in journal.follow():
-            for start in range(0, len(news), _EVENTS_PER_BATCH):
-                encoder.feed(news[start : start + _EVENTS_PER_BATCH])
+        async for events in journal.follow():
+            for start in range(0, len(events), _EVENTS_PER_BATCH):
+                encoder.feed(events[start : start + _EVENTS_PER_BATCH])
                 await asyncio.sleep(0)
 
     follower = asyncio.create_task(follow())

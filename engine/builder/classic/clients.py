@@ -35,10 +35,10 @@ class UploadWithSession:
         return await self.files.read(name, paths)
 
     def open_directory(
-        self, wanted: LocalFilesRequest, progress: Callable[[int], None]
+        self, request: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AbstractAsyncContextManager[Path]:
         """Implement `BuildClient.open_directory`."""
-        return self.files.open_directory(wanted, progress)
+        return self.files.open_directory(request, progress)
 
     async def credentials(self, host: str) -> RegistryCredentials | None:
         """Implement `BuildClient.credentials`."""
@@ -62,9 +62,9 @@ class UploadWithSession:
         """Implement `BuildClient.send_tar`."""
         await self.session.send_tar(exporter, chunks)
 
-    async def send_directory(self, exporter: int, root: Path, folder: str = "") -> None:
+    async def send_directory(self, exporter: int, root: Path, subdirectory: str = "") -> None:
         """Implement `BuildClient.send_directory`."""
-        await self.session.send_directory(exporter, root, folder)
+        await self.session.send_directory(exporter, root, subdirectory)
 
     def content_store(self, name: str) -> Registry:
         """Implement `BuildClient.content_store`."""

@@ -83,9 +83,9 @@ class ClassicOutput:
         self._warnings: list[str] = []
         self._image_exists = False
 
-    def feed(self, vertex: Iterable[ProgressEvent]) -> Iterator[str]:
+    def feed(self, events: Iterable[ProgressEvent]) -> Iterator[str]:
         """Process progress events, and yield the text that can now be shown."""
-        for event in vertex:
+        for event in events:
             if isinstance(event, Vertex) and event.lines != (0, 0):
                 self._update_step(event)
             elif isinstance(event, VertexLog) and event.step in self._steps:

@@ -21,10 +21,10 @@ class ProgressWriter(Protocol):
     """Writes JSON progress messages to the client."""
 
     def report_step(self, status: str, item: str) -> None:
-        """Send what step a layer is at."""
+        """Write the status of a layer that is being pulled."""
 
     def report_bytes(self, status: str, item: str, current: int, total: int) -> None:
-        """Send how far a layer is, in bytes."""
+        """Write the download progress of a layer, in bytes."""
 
     def report_output(self, text: str) -> None:
         """Send output that is shown as it is."""
@@ -36,7 +36,7 @@ class ProgressWriter(Protocol):
 class ProgressEncoder(Protocol):
     """Encodes progress events in one of the output formats."""
 
-    def feed(self, news: Sequence[ProgressEvent]) -> None:
+    def feed(self, events: Sequence[ProgressEvent]) -> None:
         """Encode progress events."""
 
     def fail(self) -> None:
@@ -74,11 +74,11 @@ class _ClassicEncoder:
         self._writer = writer
         self._output = output
 
-    def feed(self, news: Sequence[ProgressEvent]) -> None:
-        for event in news:
+    def feed(self, events: Sequence[ProgressEvent]) -> None:
+        for event in events:
             if isinstance(event, VertexStatus) and event.name:  # pull progress, by layer ID
                 self._write_pull_progress(event)
-        for text in self._output.feed(news):
+        for text in self._output.feed(events):
             self._writer.report_output(text)
 
     def _write_pull_progress(self, status: VertexStatus) -> None:
@@ -111,8 +111,8 @@ class _QuietEncoder:
         self._output = output
         self._buffer: list[str] = []
 
-    def feed(self, news: Sequence[ProgressEvent]) -> None:
-        self._buffer += self._output.feed(news)
+    def feed(self, events: Sequence[ProgressEvent]) -> None:
+        self._buffer += self._output.feed(events)
 
     def fail(self) -> None:
         for text in [*self._buffer, *self._output.fail()]:
@@ -130,8 +130,8 @@ class _TraceEncoder:
         self._writer = writer
         self._trace = trace
 
-    def feed(self, news: Sequence[ProgressEvent]) -> None:
-        for message in self._trace(news):
+    def feed(self, events: Sequence[ProgressEvent]) -> None:
+        for message in self._trace(events):
             self._writer.report_build_aux(base64.b64encode(message).decode(), _TRACE)
 
     def fail(self) -> None:

@@ -14,7 +14,7 @@ from engine.builder.executor.executor import RunExecutor
 from engine.builder.fileops.file_tree import FileTree, NewLayer
 from engine.builder.mounts import FileAccess
 from engine.builder.plan.steps import CopyFiles, CopyPart, Mount, Source, StepFiles
-from engine.builder.snapshots.mount_points import MountPoint
+from engine.builder.snapshots.mount_points import MountStub
 from engine.core.runtime.oci_mounts import SpecMount
 
 _SSH_AUTH_SOCK = "SSH_AUTH_SOCK"
@@ -25,13 +25,13 @@ class RunMounts:
     """The OCI mounts of a command, their mount points, and the variables that they add."""
 
     mounts: list[SpecMount] = field(default_factory=list)
-    mount_points: list[MountPoint] = field(default_factory=list)
+    mount_points: list[MountStub] = field(default_factory=list)
     variables: list[str] = field(default_factory=list)
 
     def add(self, mount: SpecMount, *, is_file: bool) -> None:
         """Add a mount and its mount point."""
         self.mounts.append(mount)
-        self.mount_points.append(MountPoint(mount.destination, is_file))
+        self.mount_points.append(MountStub(mount.destination, is_file))
 
 
 class _MountPreparer:

@@ -19,7 +19,7 @@ from engine.builder.executor.run_mounts import RunMounts, prepare_mounts
 from engine.builder.executor.runc import Output, RunRequest
 from engine.builder.executor.step_container import container_of, render_etc_files, spec_of
 from engine.builder.plan.steps import RunCommand
-from engine.builder.snapshots.mount_points import MountPoint
+from engine.builder.snapshots.mount_points import MountStub
 from engine.containers.oci_spec import MountedRootfs, find_user
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import runtime_of
@@ -31,7 +31,7 @@ from process.tasks import run_to_completion
 
 _ETC_FILES = ("hosts", "resolv.conf")
 # Mount points that are kept out of the layer. As with BuildKit, /dev, /proc and /sys are not.
-_ETC_MOUNT_POINTS = tuple(MountPoint(f"/etc/{name}", is_file=True) for name in _ETC_FILES)
+_ETC_MOUNT_POINTS = tuple(MountStub(f"/etc/{name}", is_file=True) for name in _ETC_FILES)
 
 
 async def run_command(

@@ -58,7 +58,7 @@ class ForegroundRunner:
 
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
-        self._moves = MigrationWarmup()
+        self._migration_warmup = MigrationWarmup()
 
     async def run(self, request: RunRequest, output: Output) -> int:
         """Run a container; return its exit code after all output was forwarded.
@@ -89,7 +89,7 @@ class ForegroundRunner:
 
     async def _start_in_thread(self, request: RunRequest) -> _Process:
         """Start the runtime. On cancellation, no process is left behind."""
-        self._moves.prepare()
+        self._migration_warmup.prepare()
         # Start it in a thread: Popen blocks until the runtime's binary is loaded.
         start_task = asyncio.ensure_future(asyncio.to_thread(self._start, request))
         try:
@@ -113,13 +113,8 @@ class ForegroundRunner:
         arguments = [
             find_binary(request.runtime.path),
             *global_arguments(exec_root, request.runtime, request.bundle / _LOG_FILE),
-            *(
-                "run",
-                "--bundle",
-                str(request.bundle),
-                "--pid-file",
-                str(request.bundle / _PID_FILE),
-            ),
+            *("run", "--bundle", str(request.bundle)),
+            *("--pid-file", str(request.bundle / _PID_FILE)),
             request.container_id,
         ]
         (out, out_child), (err, err_child) = os.pipe(), os.pipe()

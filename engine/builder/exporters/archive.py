@@ -68,24 +68,24 @@ async def export_archive(
                 descriptor, _ = manifest_of(images, image)
                 report(f"exporting manifest {descriptor.digest}")
                 report(f"exporting config {image.id}")
-            choice = SavedImage(records[0], list(names))
+            saved_image = SavedImage(records[0], list(names))
             attested = needs_attestations(result, exporter.attributes, include_default=False)
             if attested or len(records) > 1 or index_annotations(exporter.attributes):
                 index = await create_build_index(
                     env, result, records, names, leases, exporter.attributes, attested=attested
                 )
-                choice.image = next(record for record in records if record.id == index.image)
-                choice.index, descriptor = saved_index(images, index), index.descriptor
+                saved_image.image = next(record for record in records if record.id == index.image)
+                saved_image.index, descriptor = saved_index(images, index), index.descriptor
                 report(f"exporting manifest list {descriptor.digest}")
             if parse_bool_attribute(exporter.attributes, "tar") is not False:
                 report("sending tarball")
-                await client.send_tar(exporter.index, write_archive(images, [choice]))
+                await client.send_tar(exporter.index, write_archive(images, [saved_image]))
             else:
                 report("copying files")
-                await _write_layout(images, choice, client)
+                await _write_layout(images, saved_image, client)
     finally:
         await release(images, blobs, [])
-    return to_exporter_response(choice.image.id, descriptor, names)
+    return to_exporter_response(saved_image.image.id, descriptor, names)
 
 
 async def _create_image(
@@ -117,16 +117,16 @@ def to_exporter_response(
     }
 
 
-async def _write_layout(images: ImagesEnv, choice: SavedImage, client: BuildClient) -> None:
+async def _write_layout(images: ImagesEnv, saved_image: SavedImage, client: BuildClient) -> None:
     """Write an image to the client's OCI layout directory. The client adds the names itself."""
     store = open_client_store(images, client, _STORE_NAME)
     registry, reference = store.images.registry, store.reference
-    for digest in sorted(choice.blobs):
+    for digest in sorted(saved_image.blobs):
         if await registry.blob_size(reference, digest, None) is None:
             await registry.upload(reference, StoredBlobSource(images, digest, lambda _: None), None)
-    if choice.index:
-        kind, document = choice.index.descriptor.mediaType, choice.index.document
+    if saved_image.index:
+        kind, document = saved_image.index.descriptor.mediaType, saved_image.index.document
     else:
-        descriptor, document = manifest_of(images, choice.image)
+        descriptor, document = manifest_of(images, saved_image.image)
         kind = descriptor.mediaType
     await registry.put_manifest(reference, kind, document, None)

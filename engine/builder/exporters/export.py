@@ -127,7 +127,7 @@ async def _export_to_store(
     ):
         lines.warn("oci-mediatypes=false has no effect on indexes, attestations and annotations")
     stages = [await export_image(env, stage, (), lambda _: None) for stage in result.stages]
-    accompany = None
+    manifest_hook = None
     if needs_index:
         index = await export_index(env, result, names, lines.start, attributes, attested=attested)
         response = to_exporter_response(index.image, index.descriptor, names)
@@ -137,11 +137,11 @@ async def _export_to_store(
         if names:
             response["image.name"] = ",".join(map(str, names))
         attest = Attester(env, result, result.images[0], names).push if attested else None
-        accompany = _rewrite_manifest(attributes, result.images[0].target.platform, attest)
+        manifest_hook = _rewrite_manifest(attributes, result.images[0].target.platform, attest)
     for name in names if is_pushed else ():
         lines.start(f"pushing {name}")
         auth = await get_registry_auth(client, name)
-        [pushed] = await push(env.images, str(name), "", None, auth, accompany=accompany)
+        [pushed] = await push(env.images, str(name), "", None, auth, accompany=manifest_hook)
         response["containerimage.digest"] = pushed.digest
     return response | ({STAGE_IDS: ",".join(stage.id for stage in stages)} if stages else {})
 

@@ -78,15 +78,8 @@ def _check_local_caches(entries: Sequence[CacheEntry]) -> None:
     Errors:  InvalidArgument.
     """
     local_caches = [entry.attributes for entry in entries if entry.kind == _LOCAL]
-    if (
-        len(
-            {
-                (attributes.get("mode") or "min", attributes.get("compression"))
-                for attributes in local_caches
-            }
-        )
-        > 1
-    ):
+    formats = {(cache.get("mode") or "min", cache.get("compression")) for cache in local_caches}
+    if len(formats) > 1:
         raise InvalidArgument("caches in several folders must have the same mode and compression")
 
 

@@ -77,24 +77,31 @@ async def create_build_index(
 
     Errors:  InvalidArgument (invalid output of the SBOM scanner), NoSpaceLeft, Internal.
     """
-    parts = []
+    platform_images = []
     for image, built_image in zip(records, result.images, strict=True):
         attestations = []
         if attested:
             attestations.append(
                 await Attester(env, result, built_image, names).store(image, leases)
             )
-        parts.append(
+        platform_images.append(
             PlatformImage(
                 image=image, platform=built_image.target.platform, attestations=attestations
             )
         )
     images = env.images
-    default_part = next(
-        (part for part in parts if matches_platform(part.platform, images.platform)), parts[0]
+    default_image = next(
+        (
+            candidate
+            for candidate in platform_images
+            if matches_platform(candidate.platform, images.platform)
+        ),
+        platform_images[0],
     )
     spec = IndexSpec(
-        image=default_part.image.id, parts=parts, annotations=index_annotations(attributes)
+        image=default_image.image.id,
+        parts=platform_images,
+        annotations=index_annotations(attributes),
     )
     return await create_index(images, spec, leases)
 

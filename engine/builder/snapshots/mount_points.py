@@ -2,7 +2,7 @@
 
 The runtime would create them in the snapshot, and they would end up in the layer. So they are
 created in a separate directory, which is mounted between the layers and the upper directory. It
-also holds their parents, with the attributes that those have in the rootfs, because overlayfs shows
+also holds their parents, with the attributes that they have in the rootfs, because overlayfs shows
 the attributes of the topmost directory.
 """
 
@@ -24,15 +24,15 @@ _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
 
 @dataclass(frozen=True, slots=True)
-class MountPoint:
-    """A path in the rootfs on which a file or directory will be mounted."""
+class MountStub:
+    """A file or directory that must exist in the rootfs as a mount point, but not in the layer."""
 
     path: str
     is_file: bool = False
 
 
 def create_mount_points(
-    root: Path, stub_dir: Path, mount_points: Sequence[MountPoint], owner: tuple[int, int]
+    root: Path, stub_dir: Path, mount_points: Sequence[MountStub], owner: tuple[int, int]
 ) -> bool:
     """Create in `stub_dir` the mount points that `root` lacks; return whether it lacked any.
 
@@ -93,7 +93,7 @@ def _create(
     stub_dir: Path,
     present: Sequence[str],
     missing: Sequence[str],
-    mount_point: MountPoint,
+    mount_point: MountStub,
     owner: tuple[int, int],
 ) -> None:
     if ".." in missing:

@@ -19,7 +19,7 @@ from engine.adapters.images.disk_usage import usage_of
 from engine.adapters.images.overlayfs import OverlaySnapshotter, staging_in
 from engine.adapters.mounts import detach
 from engine.builder.fileops.file_tree import NewLayer
-from engine.builder.snapshots.mount_points import MountPoint, create_mount_points
+from engine.builder.snapshots.mount_points import MountStub, create_mount_points
 from engine.core.images.manifest import MAX_LAYERS
 from process.linux import mount
 from process.tasks import run_to_completion
@@ -48,7 +48,7 @@ class StepSnapshotter(OverlaySnapshotter):
     """
 
     async def create_snapshot(
-        self, snapshot_id: str, layers: Sequence[str], mount_points: Sequence[MountPoint] = ()
+        self, snapshot_id: str, layers: Sequence[str], mount_points: Sequence[MountStub] = ()
     ) -> Path:
         """Create and mount an empty snapshot over the layers, base first; return its root.
 
@@ -151,12 +151,12 @@ class StepSnapshotter(OverlaySnapshotter):
     async def _prepare_step(self, snapshot_id: str, layers: Sequence[str]) -> list[str]:
         if len(layers) >= MAX_LAYERS:
             raise InvalidArgument("max depth exceeded")
-        links = [self._link(each) for each in reversed(layers)]
+        links = [self._link(layer) for layer in reversed(layers)]
         await self._prepare(snapshot_id, links, ())
         return links
 
     def _mount_step(
-        self, snapshot_id: str, links: Sequence[str], mount_points: Sequence[MountPoint]
+        self, snapshot_id: str, links: Sequence[str], mount_points: Sequence[MountStub]
     ) -> None:
         lower = [f"l/{link}" for link in links] or [self._empty()]
         self._mount_volatile(snapshot_id, lower)
@@ -177,21 +177,16 @@ class StepSnapshotter(OverlaySnapshotter):
 
     def _mount_volatile(self, snapshot_id: str, lower: Sequence[str]) -> None:
         snapshot_dir, base = self._roots / snapshot_id, f"../roots/{snapshot_id}"
+        target = snapshot_dir / "merged"
         data = f"lowerdir={':'.join(lower)},upperdir={base}/upper,workdir={base}/work"
         with self._rename_lock:
             try:
                 _remove_volatile_marker(snapshot_dir)
-                mount(
-                    "overlay",
-                    snapshot_dir / "merged",
-                    "overlay",
-                    0,
-                    data + self._options + _VOLATILE,
-                )
+                mount("overlay", target, "overlay", 0, data + self._options + _VOLATILE)
             except OSError as error:
                 if error.errno != errno.EINVAL:  # kernels before 5.10
                     raise
-                mount("overlay", snapshot_dir / "merged", "overlay", 0, data + self._options)
+                mount("overlay", target, "overlay", 0, data + self._options)
 
     def _commit_snapshot(self, snapshot_id: str, layer_id: str) -> None:
         snapshot_dir = self._roots / snapshot_id

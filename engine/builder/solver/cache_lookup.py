@@ -1,4 +1,4 @@
-"""Compute a step's cache keys, and look them up in the build cache."""
+"""Compute a step's cache keys, such as that of COPY, and look them up in the build cache."""
 
 from __future__ import annotations
 
@@ -82,9 +82,10 @@ async def find_cached(job: BuildJob, query: CacheQuery) -> StepRecord | None:
     parts = [part for part in inputs_of(query.step.action) if isinstance(part.source, StepFiles)]
     with cache.hold([candidate.id, *(layer for chain in candidate.sources for layer in chain)]):
         for part, current, previous in zip(parts, query.sources, candidate.sources, strict=True):
-            if current != tuple(previous) and await _hash_layers(
-                job, query.step, part, current
-            ) != (await _hash_layers(job, query.step, part, tuple(previous))):
+            if current == tuple(previous):
+                continue
+            digest = await _hash_layers(job, query.step, part, current)
+            if digest != await _hash_layers(job, query.step, part, tuple(previous)):
                 return None
         candidate = replace(
             cache.get(candidate.id) or candidate, keys=[query.keys[0], *candidate.keys]

@@ -61,9 +61,9 @@ def report_lint_warnings(
     linter: Linter, definition: BuildDefinition, journal: ProgressJournal
 ) -> None:
     """Send the lint warnings to the client. Errors: DockerfileError, if they fail the build."""
-    for number, finding in enumerate(linter.warnings, 1):
-        news = to_vertex_warning(finding, definition.dockerfile, definition.step)
+    for number, warning in enumerate(linter.warnings, 1):
+        event = to_vertex_warning(warning, definition.dockerfile, definition.step)
         # Each warning carries the whole Dockerfile, for the client to quote.
-        is_quoted = number * len(news.source) <= _MAX_QUOTED_BYTES
-        journal.add(news if is_quoted else replace(news, source=b"", lines=()))
+        is_quoted = number * len(event.source) <= _MAX_QUOTED_BYTES
+        journal.add(event if is_quoted else replace(event, source=b"", lines=()))
     linter.raise_if_error(definition.dockerfile)

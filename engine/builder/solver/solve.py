@@ -65,13 +65,8 @@ async def _iterate_in_batches(steps: Sequence[BuildStep]) -> AsyncIterator[Build
 
 
 async def _solve_step(state: _SolveState, step: BuildStep) -> None:
-    sources = [part.source for part in inputs_of(step.action)]
-    for dependency in [
-        step.base,
-        *(source.step for source in sources if isinstance(source, StepFiles)),
-    ]:
-        if dependency is not None:
-            await state.finished[dependency].wait()
+    for dependency in _list_dependencies(step):
+        await state.finished[dependency].wait()
     try:
         state.results[step.id] = await _get_layers(state, step)
     except DockerfileError as error:
@@ -106,14 +101,19 @@ async def _get_layers(state: _SolveState, step: BuildStep) -> LayerChain:
     return *parents, record.id
 
 
+def _list_dependencies(step: BuildStep) -> tuple[str, ...]:
+    """Return the IDs of the step's base and of the steps whose files it reads."""
+    sources = [part.source for part in inputs_of(step.action)]
+    step_ids = [step.base, *(source.step for source in sources if isinstance(source, StepFiles))]
+    return tuple(step_id for step_id in dict.fromkeys(step_ids) if step_id)
+
+
 def _to_vertex(step: BuildStep) -> Vertex:
     """Return the progress vertex of a step that has not started."""
-    sources = [part.source for part in inputs_of(step.action)]
-    inputs = [step.base, *(source.step for source in sources if isinstance(source, StepFiles))]
     return Vertex(
         id=step.id,
         name=step.name,
-        inputs=tuple(step_id for step_id in dict.fromkeys(inputs) if step_id),
+        inputs=_list_dependencies(step),
         lines=(step.lines.first, step.lines.last),
     )
 
