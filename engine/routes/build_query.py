@@ -1,6 +1,6 @@
 """Convert the arguments of `POST /build` and `POST /build/prune` to the builder's types.
 
-Source:  Engine API 1.56, ImageBuild and BuildPrune, and what current Docker accepts besides.
+Source:  Engine API 1.56, ImageBuild and BuildPrune, and the further values that Docker accepts.
 """
 
 from __future__ import annotations

@@ -250,9 +250,11 @@ async def test_deprecated_fields_and_request_cache_imports_are_honored(
         )
 
     [request], [export] = harness.builder.requests, harness.builder.exports
-    imported = [each.attributes["ref"] for each in request.cache_from]
+    imported = [entry.attributes["ref"] for entry in request.cache_from]
     assert imported == ["r.test/a", "r.test/b", "r.test/old"]
-    assert [each.attributes for each in request.cache_to] == [{"ref": "r.test/out", "mode": "max"}]
+    assert [entry.attributes for entry in request.cache_to] == [
+        {"ref": "r.test/out", "mode": "max"}
+    ]
     assert (export.kind, export.attributes) == ("image", {"name": "a"})
     assert request.options.hostname == "h"
     assert request.warnings == ("frontend option unheard is not supported and has no effect",)

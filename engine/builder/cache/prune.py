@@ -63,7 +63,7 @@ async def _prune(env: BuildEnv, rule: PruneRule, max_age_ns: int = 0) -> list[Ca
 
 
 async def delete_records(env: BuildEnv, layer_ids: Sequence[str]) -> None:
-    """Delete cache records, and those of their layers that no image or build uses."""
+    """Delete cache records, and their layers unless an image or a build uses them."""
     if layer_ids:
         records = [env.cache.get(layer_id) for layer_id in layer_ids]
         released_layers = await env.cache.drop(layer_ids)

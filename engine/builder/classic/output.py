@@ -45,7 +45,7 @@ class _Entry:
     """An instruction and its steps.
 
     An instruction without a step, such as ENV, counts as cached if the steps in `cached_with` are.
-    Those belong to the next layer, whose entry has the index `next_layer`. After the target's last
+    They belong to the next layer, whose entry has the index `next_layer`. After the target's last
     layer the list is empty, and the instruction is cached if the image already existed. The list
     is None if the instruction is never shown as cached, as for FROM.
     """

@@ -78,7 +78,7 @@ def cache_key(
             definition = replace(action, parts=()), [part.paths for part in action.parts]
         case UseImage() | MakeDirectory():
             definition = action
-    # Keys are stored and exported: renaming an action's class or fields invalidates all caches.
+    # Keys are stored and exported, so the names of the actions' classes and fields must not change.
     return _digest(type(action).__name__, base, definition, tuple(input_digests))
 
 

@@ -47,12 +47,12 @@ async def test_sessions_with_the_same_credentials_share_tokens() -> None:
     key = Ed25519PrivateKey.generate()
     session = FakeSession(key)
 
-    logins = [
+    all_credentials = [
         await find_credentials(client, "host")
         for client in (session, FakeSession(key), FakeSession())
     ]
 
-    auths = [login.auth for login in logins if login]
+    auths = [credentials.auth for credentials in all_credentials if credentials]
     assert [True, True, True] == [isinstance(auth, DelegatedAuth) for auth in auths]
     first, second, other = (auth.identity for auth in auths if isinstance(auth, DelegatedAuth))
     assert first == second != other
@@ -67,7 +67,7 @@ async def test_client_cannot_use_the_tokens_of_another() -> None:
 
 
 async def test_password_is_requested_if_client_tokens_are_disabled() -> None:
-    login = await find_credentials(FakeSession(gives_tokens=False), "host")
+    credentials = await find_credentials(FakeSession(gives_tokens=False), "host")
 
-    assert login is not None
-    assert ("ann", "secret") == (login.auth.username, login.auth.password)
+    assert credentials is not None
+    assert ("ann", "secret") == (credentials.auth.username, credentials.auth.password)
