@@ -46,13 +46,13 @@ async def find_credentials(session: Session, host: str) -> RegistryCredentials |
 
 @dataclass(frozen=True, slots=True)
 class ClientTokens:
-    """Implements `LoginKeeper`."""
+    """Implements `AuthProvider`."""
 
     session: Session
     host: str
 
     async def token(self, realm: str, service: str, scopes: Sequence[str]) -> BearerToken:
-        """Implement `LoginKeeper.token`."""
+        """Implement `AuthProvider.token`."""
         request = wire.FetchTokenRequest(
             ClientID=_CLIENT_ID, Host=self.host, Realm=realm, Service=service, Scopes=scopes
         )
@@ -60,7 +60,7 @@ class ClientTokens:
         return new_token(response.Token, response.ExpiresIn)
 
     async def login(self) -> AuthConfig | None:
-        """Implement `LoginKeeper.login`."""
+        """Implement `AuthProvider.login`."""
         credentials = await _request_credentials(self.session, self.host)
         return credentials.auth if credentials else None
 

@@ -27,10 +27,10 @@ class ProgressWriter(Protocol):
         """Write the download progress of a layer, in bytes."""
 
     def report_output(self, text: str) -> None:
-        """Send output that is shown as it is."""
+        """Write text that the client displays unchanged."""
 
     def report_build_aux(self, value: object, item: str = "") -> None:
-        """Send a value for programs, and what it is of."""
+        """Write a machine-readable value in the `aux` field, with an optional `id`."""
 
 
 class ProgressEncoder(Protocol):
