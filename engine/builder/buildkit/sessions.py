@@ -12,7 +12,7 @@ from google.protobuf.message import DecodeError, Message
 from api.errors import NotFound, SkepError, Unavailable, Unsupported
 from engine.builder.buildkit.http2.call import Call, Headers
 from engine.builder.buildkit.http2.client import Client
-from engine.builder.buildkit.http2.link import Carrier
+from engine.builder.buildkit.http2.connection import Carrier
 from process.notifier import Notifier
 from process.tasks import race
 from protos.buildkit.health_pb2 import HealthCheckRequest

@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager
 
 from api.errors import Unavailable
 from engine.builder.buildkit.http2.call import Call, Headers
+from engine.builder.buildkit.http2.connection import ENDED, Carrier, Link
 from engine.builder.buildkit.http2.frames import END_STREAM, PREFACE, Kind, pack
-from engine.builder.buildkit.http2.link import ENDED, Carrier, Link
 from engine.builder.buildkit.http2.status import error_of
 
 _CANCEL = (8).to_bytes(4, "big")

@@ -13,6 +13,7 @@ import structlog
 
 from api.errors import Internal, SkepError, Unsupported
 from engine.builder.buildkit.http2.call import Call, Headers
+from engine.builder.buildkit.http2.connection import MAX_CALLS, Carrier, Link
 from engine.builder.buildkit.http2.frames import (
     END_STREAM,
     PREFACE,
@@ -21,7 +22,6 @@ from engine.builder.buildkit.http2.frames import (
     Kind,
     pack,
 )
-from engine.builder.buildkit.http2.link import MAX_CALLS, Carrier, Link
 from process.tasks import cancel
 
 log = structlog.get_logger(__name__)

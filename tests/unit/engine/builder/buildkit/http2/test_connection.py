@@ -16,6 +16,7 @@ from api.errors import SkepError, Unavailable
 from bench.fuzz.targets.builds import FRAME_WORDS, serve_frames
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.http2.client import Client
+from engine.builder.buildkit.http2.connection import MAX_CALLS, Link
 from engine.builder.buildkit.http2.frames import (
     END_HEADERS,
     PREFACE,
@@ -27,7 +28,6 @@ from engine.builder.buildkit.http2.frames import (
     pack,
     pack_settings,
 )
-from engine.builder.buildkit.http2.link import MAX_CALLS, Link
 from engine.builder.buildkit.http2.server import Server
 from process.tasks import cancel
 from tests.fakes.carrier import SocketCarrier
