@@ -31,7 +31,7 @@ from engine.system.env import SystemEnv
 from engine.system.reload import publish_reload
 from engine.wiring import Engine, start
 from process.logs import set_up_logs
-from process.malloc import share_heaps
+from process.malloc import limit_malloc_arenas
 from process.version import own_version
 
 log = structlog.get_logger(__name__)
@@ -53,7 +53,7 @@ def run(initial: DaemonConfig, read_config: ReadConfig) -> None:
     _set_up_logs(initial)
     os.environ.update(initial.proxies)  # read by requests to registries and by `docker info`
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
-    share_heaps()
+    limit_malloc_arenas()
     leave_root_cgroup()
     data_root, exec_root = initial.settings.data_root, initial.settings.exec_root
     config = replace(initial, settings=apply_userns_remap(initial.settings))

@@ -21,8 +21,8 @@ import uvloop
 
 from api.errors import SkepError
 from manager.startup.options import InitConfig, parse, parse_init_config
-from process.error_groups import single
-from process.gc_tuning import lasting_imports
+from process.error_groups import unwrap_group
+from process.gc_tuning import freeze_imports
 from process.logs import set_up_logs
 from process.manager_exit import REMOVED_CODE
 
@@ -43,7 +43,7 @@ def main() -> int:
     os.umask(0o077)
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
     # These imports are slow, and --help does not need them.
-    with lasting_imports():
+    with freeze_imports():
         from manager import wiring  # noqa: PLC0415
         from manager.lifecycle.components import RemovedFromCluster  # noqa: PLC0415
 
@@ -53,7 +53,7 @@ def main() -> int:
     try:
         uvloop.run(run(parse_init_config(sys.stdin.buffer.read() if options.init else b"")))
     except Exception as error:
-        cause = single(error)
+        cause = unwrap_group(error)
         if not isinstance(cause, SkepError):
             log.exception("manager.failed")
             cause = SkepError(f"internal error: {type(cause).__name__}: {cause}")

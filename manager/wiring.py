@@ -72,7 +72,7 @@ from manager.startup.state_directory import StateDirectory
 from manager.store.replicated_store import ReplicatedStore
 from pki.channels import Credentials
 from process.clock import Clock, SystemClock
-from process.malloc import share_heaps
+from process.malloc import limit_malloc_arenas
 
 _ROUTES = (
     cluster,
@@ -97,7 +97,7 @@ async def run(
     stop: asyncio.Event,
 ) -> None:
     """Run a manager with the real adapters until `stop` is set. Errors: as `run_process`."""
-    share_heaps()
+    limit_malloc_arenas()
     clock = SystemClock()
     state = StateDirectory(options.state_dir, Keys(options.state_dir, clock.now_s))
     await run_process(

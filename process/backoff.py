@@ -1,4 +1,4 @@
-"""Delays between attempts."""
+"""Exponential back-off with jitter."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from dataclasses import dataclass
 class Backoff:
     """Delays that double from `first_s` to `longest_s`, each reduced randomly by up to `jitter`.
 
-    Jitter keeps many nodes from returning at the same moment.
+    Jitter keeps many nodes from retrying at the same moment.
     """
 
     first_s: float
     longest_s: float
     jitter: float = 0.5
 
-    def wait_s(self, failures: int, chance: float) -> float:
-        """Return the delay after this many consecutive failures; `chance` is from 0 to 1."""
-        whole = min(self.first_s * 2.0 ** min(max(failures - 1, 0), 32), self.longest_s)
-        return whole * (1.0 - self.jitter * chance)
+    def wait_s(self, failures: int, random: float) -> float:
+        """Return the delay after this many consecutive failures; `random` is from 0 to 1."""
+        delay_s = min(self.first_s * 2.0 ** min(max(failures - 1, 0), 32), self.longest_s)
+        return delay_s * (1.0 - self.jitter * random)

@@ -1,4 +1,4 @@
-"""Time as a port, so that sequences can be tested without waiting, and the machine's clock."""
+"""The `Clock` interface, which lets tests control time, and the system's clock."""
 
 from __future__ import annotations
 
@@ -8,29 +8,29 @@ from typing import Protocol
 
 
 class Clock(Protocol):
-    """The time of day, a steady time, and sleep."""
+    """Wall-clock time, monotonic time, and sleep."""
 
     def now_ns(self) -> int:
-        """Return nanoseconds since the epoch. May jump: for what users read, not for intervals."""
+        """Return nanoseconds since the epoch. May jump: use it for timestamps, not intervals."""
 
     def now_s(self) -> float:
-        """Return seconds since some moment. Never goes back, whatever sets the time of day."""
+        """Return monotonic seconds, which changes of the wall clock do not affect."""
 
     async def sleep(self, seconds: float) -> None:
-        """Sleep for this long; return at once if it is not positive."""
+        """Sleep for this long; return immediately if it is not positive."""
 
 
 class SystemClock:
-    """Fulfils `Clock` with the kernel's clocks and the running loop's timer."""
+    """Implements `Clock` with the kernel's clocks and the running loop's timer."""
 
     def now_ns(self) -> int:
         """Return nanoseconds since the epoch."""
         return time.time_ns()
 
     def now_s(self) -> float:
-        """Return seconds since some moment before this process began."""
+        """Return monotonic seconds."""
         return time.monotonic()
 
     async def sleep(self, seconds: float) -> None:
-        """Sleep for this long; return at once if it is not positive."""
+        """Sleep for this long; return immediately if it is not positive."""
         await asyncio.sleep(max(seconds, 0))

@@ -7,7 +7,7 @@ from typing import TypeVar
 ErrorT = TypeVar("ErrorT", bound=Exception)
 
 
-def single(error: BaseException) -> BaseException:
+def unwrap_group(error: BaseException) -> BaseException:
     """Return a group's first error, at any depth; return other errors unchanged."""
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
@@ -15,10 +15,10 @@ def single(error: BaseException) -> BaseException:
 
 
 def first_error(errors: BaseExceptionGroup, kind: type[ErrorT]) -> ErrorT | None:
-    """Return the first error, which caused the others; None unless all are of one kind.
+    """Return the first error, which caused the others; None unless all are of the given type.
 
     For `except BaseExceptionGroup`: before Python 3.11.4, errors raised under `except*` are wrapped
     in a group again, and Debian 12 has 3.11.2.
     """
-    first = single(errors)
+    first = unwrap_group(errors)
     return first if isinstance(first, kind) and errors.split(kind)[1] is None else None

@@ -1,4 +1,4 @@
-"""Import large modules without the garbage collector, since their objects live until the end."""
+"""Import large modules with the garbage collector off, since their objects live until exit."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 
 @contextmanager
-def lasting_imports() -> Iterator[None]:
+def freeze_imports() -> Iterator[None]:
     """Pause the garbage collector within the block; then exempt all present objects from it."""
     gc.disable()
     try:

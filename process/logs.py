@@ -1,4 +1,4 @@
-"""The log of a process: events with key-value pairs on standard error, as text or JSON lines.
+"""Configure logging: events with key-value pairs on stderr, as text or JSON lines.
 
 systemd's journal records time and priority itself: text lines for it start with the priority
 (sd-daemon(3)) and have neither time nor level.
@@ -27,17 +27,17 @@ def set_up_logs(level: str, log_format: str) -> None:
 
     Libraries that use standard logging appear from level warning on.
     """
-    number = _LEVELS[level]
+    threshold = _LEVELS[level]
     render: structlog.typing.Processor
     if log_format == "json":
-        exceptions: list[structlog.typing.Processor] = [structlog.processors.format_exc_info]
+        processors: list[structlog.typing.Processor] = [structlog.processors.format_exc_info]
         render = structlog.processors.JSONRenderer()
     elif _is_journal():
-        exceptions = [_as_text]
-        render = _for_journal
+        processors = [_escape_values]
+        render = _render_for_journal
     else:
         # The console renderer lays out tracebacks itself.
-        exceptions = [_as_text]
+        processors = [_escape_values]
         render = structlog.dev.ConsoleRenderer(
             colors=sys.stderr.isatty(), exception_formatter=structlog.dev.plain_traceback
         )
@@ -45,48 +45,52 @@ def set_up_logs(level: str, log_format: str) -> None:
         processors=[
             structlog.processors.add_log_level,
             structlog.processors.TimeStamper(fmt="iso", utc=True),
-            *exceptions,
+            *processors,
             render,
         ],
-        wrapper_class=structlog.make_filtering_bound_logger(number),
+        wrapper_class=structlog.make_filtering_bound_logger(threshold),
         logger_factory=structlog.PrintLoggerFactory(sys.stderr),
         cache_logger_on_first_use=False,
     )
-    logging.basicConfig(level=max(number, logging.WARNING), stream=sys.stderr, force=True)
+    logging.basicConfig(level=max(threshold, logging.WARNING), stream=sys.stderr, force=True)
 
 
 def _is_journal() -> bool:
-    """Return whether standard error is the journal's (systemd.exec(5), JOURNAL_STREAM)."""
+    """Return whether stderr is connected to the journal (systemd.exec(5), JOURNAL_STREAM)."""
     try:
-        found = os.fstat(sys.stderr.fileno())
+        stderr = os.fstat(sys.stderr.fileno())
     except (OSError, ValueError):
         return False
-    return os.environ.get("JOURNAL_STREAM") == f"{found.st_dev}:{found.st_ino}"
+    return os.environ.get("JOURNAL_STREAM") == f"{stderr.st_dev}:{stderr.st_ino}"
 
 
-_render_plainly = structlog.dev.ConsoleRenderer(
+_render_plain = structlog.dev.ConsoleRenderer(
     colors=False, pad_event=0, exception_formatter=structlog.dev.plain_traceback
 )
 
 
-def _for_journal(
+def _render_for_journal(
     logger: structlog.typing.WrappedLogger, method: str, event: structlog.typing.EventDict
 ) -> str:
-    """Return an event as lines for the journal, which keeps each as an entry."""
+    """Prefix each line of an event with its priority: the journal stores lines separately."""
     event.pop("timestamp", None)
     priority = _PRIORITIES.get(event.pop("level", ""), 6)
-    lines = str(_render_plainly(logger, method, event)).splitlines()
+    lines = str(_render_plain(logger, method, event)).splitlines()
     return "\n".join(f"<{priority}>{line}" for line in lines)
 
 
-def _as_text(
+def _escape_values(
     _logger: object, _method: str, event: structlog.typing.EventDict
 ) -> structlog.typing.EventDict:
     """Escape control characters, which user-defined names may contain, to protect terminals."""
-    return {key: _spelled(each) if isinstance(each, str) else each for key, each in event.items()}
+    return {
+        key: _escape(value) if isinstance(value, str) else value for key, value in event.items()
+    }
 
 
-def _spelled(text: str) -> str:
+def _escape(text: str) -> str:
     if text.isprintable():
         return text
-    return "".join(each if each.isprintable() else repr(each)[1:-1] for each in text)
+    return "".join(
+        character if character.isprintable() else repr(character)[1:-1] for character in text
+    )

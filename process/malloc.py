@@ -1,4 +1,4 @@
-"""Limit the C library's heaps; otherwise each thread has its own, and keeps what was freed."""
+"""Limit glibc's malloc arenas; by default each thread has its own, which retains freed memory."""
 
 from __future__ import annotations
 
@@ -9,6 +9,6 @@ _M_ARENA_MAX = -8
 _ARENAS = 2
 
 
-def share_heaps() -> None:
-    """Make all threads share two heaps, if the C library supports it."""
+def limit_malloc_arenas() -> None:
+    """Make all threads share two arenas, if the C library supports it."""
     linux.mallopt(_M_ARENA_MAX, _ARENAS)

@@ -1,6 +1,6 @@
-"""The reason why the manager's process ended, passed to the daemon that started it."""
+"""Exit codes by which a manager tells its daemon why it exited."""
 
 from __future__ import annotations
 
 REMOVED_CODE = 3
-"""It was removed from the cluster, and is not to be started again."""
+"""The manager was removed from the cluster, and must not be restarted."""

@@ -1,4 +1,4 @@
-"""Write to a pipe or socket whose reader may be gone."""
+"""Write to a pipe or socket whose reader may have closed it."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import os
 
 
 async def send(writer: asyncio.StreamWriter, *chunks: bytes) -> None:
-    """Write, and wait until there is room for more. Errors: OSError, also for a closed stream."""
+    """Write and drain. Errors: OSError, also for a closed stream."""
     if writer.is_closing():  # uvloop would raise RuntimeError, unlike asyncio's own loop.
         raise BrokenPipeError(errno.EPIPE, os.strerror(errno.EPIPE))
     writer.writelines(chunks)

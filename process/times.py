@@ -1,4 +1,4 @@
-"""Times of the API, RFC 3339 in UTC, from and to nanoseconds since the epoch."""
+"""Convert between the API's timestamps (RFC 3339, UTC) and nanoseconds since the epoch."""
 
 from __future__ import annotations
 
@@ -11,40 +11,40 @@ ZERO_TIME = "0001-01-01T00:00:00Z"
 
 _NS = 1_000_000_000
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_FORM = re.compile(r"(.{19})(?:\.([0-9]{1,9})[0-9]*)?(Z|[+-][0-9]{2}:[0-9]{2})")
+_RFC3339 = re.compile(r"(.{19})(?:\.([0-9]{1,9})[0-9]*)?(Z|[+-][0-9]{2}:[0-9]{2})")
 
 
-def to_api_time(moment_ns: int) -> str:
+def to_api_time(time_ns: int) -> str:
     """Return RFC 3339 without trailing zeros, as Go prints it; 0 is Go's zero time, year 1."""
-    if moment_ns == 0:
+    if time_ns == 0:
         return ZERO_TIME
-    seconds, fraction = divmod(moment_ns, _NS)
+    seconds, fraction = divmod(time_ns, _NS)
     if not fraction:
-        return f"{_whole(seconds)}Z"
-    return f"{_whole(seconds)}.{fraction:09}".rstrip("0") + "Z"
+        return f"{_format_seconds(seconds)}Z"
+    return f"{_format_seconds(seconds)}.{fraction:09}".rstrip("0") + "Z"
 
 
 def from_api_time(text: str) -> int:
-    """Return nanoseconds since the epoch; 0 for the zero time, and for what is no time at all.
+    """Return nanoseconds since the epoch; 0 for the zero time and for invalid text.
 
-    Agents and older dumps write these texts; one that cannot be read counts as never.
+    Agents and older snapshots supply these timestamps; an invalid one counts as "never".
     """
-    found = _FORM.fullmatch(text)
-    if found is None or text == ZERO_TIME:
+    match = _RFC3339.fullmatch(text)
+    if match is None or text == ZERO_TIME:
         return 0
-    whole, fraction, zone = found.groups()
-    return _seconds(whole + ("+00:00" if zone == "Z" else zone)) * _NS + int(
+    date_time, fraction, zone = match.groups()
+    return _parse_seconds(date_time + ("+00:00" if zone == "Z" else zone)) * _NS + int(
         (fraction or "").ljust(9, "0")
     )
 
 
 @lru_cache(maxsize=1024)
-def _whole(seconds: int) -> str:
+def _format_seconds(seconds: int) -> str:
     return f"{_EPOCH + timedelta(seconds=seconds):%Y-%m-%dT%H:%M:%S}"
 
 
 @lru_cache(maxsize=1024)
-def _seconds(text: str) -> int:
+def _parse_seconds(text: str) -> int:
     try:
         return (datetime.fromisoformat(text) - _EPOCH) // timedelta(seconds=1)
     except (ValueError, OverflowError):

@@ -7,14 +7,14 @@ from importlib.metadata import PackageNotFoundError, distribution, version
 from pathlib import Path
 
 _CHECKOUT = Path(__file__).parents[1] / ".git"
-_WRITTEN = Path(__file__).with_name("revision")  # by packages
+_REVISION_FILE = Path(__file__).with_name("revision")  # written by distribution packages
 
 # `skep` on PyPI is another program.
 DISTRIBUTION = "skep-engine"
 
 
 def own_version() -> str:
-    """Return the version of this installation, "unknown" where the packages are not installed."""
+    """Return the installed version, "unknown" if Skep is not installed as a package."""
     try:
         return version(DISTRIBUTION)
     except PackageNotFoundError:
@@ -22,13 +22,13 @@ def own_version() -> str:
 
 
 def revision(git: Path = _CHECKOUT) -> str:
-    """Return the first digits of the commit that is running, "" where nobody wrote it down.
+    """Return the short hash of the running commit, "" if it is not recorded.
 
-    `git` is a repository's directory, or the file that stands for it in a further working tree.
+    `git` is a repository's directory, or the `.git` file of a linked worktree.
     """
     if pointer := _read(git):
         git = git.parent / pointer.removeprefix("gitdir: ")
-    head = _read(git / "HEAD") or _read(_WRITTEN) or _installed_commit()
+    head = _read(git / "HEAD") or _read(_REVISION_FILE) or _installed_commit()
     if head.startswith("ref: "):
         shared = git / (_read(git / "commondir") or ".")
         head = _commit_of(shared, head.removeprefix("ref: "))
@@ -45,7 +45,7 @@ def _installed_commit() -> str:
 
 
 def _commit_of(git: Path, ref: str) -> str:
-    """Return the commit of a branch, which has a file of its own or a line among others."""
+    """Return a branch's commit, from its loose ref or from packed-refs."""
     packed = (line.split(" ", 1) for line in _read(git / "packed-refs").splitlines())
     return _read(git / ref) or next((pair[0] for pair in packed if pair[1:] == [ref]), "")
 

@@ -13,7 +13,7 @@ from agent.cli.version_flag import add_version_flag
 from agent.startup.config import DEFAULT_FILE, DaemonConfig, read_config
 from api.errors import SkepError
 from api.http.listeners import check_access
-from process.gc_tuning import lasting_imports
+from process.gc_tuning import freeze_imports
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -49,7 +49,7 @@ def run(parsed: argparse.Namespace) -> int:
 
 
 def _run_daemon(config: DaemonConfig, read: Callable[[], DaemonConfig]) -> int:
-    with lasting_imports():
+    with freeze_imports():
         from agent import daemon  # noqa: PLC0415 - the engine is heavy; --validate skips it
     daemon.run(config, read)
     return 0

@@ -32,7 +32,7 @@ from engine.images.release import release
 from engine.images.tag_index import rollback_on_failure
 from engine.ports.registry import FetchedManifest
 from engine.ports.storage import Layer
-from process.error_groups import single
+from process.error_groups import unwrap_group
 
 
 class PlatformMismatch(NotFound):
@@ -294,6 +294,6 @@ async def _fetch_layers(
                 for index in missing
             }
     except ExceptionGroup as failures:
-        raise single(failures) from failures
+        raise unwrap_group(failures) from failures
     layers.update({index: task.result() for index, task in tasks.items()})
     return [layers[index] for index in range(len(plans))]

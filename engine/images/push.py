@@ -34,7 +34,7 @@ from engine.images.upload import (
     push_blob,
     push_layer,
 )
-from process.error_groups import single
+from process.error_groups import unwrap_group
 
 
 class NoLocalImage(NotFound):
@@ -201,7 +201,7 @@ async def _push_blobs(
             if not has_config:
                 group.create_task(push_blob(env, target, config))
     except ExceptionGroup as failures:
-        raise single(failures) from failures
+        raise unwrap_group(failures) from failures
     if original.manifest is not None and keeps_manifest:
         return original.document, original.manifest.mediaType or OCI_MANIFEST
     is_oci = original.manifest is not None and original.manifest.mediaType != DOCKER_MANIFEST

@@ -17,7 +17,7 @@ from engine.images.upload import (
     push_blob,
     push_layer,
 )
-from process.error_groups import single
+from process.error_groups import unwrap_group
 
 _PLAIN = "none"
 
@@ -48,7 +48,7 @@ async def push_index(
             for digest in missing:
                 group.create_task(push_blob(env, target, digest))
     except ExceptionGroup as failures:
-        raise single(failures) from failures
+        raise unwrap_group(failures) from failures
     for digest, descriptor in manifests.items():
         reference = target.reference.bare().with_digest(digest)
         document = env.blobs.read(digest)

@@ -14,7 +14,7 @@ from engine.core.images.manifest import MAX_LAYERS
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, LayerRecord
 from engine.ports.storage import Layer
-from process.error_groups import single
+from process.error_groups import unwrap_group
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +77,7 @@ async def unpack_layers(
                 for i, blob in enumerate(blobs)
             ]
     except BaseExceptionGroup as failures:
-        raise single(failures) from failures
+        raise unwrap_group(failures) from failures
     return [task.result() for task in tasks]
 
 

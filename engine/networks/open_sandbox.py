@@ -33,7 +33,7 @@ from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.resolver import open_resolver
 from engine.networks.sandbox import Sandbox, SandboxRequest
 from engine.ports.network import UserNamespace
-from process.error_groups import single
+from process.error_groups import unwrap_group
 
 
 async def open_sandbox(env: NetworksEnv, request: SandboxRequest) -> Sandbox:
@@ -199,4 +199,4 @@ async def _run_concurrently(*steps: Coroutine[Any, Any, None]) -> None:
             for step in steps:
                 group.create_task(step)
     except BaseExceptionGroup as failures:
-        raise single(failures) from failures
+        raise unwrap_group(failures) from failures

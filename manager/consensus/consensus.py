@@ -31,7 +31,7 @@ from manager.ports.outcomes import NotDone, NotLeader
 from manager.ports.state_machine import StateMachine
 from manager.ports.transport import RaftTransport, SnapshotNotSent
 from process.clock import Clock
-from process.error_groups import single
+from process.error_groups import unwrap_group
 
 log = structlog.get_logger(__name__)
 
@@ -161,7 +161,7 @@ class Consensus:
                 self._started.set()
                 await self._failure
         except BaseExceptionGroup as errors:
-            raise single(errors) from errors
+            raise unwrap_group(errors) from errors
         finally:
             self._group = None
             self._driver.stop()

@@ -80,7 +80,7 @@ class NotificationSender:
                 if not isinstance(error, Unavailable) or attempt == MAX_ATTEMPTS:
                     break
                 event_log.info("rollout.notification_delayed", attempt=attempt, reason=reason)
-                await self._clock.sleep(_BACKOFF.wait_s(attempt, chance=0))
+                await self._clock.sleep(_BACKOFF.wait_s(attempt, random=0))
             except Exception as error:  # one notification must not block the queue
                 reason = f"internal error: {type(error).__name__}"
                 break

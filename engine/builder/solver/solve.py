@@ -20,7 +20,7 @@ from engine.builder.solver.cache_lookup import create_query, find_cached
 from engine.builder.solver.commit import write_records
 from engine.builder.solver.execute import execute_step
 from engine.builder.solver.job import BuildJob
-from process.error_groups import single
+from process.error_groups import unwrap_group
 from process.tasks import run_to_completion
 
 _STEPS_PER_BATCH = 100
@@ -50,7 +50,7 @@ async def solve(job: BuildJob, steps: Sequence[BuildStep]) -> dict[str, LayerCha
             async for step in _iterate_in_batches(steps):
                 group.create_task(_solve_step(state, step))
     except BaseExceptionGroup as failures:
-        raise single(failures) from failures
+        raise unwrap_group(failures) from failures
     finally:
         await run_to_completion(write_records(job.env))
     return state.results

@@ -24,7 +24,7 @@ from engine.images.pull import pull
 from engine.images.record import ImageRecord
 from engine.images.release import release
 from engine.images.select_platform import choose_image
-from process.error_groups import single
+from process.error_groups import unwrap_group
 
 _INPUT = "input:"
 _FINAL_STATUSES = {"Pull complete", "Already exists"}
@@ -55,7 +55,7 @@ class BaseImages:
                     for request in requests
                 }
         except BaseExceptionGroup as failures:
-            raise single(failures) from failures
+            raise unwrap_group(failures) from failures
         self.resolved.update({request: task.result() for request, task in tasks.items()})
 
     def release(self) -> None:

@@ -16,7 +16,7 @@ from engine.core.images.platform import parse_platform
 from engine.core.images.pull_plan import LayerPlan, check_image, plan_layers
 from engine.images.progress import ProgressOutput
 from engine.images.release import release
-from process.error_groups import single
+from process.error_groups import unwrap_group
 
 OCI_LAYOUT_SCHEME = "oci-layout://"
 
@@ -69,7 +69,7 @@ async def _fetch_missing_layers(
                     group.create_task(blob_store.fetch_layer(plan, progress)) for plan in missing
                 ]
         except BaseExceptionGroup as failures:
-            raise single(failures) from failures
+            raise unwrap_group(failures) from failures
         now_ns = images.clock.now_ns()
         for plan, task in zip(missing, tasks, strict=True):
             record = StepRecord(

@@ -209,7 +209,7 @@ def crash_backoff_ns(quick_ends: int) -> int:
     """
     if quick_ends <= TOLERATED_QUICK_ENDS:
         return 0
-    return int(_CRASH_BACKOFF.wait_s(quick_ends - TOLERATED_QUICK_ENDS, chance=0) * SECOND_NS)
+    return int(_CRASH_BACKOFF.wait_s(quick_ends - TOLERATED_QUICK_ENDS, random=0) * SECOND_NS)
 
 
 def _ended_quickly(task: Task) -> bool:

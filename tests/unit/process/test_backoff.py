@@ -1,4 +1,4 @@
-"""Waits between attempts double up to a limit, less some chance."""
+"""Back-off delays double up to a limit, less some jitter."""
 
 from __future__ import annotations
 
@@ -9,13 +9,15 @@ from process.backoff import Backoff
 
 
 @given(st.integers(0, 1000), st.floats(0, 1, exclude_max=True))
-def test_waits_stay_within_their_bounds(failures: int, chance: float) -> None:
-    wait_s = Backoff(0.1, 30.0, jitter=0.5).wait_s(failures, chance)
+def test_delays_stay_within_their_bounds(failures: int, random: float) -> None:
+    wait_s = Backoff(0.1, 30.0, jitter=0.5).wait_s(failures, random)
 
     assert 0.05 <= wait_s <= 30.0
 
 
-def test_waits_double() -> None:
+def test_delays_double_up_to_the_limit() -> None:
     backoff = Backoff(0.1, 1.0)
 
-    assert [0.1, 0.2, 0.4, 0.8, 1.0, 1.0] == [backoff.wait_s(each, 0.0) for each in range(1, 7)]
+    assert [0.1, 0.2, 0.4, 0.8, 1.0, 1.0] == [
+        backoff.wait_s(failures, 0.0) for failures in range(1, 7)
+    ]

@@ -1,4 +1,4 @@
-"""One error out of a group, the same on every Python from 3.11.2 on."""
+"""Exception groups unwrap the same way on every Python from 3.11.2 on."""
 
 from __future__ import annotations
 
@@ -8,21 +8,21 @@ from pathlib import Path
 import pytest
 
 from api.errors import NotFound, SkepError, Unavailable
-from process.error_groups import first_error, single
+from process.error_groups import first_error, unwrap_group
 
-_HOME = Path(__file__).parents[3]
+_ROOT = Path(__file__).parents[3]
 
 
-def test_the_first_of_nested_groups_is_found() -> None:
-    """The order is that of the group; the others came of the first."""
+def test_first_error_of_nested_groups_is_returned() -> None:
+    """The group's order counts: the first error caused the others."""
     inner = ExceptionGroup("inner", [NotFound("a"), Unavailable("b")])
 
-    assert single(ExceptionGroup("outer", [inner, ValueError("c")])) is inner.exceptions[0]
+    assert unwrap_group(ExceptionGroup("outer", [inner, ValueError("c")])) is inner.exceptions[0]
     assert first_error(ExceptionGroup("outer", [inner]), SkepError) is inner.exceptions[0]
 
 
-def test_an_error_that_is_no_answer_hides_behind_none() -> None:
-    """A programming error must not be told as the answer that happened beside it."""
+def test_first_error_is_none_if_the_group_has_another_type() -> None:
+    """An expected error must not hide a programming error in the same group."""
     assert first_error(ExceptionGroup("all", [NotFound("a"), ValueError("b")]), SkepError) is None
 
 
@@ -32,8 +32,8 @@ def test_an_error_that_is_no_answer_hides_behind_none() -> None:
 def test_nothing_is_raised_in_except_star(package: str) -> None:
     """Python before 3.11.4 wraps it into a group (cpython issue 103590)."""
     wrapped = [
-        f"{path.relative_to(_HOME)}:{inner.lineno}"
-        for path in (_HOME / package).rglob("*.py")
+        f"{path.relative_to(_ROOT)}:{inner.lineno}"
+        for path in (_ROOT / package).rglob("*.py")
         for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.TryStar)
         for handler in node.handlers

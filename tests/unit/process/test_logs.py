@@ -1,4 +1,4 @@
-"""Lines of a process's own log as systemd's journal takes them."""
+"""The log format for systemd's journal and for other destinations."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ import sys
 _LOG = """
 import os, sys, structlog
 from process.logs import set_up_logs
-found = os.fstat(2)
-os.environ["JOURNAL_STREAM"] = f"{found.st_dev}:{found.st_ino + int(sys.argv[1])}"
+stderr = os.fstat(2)
+os.environ["JOURNAL_STREAM"] = f"{stderr.st_dev}:{stderr.st_ino + int(sys.argv[1])}"
 set_up_logs("info", "text")
 structlog.get_logger().warning("disk.full", path="/a b")
 """
 
 
-def _logged(offset: str) -> str:
+def _log_in_child(offset: str) -> str:
     return subprocess.run(
         [sys.executable, "-c", _LOG, offset], stderr=subprocess.PIPE, text=True, check=True,
         env={**os.environ, "PYTHONPATH": os.getcwd()},
@@ -24,11 +24,11 @@ def _logged(offset: str) -> str:
 
 
 def test_journal_gets_priority_instead_of_time_and_level() -> None:
-    assert "<4>disk.full path='/a b'\n" == _logged("0")
+    assert "<4>disk.full path='/a b'\n" == _log_in_child("0")
 
 
 def test_other_files_get_time_and_level() -> None:
-    logged = _logged("1")
+    logged = _log_in_child("1")
 
     assert logged[:2] == "20"
     assert "[warning  ] disk.full" in logged

@@ -9,7 +9,7 @@ import uvloop
 from process.streams import send
 
 
-def test_a_process_that_has_ended_is_a_broken_pipe():
+def test_write_to_an_exited_process_raises_connection_error():
     async def scenario():
         process = await asyncio.create_subprocess_exec("head", "-c2", stdin=PIPE, stdout=PIPE)
         await send(process.stdin, b"a", b"b")

@@ -1,4 +1,4 @@
-"""Who ends a task may be ended meanwhile: neither end is lost."""
+"""Cancelling and racing tasks leaks no task and loses no cancellation."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from process.tasks import cancel, race, run_to_completion, wait_first
 
 
 class Slow:
-    """A task that takes its time to clean up."""
+    """A task whose clean-up blocks until `may_end` is set."""
 
     def __init__(self) -> None:
         self.may_end = asyncio.Event()
@@ -26,7 +26,7 @@ class Slow:
             self.has_cleaned_up = True
 
 
-async def test_a_cancelled_caller_waits_for_the_clean_up_and_is_cancelled_then() -> None:
+async def test_cancel_waits_for_clean_up_even_if_the_caller_is_cancelled() -> None:
     slow = Slow()
     await asyncio.sleep(0)
     caller = asyncio.ensure_future(cancel(slow.task))
@@ -43,7 +43,7 @@ async def test_a_cancelled_caller_waits_for_the_clean_up_and_is_cancelled_then()
     assert caller.cancelled()
 
 
-async def test_a_task_that_has_ended_is_left_as_it_is() -> None:
+async def test_cancel_leaves_a_finished_task_unchanged() -> None:
     task = asyncio.ensure_future(asyncio.sleep(0, "done"))
     await task
 
@@ -52,11 +52,11 @@ async def test_a_task_that_has_ended_is_left_as_it_is() -> None:
     assert "done" == task.result()
 
 
-async def test_cancelled_clean_up_keeps_the_callers_lock_until_it_ends() -> None:
-    lock, has_begun, may_end = asyncio.Lock(), asyncio.Event(), asyncio.Event()
+async def test_run_to_completion_keeps_the_callers_lock_until_done() -> None:
+    lock, started, may_end = asyncio.Lock(), asyncio.Event(), asyncio.Event()
 
     async def clean_up() -> None:
-        has_begun.set()
+        started.set()
         await may_end.wait()
 
     async def hold() -> None:
@@ -64,7 +64,7 @@ async def test_cancelled_clean_up_keeps_the_callers_lock_until_it_ends() -> None
             await run_to_completion(clean_up())
 
     holder = asyncio.ensure_future(hold())
-    await has_begun.wait()
+    await started.wait()
     for _ in range(3):
         holder.cancel()
         await asyncio.sleep(0)
@@ -76,7 +76,7 @@ async def test_cancelled_clean_up_keeps_the_callers_lock_until_it_ends() -> None
 
 
 class Endless:
-    """A task that only ends when it is cancelled, and fails then if it is told to."""
+    """A task that runs until it is cancelled, and then raises `error`, if given."""
 
     def __init__(self, error: Exception | None = None) -> None:
         self._error = error
@@ -91,7 +91,7 @@ class Endless:
                 raise self._error
 
 
-async def test_the_first_result_is_returned_once_the_others_have_ended() -> None:
+async def test_wait_first_returns_the_first_result_after_cancelling_the_rest() -> None:
     other = Endless()
 
     result = await wait_first(other.run(), asyncio.sleep(0, "result"))
@@ -100,7 +100,7 @@ async def test_the_first_result_is_returned_once_the_others_have_ended() -> None
     assert other.has_ended
 
 
-async def test_the_first_error_is_raised_once_the_others_have_ended() -> None:
+async def test_wait_first_raises_the_first_error_after_cancelling_the_rest() -> None:
     async def fail() -> None:
         raise ConnectionError
 
@@ -112,12 +112,12 @@ async def test_the_first_error_is_raised_once_the_others_have_ended() -> None:
     assert other.has_ended
 
 
-async def test_the_one_named_first_counts_where_several_end_together() -> None:
+async def test_wait_first_prefers_the_earlier_argument_in_a_tie() -> None:
     """A caller names a timeout last, so that no result is lost to it."""
     assert "result" == await wait_first(asyncio.sleep(0, "result"), asyncio.sleep(0, "limit"))
 
 
-async def test_a_cancelled_caller_leaves_no_task_behind() -> None:
+async def test_cancelled_wait_first_leaks_no_task() -> None:
     works = Endless(), Endless()
     caller = asyncio.ensure_future(wait_first(*(work.run() for work in works)))
     for _ in range(2):
@@ -130,7 +130,7 @@ async def test_a_cancelled_caller_leaves_no_task_behind() -> None:
     assert all(work.has_ended for work in works)
 
 
-async def test_one_of_two_may_go_on_after_the_other_has_ended() -> None:
+async def test_race_lets_the_loser_continue_within_the_block() -> None:
     may_end = asyncio.Event()
 
     async with race(may_end.wait(), asyncio.sleep(0)) as (work, limit):
@@ -140,7 +140,7 @@ async def test_one_of_two_may_go_on_after_the_other_has_ended() -> None:
         assert await work
 
 
-async def test_an_error_during_the_cancelling_is_not_reported_as_lost() -> None:
+async def test_error_during_cancellation_is_not_logged_as_never_retrieved() -> None:
     lost: list[object] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: lost.append(context))
 
