@@ -13,7 +13,7 @@ import pytest
 from api.errors import InvalidArgument, NotFound, SkepError, Unavailable, Unsupported
 from api.http.app import Api
 from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.http2.client import Client
+from engine.builder.buildkit.http2.client import GrpcClient
 from engine.builder.buildkit.http2.server import Handler
 from engine.routes import buildkit
 from process.tasks import cancel
@@ -33,7 +33,7 @@ class ProtocolHarness:
 
     builder: FakeBuilder
     socket: Path
-    calls: Client
+    calls: GrpcClient
     context: Path
 
     async def build(self, ref: str = "r", **fields: object) -> dict[str, str]:
@@ -84,7 +84,7 @@ async def test_paths_accept_an_api_version_prefix(harness: ProtocolHarness) -> N
 async def test_http2_needs_no_upgrade(harness: ProtocolHarness) -> None:
     """Clients of API 1.53 and later use HTTP/2 with prior knowledge."""
     carrier = SocketCarrier(*await asyncio.open_unix_connection(harness.socket))
-    harness.calls = Client(carrier)
+    harness.calls = GrpcClient(carrier)
     serving = asyncio.create_task(harness.calls.serve())
     async with serve_session(harness.socket, "s", {FILES: create_sync_handler(harness.context)}):
         assert {} == await harness.build()

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from api.errors import SkepError
 from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.http2.client import Client
-from engine.builder.buildkit.http2.server import Handler, Server
+from engine.builder.buildkit.http2.client import GrpcClient
+from engine.builder.buildkit.http2.server import GrpcServer, Handler
 from engine.builder.buildkit.http2.status import code_of
 from engine.builder.buildkit.send_directory import send_directory
 from process.tasks import cancel
@@ -44,10 +44,10 @@ async def open_upgraded(path: Path, target: str, headers: str = "") -> AsyncIter
 
 
 @asynccontextmanager
-async def connect_grpc(path: Path, target: str = "/grpc") -> AsyncIterator[Client]:
+async def connect_grpc(path: Path, target: str = "/grpc") -> AsyncIterator[GrpcClient]:
     """Yield a gRPC client that is connected to the daemon."""
     async with open_upgraded(path, target) as carrier:
-        client = Client(carrier)
+        client = GrpcClient(carrier)
         serving = asyncio.create_task(client.serve())
         try:
             yield client
@@ -69,7 +69,7 @@ async def serve_session(
     headers = f"{name}-Uuid: {session_id}\r\n{name}-Sharedkey: folder:machine\r\n"
     headers += "".join(f"{name}-Grpc-Method: {method}\r\n" for method in handlers if lists_methods)
     async with open_upgraded(path, target, headers) as carrier:
-        serving = asyncio.create_task(Server(carrier, handlers, _describe).serve())
+        serving = asyncio.create_task(GrpcServer(carrier, handlers, _describe).serve())
         try:
             yield carrier
         finally:

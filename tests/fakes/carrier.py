@@ -6,22 +6,22 @@ import asyncio
 from collections.abc import Sequence
 
 from engine.builder.buildkit.http2.call import Call, Headers
-from engine.builder.buildkit.http2.client import Client
+from engine.builder.buildkit.http2.client import GrpcClient
 
 
 class SocketCarrier:
-    """Fulfils `Carrier` and, as far as servers need it, `Duplex`."""
+    """Fulfils `ByteTransport` and, as far as servers need it, `Duplex`."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
 
     async def read(self, limit: int = 65536) -> bytes:
-        """Fulfil `Carrier.read`."""
+        """Fulfil `ByteTransport.read`."""
         return await self._reader.read(limit)
 
     async def write(self, data: bytes) -> None:
-        """Fulfil `Carrier.write`."""
+        """Fulfil `ByteTransport.write`."""
         self._writer.write(data)
         await self._writer.drain()
 
@@ -39,10 +39,10 @@ async def received(call: Call) -> list[bytes]:
 
 
 async def exchanged(
-    client: Client, path: str, messages: Sequence[bytes], metadata: Headers = ()
+    client: GrpcClient, path: str, messages: Sequence[bytes], metadata: Headers = ()
 ) -> list[bytes]:
     """Make a call with these messages; return those that it is answered with."""
     async with client.call(path, metadata) as call:
-        call.post(*messages)
+        call.send_nowait(*messages)
         call.finish()
         return await received(call)

@@ -9,10 +9,10 @@ import hpack
 
 from api.errors import SkepError
 from api.types.containers import ContainerConfig
+from bench.fuzz.http2_frames import END_HEADERS, PREFACE, FrameType, pack
 from bench.fuzz.target import Shape, Target
 from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.http2.frames import END_HEADERS, PREFACE, Kind, pack
-from engine.builder.buildkit.http2.server import Server
+from engine.builder.buildkit.http2.server import GrpcServer
 from engine.builder.dockerfile.dockerignore import parse_dockerignore
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.dockerfile.path_patterns import PathPatterns
@@ -144,7 +144,7 @@ def serve_frames(data: bytes) -> float:
     """Serve a connection; return the processor time of the event loop's longest turn."""
 
     async def serve() -> float:
-        server = Server(_Replay(PREFACE + data), {"/a": _receive}, _describe)
+        server = GrpcServer(_Replay(PREFACE + data), {"/a": _receive}, _describe)
         serving, longest_s = asyncio.create_task(server.serve()), 0.0
         while not serving.done():
             began_s = time.process_time()
@@ -157,35 +157,43 @@ def serve_frames(data: bytes) -> float:
 
 
 def _open(stream: int, block: bytes = b"\x04\x02/a") -> bytes:
-    return pack(Kind.HEADERS, END_HEADERS, stream, block)
+    return pack(FrameType.HEADERS, END_HEADERS, stream, block)
 
 
 _CALLS = b"".join(_open(stream) for stream in range(1, 2000, 2))
 _LONG_MESSAGE = b"\0\0\xff\xff\xff"
 _CONTROL = (
-    pack(Kind.PING, 0, 0, bytes(8)),
-    pack(Kind.SETTINGS, 0, 0),
-    pack(Kind.SETTINGS, 0, 0, b"\0\4\0\0\0\1" * 40_000),
-    pack(Kind.WINDOW_UPDATE, 0, 0, b"\0\0\0\1"),
-    pack(Kind.GOAWAY, 0, 0, bytes(8)),
+    pack(FrameType.PING, 0, 0, bytes(8)),
+    pack(FrameType.SETTINGS, 0, 0),
+    pack(FrameType.SETTINGS, 0, 0, b"\0\4\0\0\0\1" * 40_000),
+    pack(FrameType.WINDOW_UPDATE, 0, 0, b"\0\0\0\1"),
+    pack(FrameType.GOAWAY, 0, 0, bytes(8)),
 )
 FRAME_SHAPES = (
     *(Shape(_CALLS, frame) for frame in _CONTROL),
     Shape(b"".join(_open(stream) for stream in range(1, 100_000, 2)), _CONTROL[0]),
-    Shape(pack(Kind.SETTINGS, 0, 0, b"\0\5\0\0\0\0"), _open(1)),
-    Shape(pack(Kind.HEADERS, 0, 1), pack(Kind.CONTINUATION, 0, 1)),
-    Shape(_open(1), pack(Kind.DATA, 0, 1, bytes(250_000))),
-    Shape(_open(1) + pack(Kind.DATA, 0, 1, _LONG_MESSAGE), pack(Kind.DATA, 0, 1, b"a")),
+    Shape(pack(FrameType.SETTINGS, 0, 0, b"\0\5\0\0\0\0"), _open(1)),
+    Shape(pack(FrameType.HEADERS, 0, 1), pack(FrameType.CONTINUATION, 0, 1)),
+    Shape(_open(1), pack(FrameType.DATA, 0, 1, bytes(250_000))),
+    Shape(_open(1) + pack(FrameType.DATA, 0, 1, _LONG_MESSAGE), pack(FrameType.DATA, 0, 1, b"a")),
     Shape(
-        _CALLS + b"".join(pack(Kind.DATA, 0, stream, _LONG_MESSAGE) for stream in range(1, 20, 2)),
-        b"".join(pack(Kind.DATA, 0, stream, bytes(100_000)) for stream in range(1, 20, 2)),
+        _CALLS
+        + b"".join(pack(FrameType.DATA, 0, stream, _LONG_MESSAGE) for stream in range(1, 20, 2)),
+        b"".join(pack(FrameType.DATA, 0, stream, bytes(100_000)) for stream in range(1, 20, 2)),
     ),
     Shape(unit=_open(1, b"\x20" * 65_000)),
     Shape(unit=_open(1, b"\x82" * 1500)),
     Shape(unit=_open(1, b"\xff" * 65_000)),
     Shape(unit=_open(1, hpack.Encoder().encode([("a", "a" * 6000)]) * 10)),
 )
-FRAME_WORDS = (*_CONTROL, _open(1), _open(3), pack(Kind.RST_STREAM, 0, 1, bytes(4)), b"\0", b"\1")
+FRAME_WORDS = (
+    *_CONTROL,
+    _open(1),
+    _open(3),
+    pack(FrameType.RST_STREAM, 0, 1, bytes(4)),
+    b"\0",
+    b"\1",
+)
 
 TARGETS = (
     Target(

@@ -9,7 +9,7 @@ from contextlib import suppress
 from api.errors import InvalidArgument, NotFound, Unsupported
 from engine.builder.buildkit.builds import BuildRegistry, ClientBuild
 from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.http2.methods import one
+from engine.builder.buildkit.http2.methods import unary_handler
 from engine.builder.buildkit.http2.server import Handler
 from engine.builder.buildkit.llb_sources import parse_remote_source
 from engine.builder.buildkit.readable_refs import ReadableRef
@@ -66,12 +66,12 @@ class BridgeService:
     def handlers(self) -> Mapping[str, Handler]:
         """Return the handlers by gRPC method path."""
         methods = {
-            "Ping": one(wire.PingRequest, self._ping),
-            "Solve": one(wire.SolveRequest, self._solve),
-            "Evaluate": one(wire.EvaluateRequest, self._evaluate),
-            "ReadFile": one(wire.ReadFileRequest, self._read_file),
-            "StatFile": one(wire.StatFileRequest, self._stat_file),
-            "Return": one(wire.ReturnRequest, self._return),
+            "Ping": unary_handler(wire.PingRequest, self._ping),
+            "Solve": unary_handler(wire.SolveRequest, self._solve),
+            "Evaluate": unary_handler(wire.EvaluateRequest, self._evaluate),
+            "ReadFile": unary_handler(wire.ReadFileRequest, self._read_file),
+            "StatFile": unary_handler(wire.StatFileRequest, self._stat_file),
+            "Return": unary_handler(wire.ReturnRequest, self._return),
         }
         prefix = "/moby.buildkit.v1.frontend.LLBBridge"
         return {f"{prefix}/{name}": handler for name, handler in methods.items()}

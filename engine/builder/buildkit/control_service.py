@@ -11,7 +11,7 @@ from engine.builder.buildkit.errors import ClientReportedError, to_status
 from engine.builder.buildkit.history import BuildHistory
 from engine.builder.buildkit.history_records import create_history_record, watch_history
 from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.http2.methods import many, one
+from engine.builder.buildkit.http2.methods import server_streaming_handler, unary_handler
 from engine.builder.buildkit.http2.server import Handler
 from engine.builder.buildkit.http2.status import CANCELLED
 from engine.builder.buildkit.progress import to_responses
@@ -44,15 +44,17 @@ class ControlService:
     def handlers(self) -> Mapping[str, Handler]:
         """Return the handlers by gRPC method path."""
         methods = {
-            "ListWorkers": one(wire.ListWorkersRequest, self._list_workers),
-            "Info": one(wire.InfoRequest, self._info),
-            "Solve": one(wire.SolveRequest, self._solve),
-            "Status": many(wire.StatusRequest, self._status),
+            "ListWorkers": unary_handler(wire.ListWorkersRequest, self._list_workers),
+            "Info": unary_handler(wire.InfoRequest, self._info),
+            "Solve": unary_handler(wire.SolveRequest, self._solve),
+            "Status": server_streaming_handler(wire.StatusRequest, self._status),
             "Session": self._session,
-            "DiskUsage": one(wire.DiskUsageRequest, self._disk_usage),
-            "Prune": many(wire.PruneRequest, self._prune),
-            "ListenBuildHistory": many(wire.BuildHistoryRequest, self._listen),
-            "UpdateBuildHistory": one(wire.UpdateBuildHistoryRequest, self._update_history),
+            "DiskUsage": unary_handler(wire.DiskUsageRequest, self._disk_usage),
+            "Prune": server_streaming_handler(wire.PruneRequest, self._prune),
+            "ListenBuildHistory": server_streaming_handler(wire.BuildHistoryRequest, self._listen),
+            "UpdateBuildHistory": unary_handler(
+                wire.UpdateBuildHistoryRequest, self._update_history
+            ),
         }
         return {f"/moby.buildkit.v1.Control/{name}": handler for name, handler in methods.items()}
 

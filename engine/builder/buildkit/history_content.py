@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping
 from api.errors import NotFound
 from engine.builder.buildkit.history import BuildHistory
 from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.http2.methods import many, one
+from engine.builder.buildkit.http2.methods import server_streaming_handler, unary_handler
 from engine.builder.buildkit.http2.server import Handler
 from engine.builder.buildkit.progress import to_responses
 from engine.builder.progress.events import ProgressEvent
@@ -41,8 +41,8 @@ class HistoryContentService:
         """Return the handlers by gRPC method path."""
         prefix = "/containerd.services.content.v1.Content"
         return {
-            f"{prefix}/Info": one(wire.InfoRequest, self._info),
-            f"{prefix}/Read": many(wire.ReadContentRequest, self._read),
+            f"{prefix}/Info": unary_handler(wire.InfoRequest, self._info),
+            f"{prefix}/Read": server_streaming_handler(wire.ReadContentRequest, self._read),
         }
 
     async def _info(self, request: wire.InfoRequest, _: Call) -> wire.InfoResponse:

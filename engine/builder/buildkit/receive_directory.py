@@ -36,7 +36,7 @@ async def receive_directory(call: Call, root: Path, progress: Callable[[int], No
     try:
         while messages := await call.receive():
             replies = await _run_in_thread(lambda: sync.process(messages))
-            call.post(*replies)
+            call.send_nowait(*replies)
             progress(sync.received)
             packets += len(messages)
             if packets > _BATCH_AFTER_PACKETS and sum(map(len, messages)) < _FULL_BATCH_BYTES:

@@ -62,7 +62,7 @@ async def _send(call: Call, sender: DirectorySender, wakeup: Notifier) -> None:
         while batch := await finish_in_thread(_next_batch, contents):
             await call.send(*batch)
         contents = sender.contents()
-    call.post(Packet(type=Packet.PACKET_FIN).SerializeToString())
+    call.send_nowait(Packet(type=Packet.PACKET_FIN).SerializeToString())
     call.finish()
 
 

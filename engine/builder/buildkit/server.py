@@ -15,7 +15,7 @@ from engine.builder.buildkit.errors import to_trailers
 from engine.builder.buildkit.history import BuildHistory
 from engine.builder.buildkit.history_content import HistoryContentService
 from engine.builder.buildkit.http2.call import Headers
-from engine.builder.buildkit.http2.server import Server
+from engine.builder.buildkit.http2.server import GrpcServer
 from engine.builder.buildkit.progress import encode_trace
 from engine.builder.buildkit.sessions import SessionManager
 from engine.builder.buildkit.solver import BuildKitSolver
@@ -41,7 +41,7 @@ class BuildKitServer:
     async def serve(self, client: Duplex) -> None:
         """Serve gRPC calls on a client's connection, until either side closes it."""
         with self._builds.track_connection():
-            await Server(client, self._handlers, to_trailers).serve()
+            await GrpcServer(client, self._handlers, to_trailers).serve()
 
     async def find_client(self, session_id: str) -> BuildClient:
         """Implement `BuildSessions.find_client`."""

@@ -121,7 +121,7 @@ class SessionContentStore:
     async def _read(self, digest: str, offset: int = 0) -> AsyncIterator[bytes]:
         request = wire.ReadContentRequest(digest=digest, offset=offset)
         async with self._session.call(_READ, self._headers) as call:
-            call.post(request.SerializeToString())
+            call.send_nowait(request.SerializeToString())
             call.finish()
             while messages := await call.receive():
                 for message in messages:

@@ -11,8 +11,8 @@ from google.protobuf.message import DecodeError, Message
 
 from api.errors import NotFound, SkepError, Unavailable, Unsupported
 from engine.builder.buildkit.http2.call import Call, Headers
-from engine.builder.buildkit.http2.client import Client
-from engine.builder.buildkit.http2.connection import Carrier
+from engine.builder.buildkit.http2.client import GrpcClient
+from engine.builder.buildkit.http2.connection import ByteTransport
 from process.notifier import Notifier
 from process.tasks import race
 from protos.buildkit.health_pb2 import HealthCheckRequest
@@ -33,7 +33,7 @@ ResponseT = TypeVar("ResponseT", bound=Message)
 class Session:
     """The services of one client. `shared_key` identifies its context directory and its host."""
 
-    def __init__(self, connection: Client, headers: Headers) -> None:
+    def __init__(self, connection: GrpcClient, headers: Headers) -> None:
         """`headers` are those of the request that opened the session."""
         session_headers = [(name, value) for name, value in headers if name.startswith(_PREFIX)]
         values = {name.removeprefix(_PREFIX): value for name, value in session_headers}
@@ -61,7 +61,7 @@ class Session:
     ) -> ResponseT:
         """Make a unary call. Errors: the status that the client returns, Unavailable."""
         async with self.call(method, metadata) as call:
-            call.post(request.SerializeToString())
+            call.send_nowait(request.SerializeToString())
             call.finish()
             try:
                 async with asyncio.timeout(_RESPONSE_TIMEOUT_S):
@@ -79,7 +79,7 @@ class Session:
                     asyncio.timeout(_HEALTH_TIMEOUT_S),
                     self._connection.call(_HEALTH) as call,
                 ):
-                    call.post(HealthCheckRequest().SerializeToString())
+                    call.send_nowait(HealthCheckRequest().SerializeToString())
                     call.finish()
                     await call.receive_one()
             await asyncio.sleep(_HEALTH_INTERVAL_S)
@@ -92,9 +92,9 @@ class SessionManager:
         self._open: dict[str, Session] = {}
         self._changed = Notifier()
 
-    async def serve(self, client: Carrier, headers: Headers) -> None:
+    async def serve(self, client: ByteTransport, headers: Headers) -> None:
         """Keep a client's session open until either side closes it."""
-        connection = Client(client)
+        connection = GrpcClient(client)
         session = Session(connection, headers)
         self._open[session.id] = session
         self._changed.notify()

@@ -34,9 +34,9 @@ async def read_files(call: Call, paths: Sequence[str]) -> dict[str, bytes]:
         file_ids = {path: file_id for path in paths if (file_id := listing.find(path)) is not None}
         contents: dict[int, list[bytes]] = {file_id: [] for file_id in file_ids.values()}
         for file_id in contents:
-            call.post(Packet(type=Packet.PACKET_REQ, ID=file_id).SerializeToString())
+            call.send_nowait(Packet(type=Packet.PACKET_REQ, ID=file_id).SerializeToString())
         await _receive(packets, contents)
-        call.post(Packet(type=Packet.PACKET_FIN).SerializeToString())
+        call.send_nowait(Packet(type=Packet.PACKET_FIN).SerializeToString())
         async for _ in packets:
             pass
     return {path: b"".join(contents[file_id]) for path, file_id in file_ids.items()}

@@ -9,7 +9,7 @@ _CHUNK_BYTES = 1 << 20
 
 
 class Tunnel:
-    """Implements `Carrier` on a call whose messages are the bytes of another connection."""
+    """Implements `ByteTransport` on a call whose messages are the bytes of another connection."""
 
     def __init__(self, call: Call) -> None:
         self._call = call
@@ -22,7 +22,7 @@ class Tunnel:
         return b""
 
     async def write(self, data: bytes) -> None:
-        """Implement `Carrier.write`."""
+        """Implement `ByteTransport.write`."""
         for offset in range(0, len(data), _CHUNK_BYTES):
             message = BytesMessage(data=data[offset : offset + _CHUNK_BYTES])
             await self._call.send(message.SerializeToString())

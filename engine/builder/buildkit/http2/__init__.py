@@ -1,5 +1,5 @@
-"""gRPC as a client on a connection that is there already: HTTP/2 with prior knowledge.
+"""gRPC client and server on an existing connection, over HTTP/2 with prior knowledge.
 
-grpcio opens its connections itself, and a call costs it about 0.1 ms of CPU for each message: the
-files of a large build context are hundreds of thousands. Here a message costs a few microseconds.
+grpcio opens its own connections, and spends about 0.1 ms of CPU on each message, of which a large
+build context has hundreds of thousands. See docs/decisions/0020-http2-for-builds.md.
 """

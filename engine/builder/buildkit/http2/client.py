@@ -1,36 +1,42 @@
-"""The end of an HTTP/2 connection that makes calls."""
+"""The gRPC client, with which the daemon calls the services of a BuildKit session."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 
-from api.errors import Unavailable
+from h2.errors import ErrorCodes
+from h2.exceptions import ProtocolError
+
+from api.errors import SkepError, Unavailable
 from engine.builder.buildkit.http2.call import Call, Headers
-from engine.builder.buildkit.http2.connection import ENDED, Carrier, Link
-from engine.builder.buildkit.http2.frames import END_STREAM, PREFACE, Kind, pack
+from engine.builder.buildkit.http2.connection import (
+    CONNECTION_ENDED,
+    ByteTransport,
+    Http2Connection,
+)
 from engine.builder.buildkit.http2.status import error_of
 
-_CANCEL = (8).to_bytes(4, "big")
 _STREAM_TIMEOUT_S = 600
 
 
-class Client(Link):
+class GrpcClient(Http2Connection):
     """Makes calls while `serve` runs."""
 
-    def __init__(self, carrier: Carrier) -> None:
-        super().__init__(carrier, greeting=PREFACE)
-        self._next_stream = 1
+    def __init__(self, transport: ByteTransport) -> None:
+        super().__init__(transport, is_client=True)
+        self._is_draining = False  # the peer has sent GOAWAY
 
     @asynccontextmanager
     async def call(self, path: str, metadata: Headers = ()) -> AsyncIterator[Call]:
-        """Lend a call that ends with the block; wait while the other end has too many open.
+        """Yield a call, and cancel it after the block; first wait for the peer's stream limit.
 
-        Errors:  Unavailable after the connection's end, or a GOAWAY.
+        Errors:  Unavailable after a GOAWAY, or once the connection is closed.
         """
         await self._wait_for_stream()
-        stream, self._next_stream = self._next_stream, self._next_stream + 2
+        stream_id = self._h2.get_next_available_stream_id()
         headers = [
             (":method", "POST"),
             (":scheme", "http"),
@@ -40,42 +46,56 @@ class Client(Link):
             ("content-type", "application/grpc"),
             *metadata,
         ]
-        self._write(self._pack_headers(stream, headers))
-        call = self._calls[stream] = Call(self, stream, self._call_window, headers)
+        try:
+            self._h2.send_headers(stream_id, headers)
+        except ProtocolError as error:
+            raise Unavailable(f"the client breaks the protocol: {error}") from error
+        self._queue_output()
+        call = self._calls[stream_id] = Call(self, stream_id, headers)
         try:
             yield call
         finally:
-            if self._calls.pop(stream, None) is not None:
-                self._write(pack(Kind.RST_STREAM, 0, stream, _CANCEL))
-            call.end(Unavailable("the call was cancelled"))
-            self._call_ended.notify()
+            self._end_call(stream_id, Unavailable("the call was cancelled"))
+
+    def finish(self, call: Call) -> None:
+        """Implement `Http2Connection.finish`."""
+        call.end_stream = partial(self._send_end_stream, call)
+        self.flush(call)
+
+    def _send_end_stream(self, call: Call) -> None:
+        with self._sending():
+            self._h2.end_stream(call.stream_id)
 
     async def _wait_for_stream(self) -> None:
+        settings = self._h2.remote_settings
         try:
             async with asyncio.timeout(_STREAM_TIMEOUT_S):
-                while not (self._is_over or self._is_draining):
-                    if len(self._calls) < self._max_calls:
+                while not (self._is_closed or self._is_draining):
+                    if len(self._calls) < settings.max_concurrent_streams:
                         return
                     await self._call_ended.wait()
         except TimeoutError:
             raise Unavailable(
-                f"the client accepts only {self._max_calls} calls at a time"
+                f"the client accepts only {settings.max_concurrent_streams} calls at a time"
             ) from None
-        raise Unavailable(ENDED)
+        raise Unavailable(CONNECTION_ENDED)
 
-    def _take_goaway(self, last_stream: int) -> None:
-        for stream in [each for each in self._calls if each > last_stream]:
-            self._end(stream, Unavailable(ENDED))
-        self._call_ended.notify()
+    def _end_call(self, stream_id: int, error: SkepError | None) -> None:
+        """Also reset the stream, unless it is closed: it would count against the peer's limit."""
+        if stream_id in self._calls:
+            self._reset(stream_id, ErrorCodes.CANCEL)
+        super()._end_call(stream_id, error)
 
-    def finish(self, call: Call) -> None:
-        """Fulfil `Line.finish`."""
-        call.ending = lambda: pack(Kind.DATA, END_STREAM, call.stream)
-        self.flush(call)
-
-    def _take_headers(self, stream: int, headers: Headers, *, is_last: bool) -> None:
+    def _on_headers(self, stream_id: int, headers: Headers, *, is_last: bool) -> None:
         if is_last:
-            self._end(stream, error_of(dict(headers)))
+            self._end_call(stream_id, error_of(dict(headers)))
 
-    def _end_input(self, call: Call) -> None:
-        self._end(call.stream, Unavailable("the client ended a call without a status"))
+    def _on_stream_ended(self, call: Call) -> None:
+        self._end_call(call.stream_id, Unavailable("the client ended a call without a status"))
+
+    def _on_goaway(self, last_stream_id: int) -> None:
+        self._is_draining = True
+        for stream_id in list(self._calls):
+            if stream_id > last_stream_id:
+                self._end_call(stream_id, Unavailable(CONNECTION_ENDED))
+        self._call_ended.notify()

@@ -1,4 +1,4 @@
-"""Methods of gRPC as functions of messages."""
+"""Adapt functions on protobuf messages to gRPC handlers."""
 
 from __future__ import annotations
 
@@ -15,34 +15,34 @@ from engine.builder.buildkit.http2.server import Handler
 Request = TypeVar("Request", bound=Message)
 
 
-def one(
-    kind: type[Request], answer: Callable[[Request, Call], Coroutine[Any, Any, Message]]
+def unary_handler(
+    request_type: type[Request], method: Callable[[Request, Call], Coroutine[Any, Any, Message]]
 ) -> Handler:
-    """Return the handler of a method that answers a request with one message."""
+    """Return the handler of a unary method."""
 
     async def handle(call: Call) -> None:
-        request = _decoded(kind, await call.receive_one())
-        call.post((await answer(request, call)).SerializeToString())
+        request = _decode_request(request_type, await call.receive_one())
+        call.send_nowait((await method(request, call)).SerializeToString())
 
     return handle
 
 
-def many(
-    kind: type[Request], answer: Callable[[Request, Call], AsyncGenerator[Message, None]]
+def server_streaming_handler(
+    request_type: type[Request], method: Callable[[Request, Call], AsyncGenerator[Message, None]]
 ) -> Handler:
-    """Return the handler of a method that answers a request with a stream of messages."""
+    """Return the handler of a server-streaming method."""
 
     async def handle(call: Call) -> None:
-        request = _decoded(kind, await call.receive_one())
-        async with aclosing(answer(request, call)) as messages:
+        request = _decode_request(request_type, await call.receive_one())
+        async with aclosing(method(request, call)) as messages:
             async for message in messages:
                 await call.send(message.SerializeToString())
 
     return handle
 
 
-def _decoded(kind: type[Request], message: bytes) -> Request:
+def _decode_request(request_type: type[Request], message: bytes) -> Request:
     try:
-        return kind.FromString(message)
+        return request_type.FromString(message)
     except DecodeError as error:
-        raise InvalidArgument(f"the request is no {kind.__name__}") from error
+        raise InvalidArgument(f"the request is not a valid {request_type.__name__}") from error

@@ -1,4 +1,4 @@
-"""The end of an HTTP/2 connection that answers calls."""
+"""The gRPC server, which runs a handler task for each call."""
 
 from __future__ import annotations
 
@@ -10,126 +10,114 @@ from typing import Any
 from urllib.parse import quote
 
 import structlog
+from h2.errors import ErrorCodes
 
 from api.errors import Internal, SkepError, Unsupported
 from engine.builder.buildkit.http2.call import Call, Headers
-from engine.builder.buildkit.http2.connection import MAX_CALLS, Carrier, Link
-from engine.builder.buildkit.http2.frames import (
-    END_STREAM,
-    PREFACE,
-    BadFrame,
-    ErrorCode,
-    Kind,
-    pack,
-)
+from engine.builder.buildkit.http2.connection import MAX_CALLS, ByteTransport, Http2Connection
 from process.tasks import cancel
 
 log = structlog.get_logger(__name__)
 
 Handler = Callable[[Call], Coroutine[Any, Any, None]]
-"""Reads a call's messages and posts its own; what it raises is how the call ends."""
+"""Receives a call's requests and sends its responses; an exception becomes the call's status."""
 
-_ANSWER = [(":status", "200"), ("content-type", "application/grpc")]
-_OK = [("grpc-status", "0")]
-_PLAIN = "".join(map(chr, range(0x20, 0x7F))).replace("%", "")
-_NO_ERROR = bytes(4)
-_REFUSED = ErrorCode.REFUSED_STREAM.to_bytes(4, "big")
+_RESPONSE_HEADERS = [(":status", "200"), ("content-type", "application/grpc")]
+_OK_TRAILERS = [("grpc-status", "0")]
+_UNESCAPED = "".join(map(chr, range(0x20, 0x7F))).replace("%", "")  # in grpc-message
 
 
-class Server(Link):
-    """Answers calls by their paths (`/package.Service/Method`) while `serve` runs.
+class GrpcServer(Http2Connection):
+    """Dispatches calls by path (`/package.Service/Method`) while `serve` runs.
 
-    `describe` gives an error's gRPC code, its message, and an encoded google.rpc.Status with more.
+    `to_status` returns an error's gRPC code, its message, and an encoded google.rpc.Status.
     """
 
     def __init__(
         self,
-        carrier: Carrier,
+        transport: ByteTransport,
         handlers: Mapping[str, Handler],
-        describe: Callable[[SkepError], tuple[int, str, bytes]],
+        to_status: Callable[[SkepError], tuple[int, str, bytes]],
     ) -> None:
-        super().__init__(carrier, greeted=PREFACE)
+        super().__init__(transport, is_client=False)
         self._handlers = handlers
-        self._describe = describe
-        self._answers: dict[int, asyncio.Task[None]] = {}
+        self._to_status = to_status
+        self._tasks: dict[int, asyncio.Task[None]] = {}
+        self._last_stream_id = 0
 
     async def serve(self) -> None:
-        """Answer calls until the other end is gone; then cancel those that are not answered."""
+        """Serve calls until the peer disconnects; then cancel the running handlers."""
         try:
             await super().serve()
         finally:
-            await cancel(*self._answers.values())
+            await cancel(*self._tasks.values())
 
     def finish(self, call: Call) -> None:
-        """Fulfil `Line.finish`."""
-        self._end_call(call, _OK)
+        """Implement `Http2Connection.finish`."""
+        self._queue_trailers(call, _OK_TRAILERS)
 
-    def _take_headers(self, stream: int, headers: Headers, *, is_last: bool) -> None:
-        call = self._calls.get(stream)
-        if call is None:
-            if stream <= self._last_stream:
-                return  # The call has ended meanwhile.
-            if stream % 2 == 0:
-                raise BadFrame(f"a call on stream {stream}, which is even")
-            self._last_stream = stream
-            if len(self._calls) >= MAX_CALLS:
-                self._write(pack(Kind.RST_STREAM, 0, stream, _REFUSED))
-                return
-            call = self._calls[stream] = Call(self, stream, self._call_window, headers)
-            self._write(self._pack_headers(stream, _ANSWER))
-            answer = asyncio.create_task(self._answer(call), name=f"grpc:{call.header(':path')}")
-            self._answers[stream] = answer
-            answer.add_done_callback(lambda _: self._answers.pop(stream))
-        if is_last:
-            call.end_input()
+    def _on_headers(self, stream_id: int, headers: Headers, *, is_last: bool) -> None:
+        if stream_id <= self._last_stream_id:
+            return  # a request's trailers
+        self._last_stream_id = stream_id
+        if len(self._calls) >= MAX_CALLS:
+            self._reset(stream_id, ErrorCodes.REFUSED_STREAM)
+            return
+        call = self._calls[stream_id] = Call(self, stream_id, headers)
+        with self._sending():
+            if stream_id in self._h2.streams:  # or h2 would try to open it
+                self._h2.send_headers(stream_id, _RESPONSE_HEADERS)
+        task = asyncio.create_task(self._run_handler(call), name=f"grpc:{call.header(':path')}")
+        self._tasks[stream_id] = task
+        task.add_done_callback(lambda _: self._tasks.pop(stream_id))
 
-    def _take_goaway(self, last_stream: int) -> None:
-        """Go on with the open calls: a server opens no streams."""
-
-    def _end_input(self, call: Call) -> None:
+    def _on_stream_ended(self, call: Call) -> None:
         call.end_input()
 
-    def _end(self, stream: int, error: SkepError | None) -> None:
-        """Cancel the answer to a call that the other end has given up."""
-        answer = self._answers.get(stream)
-        if answer is not None and stream in self._calls:
-            answer.cancel()
-        super()._end(stream, error)
+    def _on_goaway(self, last_stream_id: int) -> None:
+        """Continue the open calls: a server opens no streams."""
 
-    async def _answer(self, call: Call) -> None:
+    def _end_call(self, stream_id: int, error: SkepError | None) -> None:
+        """Also cancel the handler, since the peer has reset the stream."""
+        task = self._tasks.get(stream_id)
+        if task is not None and stream_id in self._calls:
+            task.cancel()
+        super()._end_call(stream_id, error)
+
+    async def _run_handler(self, call: Call) -> None:
         path = call.header(":path")
         try:
-            await self._handlers.get(path, _refuse)(call)
+            await self._handlers.get(path, _reject_unknown_method)(call)
         except SkepError as error:
-            self._end_call(call, self._trailers(error))
+            self._queue_trailers(call, self._trailers_of(error))
         except Exception as error:
             log.exception("grpc.failed", method=path)
             text = f"internal error: {type(error).__name__}: {error}"
-            self._end_call(call, self._trailers(Internal(text)))
+            self._queue_trailers(call, self._trailers_of(Internal(text)))
         else:
             self.finish(call)
 
-    def _trailers(self, error: SkepError) -> Headers:
-        code, message, details = self._describe(error)
+    def _trailers_of(self, error: SkepError) -> Headers:
+        code, message, details = self._to_status(error)
         return [
             ("grpc-status", str(code)),
-            ("grpc-message", quote(message, safe=_PLAIN)),
+            ("grpc-message", quote(message, safe=_UNESCAPED)),
             ("grpc-status-details-bin", base64.b64encode(details).decode().rstrip("=")),
         ]
 
-    def _end_call(self, call: Call, trailers: Headers) -> None:
-        """Send trailers behind what the call has still to send."""
-        call.ending = partial(self._pack_end, call, trailers)
+    def _queue_trailers(self, call: Call, trailers: Headers) -> None:
+        """Send trailers after the call's queued messages."""
+        call.end_stream = partial(self._send_trailers, call, trailers)
         self.flush(call)
 
-    def _pack_end(self, call: Call, trailers: Headers) -> bytes:
-        self._calls.pop(call.stream, None)
-        frames = self._pack_headers(call.stream, trailers, END_STREAM)
-        if not call.has_all:
-            frames += pack(Kind.RST_STREAM, 0, call.stream, _NO_ERROR)
+    def _send_trailers(self, call: Call, trailers: Headers) -> None:
+        if self._calls.pop(call.stream_id, None) is not None:
+            with self._sending():
+                self._h2.send_headers(call.stream_id, trailers, end_stream=True)
+            if not call.is_input_ended:
+                self._reset(call.stream_id, ErrorCodes.NO_ERROR)
         call.end(None)
-        return frames
 
 
-async def _refuse(call: Call) -> None:
+async def _reject_unknown_method(call: Call) -> None:
     raise Unsupported(f"unknown method {call.header(':path')[:200]}")

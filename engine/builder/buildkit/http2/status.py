@@ -1,4 +1,4 @@
-"""The end of a call as an error of ours."""
+"""Convert between gRPC status codes and Skep's errors."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from api.errors import (
     Unsupported,
 )
 
-# Source: gRPC, "Status codes and their use in gRPC"; a code is its place here.
+# Source: gRPC, "Status codes and their use in gRPC"; a code is its index here.
 _CODES = (
     "OK", "CANCELLED", "UNKNOWN", "INVALID_ARGUMENT", "DEADLINE_EXCEEDED", "NOT_FOUND",
     "ALREADY_EXISTS", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED", "FAILED_PRECONDITION", "ABORTED",
@@ -45,17 +45,17 @@ def code_of(error: SkepError) -> int:
     return _CODES.index(error.grpc) or UNKNOWN
 
 
-def error_of(headers: Mapping[str, str]) -> SkepError | None:
-    """Return the error that a call's last headers tell, None for success."""
-    code = headers.get("grpc-status", "")
+def error_of(trailers: Mapping[str, str]) -> SkepError | None:
+    """Return the error in a call's trailers, None for success."""
+    code = trailers.get("grpc-status", "")
     if code == "0":
         return None
     if not code:
-        return Unavailable(f"the client answered {headers.get(':status', 'without a status')}")
+        return Unavailable(f"the client answered {trailers.get(':status', 'without a status')}")
     name = (
         _CODES[int(code)]
         if code.isdecimal() and len(code) < 3 and int(code) < len(_CODES)
         else "UNKNOWN"
     )
-    message = unquote(headers.get("grpc-message", ""))
+    message = unquote(trailers.get("grpc-message", ""))
     return _CLASSES.get(name, Internal)(message or f"the client's gRPC status is {name}")

@@ -1,4 +1,4 @@
-"""Calls that are answered by grpcio's own server."""
+"""The gRPC client, against grpcio's server."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 
 from api.errors import NotFound, Unavailable, Unsupported
 from engine.builder.buildkit.http2.call import MESSAGE_LIMIT_BYTES, WINDOW_BYTES
-from engine.builder.buildkit.http2.client import Client
+from engine.builder.buildkit.http2.client import GrpcClient
 from process.tasks import cancel
 from tests.fakes.carrier import SocketCarrier, exchanged, received
 
@@ -21,7 +21,7 @@ LARGE = 3 * WINDOW_BYTES
 
 
 class Peer(grpc.GenericRpcHandler):
-    """Methods that a test can do without messages of its own."""
+    """Streaming methods on raw bytes, which need no protobuf types."""
 
     def service(self, details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler[Any, Any] | None:
         method = getattr(self, details.method.removeprefix("/t/"), None)
@@ -41,15 +41,15 @@ class Peer(grpc.GenericRpcHandler):
 
 
 @pytest.fixture
-async def client(tmp_path: Path) -> AsyncIterator[Client]:
-    """Lend a connection that is served."""
-    async with connected(tmp_path / "s") as client:
+async def client(tmp_path: Path) -> AsyncIterator[GrpcClient]:
+    """Yield a connected client."""
+    async with connect(tmp_path / "s") as client:
         yield client
 
 
 @asynccontextmanager
-async def connected(path: Path) -> AsyncIterator[Client]:
-    """Lend a connection to a server of grpcio."""
+async def connect(path: Path) -> AsyncIterator[GrpcClient]:
+    """Yield a client that is connected to a grpcio server."""
     limits = ("max_send_message_length", "max_receive_message_length")
     limits += ("max_metadata_size", "absolute_max_metadata_size")
     server = grpc.aio.server(options=[(f"grpc.{name}", 1 << 30) for name in limits])
@@ -57,7 +57,7 @@ async def connected(path: Path) -> AsyncIterator[Client]:
     server.add_insecure_port(f"unix:{path}")
     await server.start()
     socket = SocketCarrier(*await asyncio.open_unix_connection(path))
-    client = Client(socket)
+    client = GrpcClient(socket)
     serving = asyncio.create_task(client.serve())
     try:
         yield client
@@ -67,22 +67,22 @@ async def connected(path: Path) -> AsyncIterator[Client]:
         await server.stop(None)
 
 
-async def test_messages_come_back_in_order(client: Client) -> None:
+async def test_messages_arrive_in_order(client: GrpcClient) -> None:
     sent = [b"%d" % number for number in range(2000)]
 
     assert sent == await exchanged(client, "/t/echo", sent)
 
 
-async def test_message_larger_than_all_windows_passes_both_ways(client: Client) -> None:
+async def test_message_larger_than_all_windows_passes_both_ways(client: GrpcClient) -> None:
     sent = [bytes(LARGE), b"", b"x" * LARGE]
 
     assert sent == await exchanged(client, "/t/echo", sent)
 
 
-async def test_slow_reader_holds_the_sender_back(client: Client) -> None:
-    """What waits unread is no more than the window, however much there is to come."""
+async def test_slow_reader_applies_backpressure(client: GrpcClient) -> None:
+    """Unread data never exceeds the window, however much the peer has to send."""
     async with client.call("/t/echo") as call:
-        call.post(*([bytes(64 << 10)] * 200))
+        call.send_nowait(*([bytes(64 << 10)] * 200))
         call.finish()
         first = await call.receive()
         await exchanged(client, "/t/echo", [b"meanwhile"])
@@ -93,46 +93,46 @@ async def test_slow_reader_holds_the_sender_back(client: Client) -> None:
         assert 200 == len(first) + len(second) + len(await received(call))
 
 
-async def test_metadata_arrives_however_long(client: Client) -> None:
+async def test_long_metadata_arrives(client: GrpcClient) -> None:
     metadata = [("dir-name", "context"), ("followpaths", "y" * 50_000)]
 
-    found = await exchanged(client, "/t/headers", [], metadata)
+    responses = await exchanged(client, "/t/headers", [], metadata)
 
-    assert {f"{name}={value}".encode() for name, value in metadata} <= set(found)
+    assert {f"{name}={value}".encode() for name, value in metadata} <= set(responses)
 
 
-async def test_error_of_the_other_end_is_raised_with_its_words(client: Client) -> None:
+async def test_peer_status_is_raised_with_its_message(client: GrpcClient) -> None:
     async with client.call("/t/refuse") as call:
         assert [b"begun"] == await call.receive()
         with pytest.raises(NotFound, match="no such thing: é %"):
             await call.receive()
 
 
-async def test_unknown_method_is_unsupported(client: Client) -> None:
+async def test_unknown_method_is_unsupported(client: GrpcClient) -> None:
     with pytest.raises(Unsupported):
         await exchanged(client, "/t/nothing", [])
 
 
-async def test_message_beyond_the_limit_ends_the_connection(client: Client) -> None:
+async def test_oversized_message_closes_the_connection(client: GrpcClient) -> None:
     with pytest.raises(Unavailable, match="the limit is"):
         await exchanged(client, "/t/echo", [bytes(MESSAGE_LIMIT_BYTES + 1)])
 
 
-async def test_cancelled_call_leaves_the_others(client: Client) -> None:
-    async with client.call("/t/echo") as left:
-        left.post(b"a")
-        await left.receive()
+async def test_cancelled_call_does_not_affect_other_calls(client: GrpcClient) -> None:
+    async with client.call("/t/echo") as cancelled:
+        cancelled.send_nowait(b"a")
+        await cancelled.receive()
 
     assert [b"b"] == await exchanged(client, "/t/echo", [b"b"])
     with pytest.raises(Unavailable):
-        await left.receive()
+        await cancelled.receive()
 
 
-async def test_calls_fail_when_the_other_end_goes(tmp_path: Path) -> None:
+async def test_calls_fail_when_the_peer_disconnects(tmp_path: Path) -> None:
     async with AsyncExitStack() as stack:
-        client = await stack.enter_async_context(connected(tmp_path / "s"))
+        client = await stack.enter_async_context(connect(tmp_path / "s"))
         async with client.call("/t/echo") as call:
-            call.post(b"a")
+            call.send_nowait(b"a")
             await call.receive()
             await stack.aclose()
 

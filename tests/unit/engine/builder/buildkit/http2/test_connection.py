@@ -9,119 +9,152 @@ from contextlib import asynccontextmanager
 
 import hpack
 import pytest
+from h2.errors import ErrorCodes
+from h2.settings import SettingCodes
 from hypothesis import given
 from hypothesis import strategies as st
 
 from api.errors import SkepError, Unavailable
-from bench.fuzz.targets.builds import FRAME_WORDS, serve_frames
-from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.http2.client import Client
-from engine.builder.buildkit.http2.connection import MAX_CALLS, Link
-from engine.builder.buildkit.http2.frames import (
+from bench.fuzz.http2_frames import (
     END_HEADERS,
+    PADDED,
     PREFACE,
-    ErrorCode,
-    Frame,
-    FrameReader,
-    Kind,
-    Setting,
+    PRIORITY,
+    FrameType,
     pack,
     pack_settings,
 )
-from engine.builder.buildkit.http2.server import Server
+from bench.fuzz.targets.builds import FRAME_WORDS, serve_frames
+from engine.builder.buildkit.http2.call import Call
+from engine.builder.buildkit.http2.client import GrpcClient
+from engine.builder.buildkit.http2.connection import MAX_CALLS, Http2Connection
+from engine.builder.buildkit.http2.messages import pack_message
+from engine.builder.buildkit.http2.server import GrpcServer
 from process.tasks import cancel
 from tests.fakes.carrier import SocketCarrier
 
-PING = pack(Kind.PING, 0, 0, bytes(8))
+Frame = tuple[int, int, int, bytes]  # type, flags, stream ID, payload
+PING = pack(FrameType.PING, 0, 0, bytes(8))
 
 
-def opening(stream: int) -> bytes:
-    return pack(Kind.HEADERS, END_HEADERS, stream, b"\x04\x02/a")
+def request_headers(stream: int) -> bytes:
+    return pack(FrameType.HEADERS, END_HEADERS, stream, b"\x04\x02/a")
 
 
 class Peer:
-    """The other end of a link."""
+    """The other end of a connection, which reads and writes raw frames."""
 
     def __init__(self, carrier: SocketCarrier, preface: bytes) -> None:
         self.write = carrier.write
         self._carrier = carrier
-        self._reader = FrameReader(1 << 20, preface)
-        self._frames: list[Frame] = []
+        self._preface = preface
 
-    async def until(self, kind: Kind) -> list[Frame]:
+    async def until(self, kind: FrameType) -> list[Frame]:
         """Return the frames up to the next one of a type."""
+        preface, self._preface = self._preface, b""
+        assert await self._read_exactly(len(preface)) == preface
         frames: list[Frame] = []
         while not frames or frames[-1][0] != kind:
-            while not self._frames:
-                self._frames += self._reader.feed(await self._carrier.read())
-            frames.append(self._frames.pop(0))
+            header = await self._read_exactly(9)
+            payload = await self._read_exactly(int.from_bytes(header[:3]))
+            frames.append((header[3], header[4], int.from_bytes(header[5:]), payload))
         return frames
+
+    async def _read_exactly(self, size: int) -> bytes:
+        data = b""
+        while len(data) < size:
+            chunk = await self._carrier.read(size - len(data))
+            assert chunk, "unexpected EOF"
+            data += chunk
+        return data
 
 
 @asynccontextmanager
-async def linked(make: Callable[[SocketCarrier], Link]) -> AsyncIterator[tuple[Link, Peer]]:
+async def connect(
+    create: Callable[[SocketCarrier], Http2Connection],
+) -> AsyncIterator[tuple[Http2Connection, Peer]]:
     ours, theirs = [
         SocketCarrier(*await asyncio.open_connection(sock=end)) for end in socket.socketpair()
     ]
-    link = make(ours)
-    serving = asyncio.create_task(link.serve())
+    connection = create(ours)
+    serving = asyncio.create_task(connection.serve())
     try:
-        yield link, Peer(theirs, PREFACE if make is Client else b"")
+        yield connection, Peer(theirs, PREFACE if create is GrpcClient else b"")
     finally:
         await cancel(serving)
         ours.close()
         theirs.close()
 
 
-def server(carrier: SocketCarrier) -> Server:
+def server(carrier: SocketCarrier) -> GrpcServer:
     async def receive(call: Call) -> None:
         await call.receive_one()
 
-    def describe(error: SkepError) -> tuple[int, str, bytes]:
+    def to_status(error: SkepError) -> tuple[int, str, bytes]:
         return 2, error.message, b""
 
-    return Server(carrier, {"/a": receive}, describe)
+    return GrpcServer(carrier, {"/a": receive}, to_status)
 
 
 @pytest.mark.parametrize(
     ("frame", "code"),
     [
-        (pack_settings({Setting.MAX_FRAME_SIZE: 0}), ErrorCode.PROTOCOL_ERROR),
-        (pack_settings({Setting.INITIAL_WINDOW_SIZE: 1 << 31}), ErrorCode.FLOW_CONTROL_ERROR),
-        (pack(Kind.PING, 0, 0, b"short"), ErrorCode.FRAME_SIZE_ERROR),
-        (pack(Kind.DATA, 0, 0), ErrorCode.PROTOCOL_ERROR),
-        (opening(4), ErrorCode.PROTOCOL_ERROR),
-        (pack(Kind.HEADERS, END_HEADERS, 3, b"\xff"), ErrorCode.COMPRESSION_ERROR),
-        (pack(Kind.HEADERS, END_HEADERS, 3, b"\x20" * 3), ErrorCode.COMPRESSION_ERROR),
+        (pack_settings({SettingCodes.MAX_FRAME_SIZE: 0}), ErrorCodes.PROTOCOL_ERROR),
+        (pack_settings({SettingCodes.INITIAL_WINDOW_SIZE: 1 << 31}), ErrorCodes.FLOW_CONTROL_ERROR),
+        (pack(FrameType.PING, 0, 0, b"short"), ErrorCodes.FRAME_SIZE_ERROR),
+        (pack(FrameType.DATA, 0, 0), ErrorCodes.PROTOCOL_ERROR),
+        (pack(FrameType.DATA, PADDED, 1), ErrorCodes.FRAME_SIZE_ERROR),
+        (pack(FrameType.DATA, PADDED, 1, b"\x02a"), ErrorCodes.PROTOCOL_ERROR),
+        (b"\x04\x00\x01" + bytes(6), ErrorCodes.FRAME_SIZE_ERROR),
+        (request_headers(4), ErrorCodes.PROTOCOL_ERROR),
+        (pack(FrameType.HEADERS, END_HEADERS, 3, b"\xff"), ErrorCodes.COMPRESSION_ERROR),
+        (pack(FrameType.HEADERS, END_HEADERS, 3, b"\x20" * 3), ErrorCodes.COMPRESSION_ERROR),
     ],
 )
-async def test_protocol_error_is_answered_with_goaway(frame: bytes, code: ErrorCode) -> None:
-    async with linked(server) as (_, peer):
-        await peer.write(PREFACE + opening(1) + frame)
+async def test_protocol_error_is_answered_with_goaway(frame: bytes, code: ErrorCodes) -> None:
+    async with connect(server) as (_, peer):
+        await peer.write(PREFACE + request_headers(1) + frame)
 
-        *_, (_, _, _, payload) = await peer.until(Kind.GOAWAY)
+        *_, (_, _, _, payload) = await peer.until(FrameType.GOAWAY)
 
     assert payload[:8] == (1).to_bytes(4, "big") + code.to_bytes(4, "big")
 
 
+async def test_padding_and_priority_are_stripped() -> None:
+    headers = b"\x03" + bytes(5) + b"\x04\x02/a" + bytes(3)
+    data = b"\x02" + pack_message(b"ab") + bytes(2)
+    decoder = hpack.Decoder()
+    async with connect(server) as (_, peer):
+        await peer.write(
+            PREFACE + pack(FrameType.HEADERS, END_HEADERS | PADDED | PRIORITY, 1, headers)
+        )
+        await peer.write(pack(FrameType.DATA, PADDED | 1, 1, data))
+
+        blocks = [decoder.decode((await peer.until(FrameType.HEADERS))[-1][3]) for _ in range(2)]
+
+    assert blocks[1] == [("grpc-status", "0")]
+
+
 async def test_stream_past_the_limit_is_refused() -> None:
     last = 2 * MAX_CALLS + 1
-    async with linked(server) as (_, peer):
-        await peer.write(PREFACE + b"".join(map(opening, range(1, last + 1, 2))))
+    async with connect(server) as (_, peer):
+        await peer.write(PREFACE + b"".join(map(request_headers, range(1, last + 1, 2))))
 
-        *_, reset = await peer.until(Kind.RST_STREAM)
+        *_, reset = await peer.until(FrameType.RST_STREAM)
 
-    assert reset[2:] == (last, ErrorCode.REFUSED_STREAM.to_bytes(4, "big"))
+    assert reset[2:] == (last, ErrorCodes.REFUSED_STREAM.to_bytes(4, "big"))
 
 
 async def test_incomplete_messages_of_all_streams_share_a_limit() -> None:
-    async with linked(server) as (_, peer):
+    async with connect(server) as (_, peer):
         await peer.write(PREFACE)
         for stream, pieces in ((1, 60), (3, 60), (5, 9)):
-            await peer.write(opening(stream) + pack(Kind.DATA, 0, stream, b"\0\0\xff\xff\xff"))
-            await peer.write(pack(Kind.DATA, 0, stream, bytes(256 << 10)) * pieces)
+            await peer.write(
+                request_headers(stream) + pack(FrameType.DATA, 0, stream, b"\0\0\xff\xff\xff")
+            )
+            await peer.write(pack(FrameType.DATA, 0, stream, bytes(256 << 10)) * pieces)
 
-        *_, goaway = await peer.until(Kind.GOAWAY)
+        *_, goaway = await peer.until(FrameType.GOAWAY)
 
     assert goaway[3][8:] == b"more than 32 MiB of incomplete messages"
 
@@ -129,45 +162,45 @@ async def test_incomplete_messages_of_all_streams_share_a_limit() -> None:
 async def test_headers_need_no_dynamic_table() -> None:
     decoder = hpack.Decoder()
     decoder.max_allowed_table_size = 0
-    async with linked(server) as (_, peer):
-        await peer.write(PREFACE + opening(1) + opening(3))
+    async with connect(server) as (_, peer):
+        await peer.write(PREFACE + request_headers(1) + request_headers(3))
 
-        blocks = [(await peer.until(Kind.HEADERS))[-1][3] for _ in range(2)]
+        blocks = [(await peer.until(FrameType.HEADERS))[-1][3] for _ in range(2)]
 
     assert decoder.decode(blocks[0]) == decoder.decode(blocks[1])
 
 
 async def test_client_waits_for_the_peers_stream_limit() -> None:
-    async def call_once(client: Client) -> None:
+    async def call_once(client: GrpcClient) -> None:
         async with client.call("/second"):
             pass
 
-    async with linked(Client) as (client, peer):
-        await peer.write(pack_settings({Setting.MAX_CONCURRENT_STREAMS: 1}) + PING)
-        await peer.until(Kind.PING)
+    async with connect(GrpcClient) as (client, peer):
+        await peer.write(pack_settings({SettingCodes.MAX_CONCURRENT_STREAMS: 1}) + PING)
+        await peer.until(FrameType.PING)
         async with client.call("/first"):
             second = asyncio.create_task(call_once(client))
             await peer.write(PING)
-            frames = await peer.until(Kind.PING)
+            frames = await peer.until(FrameType.PING)
         await second
 
-    assert [stream for kind, _, stream, _ in frames if kind == Kind.HEADERS] == [1]
+    assert [stream for kind, _, stream, _ in frames if kind == FrameType.HEADERS] == [1]
 
 
 async def test_goaway_ends_unprocessed_calls_and_refuses_new_ones() -> None:
     async with (
-        linked(Client) as (client, peer),
-        client.call("/a") as kept,
-        client.call("/b") as lost,
+        connect(GrpcClient) as (client, peer),
+        client.call("/a") as processed,
+        client.call("/b") as unprocessed,
     ):
-        await peer.write(pack(Kind.GOAWAY, 0, 0, (1).to_bytes(4, "big") + bytes(4)))
+        await peer.write(pack(FrameType.GOAWAY, 0, 0, (1).to_bytes(4, "big") + bytes(4)))
 
         with pytest.raises(Unavailable):
-            await lost.receive()
+            await unprocessed.receive()
         with pytest.raises(Unavailable):
             async with client.call("/c"):
                 pass
-        assert not kept.is_over
+        assert not processed.is_ended
 
 
 ANY_FRAME = st.builds(
@@ -181,4 +214,4 @@ ANY_FRAME = st.builds(
 
 @given(st.lists(ANY_FRAME | st.sampled_from(FRAME_WORDS)))
 def test_no_sequence_of_frames_crashes_the_server(frames: list[bytes]) -> None:
-    serve_frames(opening(1) + b"".join(frames))
+    serve_frames(request_headers(1) + b"".join(frames))

@@ -1,4 +1,4 @@
-"""Calls of grpcio's own client, answered here."""
+"""The gRPC server, against grpcio's client."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ import pytest
 
 from api.errors import NotFound, SkepError, Unavailable
 from engine.builder.buildkit.http2.call import WINDOW_BYTES, Call
-from engine.builder.buildkit.http2.client import Client
-from engine.builder.buildkit.http2.methods import many, one
-from engine.builder.buildkit.http2.server import Server
+from engine.builder.buildkit.http2.client import GrpcClient
+from engine.builder.buildkit.http2.methods import server_streaming_handler, unary_handler
+from engine.builder.buildkit.http2.server import GrpcServer
 from engine.builder.buildkit.http2.status import code_of
 from process.tasks import cancel
 from protos.buildkit.control_pb2 import BytesMessage
@@ -25,14 +25,14 @@ LARGE = 3 * WINDOW_BYTES
 
 
 class Service:
-    """A few methods; `cancelled` tells that a call was given up."""
+    """Test methods; `cancelled` is set when a handler is cancelled."""
 
     def __init__(self) -> None:
-        self.began = asyncio.Event()
+        self.started = asyncio.Event()
         self.cancelled = asyncio.Event()
         self.handlers = {
-            "/t/Double": one(BytesMessage, self.double),
-            "/t/Count": many(BytesMessage, self.count),
+            "/t/Double": unary_handler(BytesMessage, self.double),
+            "/t/Count": server_streaming_handler(BytesMessage, self.count),
             "/t/Echo": self.echo,
             "/t/Wait": self.wait,
             "/t/Refuse": self.refuse,
@@ -51,7 +51,7 @@ class Service:
             await call.send(*messages)
 
     async def wait(self, call: Call) -> None:
-        self.began.set()
+        self.started.set()
         try:
             await asyncio.Event().wait()
         finally:
@@ -64,20 +64,20 @@ class Service:
         raise ValueError("a bug")
 
 
-def describe(error: SkepError) -> tuple[int, str, bytes]:
-    """Return an error as the server sends it."""
+def to_status(error: SkepError) -> tuple[int, str, bytes]:
+    """Convert an error to the status that the server sends."""
     return code_of(error), error.message, b"more"
 
 
 @pytest.fixture
 async def service(tmp_path: Path) -> AsyncIterator[Service]:
-    """Lend a service that answers on a unix socket."""
+    """Yield a service that listens on a unix socket."""
     service = Service()
     serving = set()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         serving.add(asyncio.current_task())
-        await Server(SocketCarrier(reader, writer), service.handlers, describe).serve()
+        await GrpcServer(SocketCarrier(reader, writer), service.handlers, to_status).serve()
         writer.close()
 
     async with await asyncio.start_unix_server(serve, tmp_path / "s"):
@@ -87,77 +87,81 @@ async def service(tmp_path: Path) -> AsyncIterator[Service]:
 
 @pytest.fixture
 async def channel(service: Service, tmp_path: Path) -> AsyncIterator[grpc.aio.Channel]:
-    """Lend a channel of grpcio to the service."""
+    """Yield a grpcio channel to the service."""
     limits = [(f"grpc.max_{way}_message_length", -1) for way in ("send", "receive")]
     async with grpc.aio.insecure_channel(f"unix:{tmp_path / 's'}", options=limits) as channel:
         yield channel
 
 
-async def asked(channel: grpc.aio.Channel, method: str, data: bytes = b"") -> bytes:
-    """Return what a method answers one message with."""
+async def call_unary(channel: grpc.aio.Channel, method: str, data: bytes = b"") -> bytes:
+    """Return the response of a unary method."""
     request = BytesMessage(data=data).SerializeToString()
     return BytesMessage.FromString(await channel.unary_unary(method)(request)).data
 
 
-async def test_one_message_is_answered_by_one(channel: grpc.aio.Channel) -> None:
-    assert b"abab" == await asked(channel, "/t/Double", b"ab")
+async def test_unary_call(channel: grpc.aio.Channel) -> None:
+    assert b"abab" == await call_unary(channel, "/t/Double", b"ab")
 
 
-async def test_answer_larger_than_all_windows_arrives(channel: grpc.aio.Channel) -> None:
-    assert 2 * LARGE == len(await asked(channel, "/t/Double", bytes(LARGE)))
+async def test_response_larger_than_all_windows_arrives(channel: grpc.aio.Channel) -> None:
+    assert 2 * LARGE == len(await call_unary(channel, "/t/Double", bytes(LARGE)))
 
 
-async def test_one_message_is_answered_by_a_stream(channel: grpc.aio.Channel) -> None:
+async def test_server_streaming_call(channel: grpc.aio.Channel) -> None:
     request = BytesMessage(data=b"500").SerializeToString()
 
-    found = [
-        BytesMessage.FromString(each).data
-        async for each in channel.unary_stream("/t/Count")(request)
+    responses = [
+        BytesMessage.FromString(response).data
+        async for response in channel.unary_stream("/t/Count")(request)
     ]
 
-    assert [b"%d" % number for number in range(500)] == found
+    assert [b"%d" % number for number in range(500)] == responses
 
 
-async def test_calls_run_side_by_side(channel: grpc.aio.Channel) -> None:
-    answers = await asyncio.gather(*(asked(channel, "/t/Double", b"%d" % n) for n in range(100)))
+async def test_calls_run_concurrently(channel: grpc.aio.Channel) -> None:
+    responses = await asyncio.gather(
+        *(call_unary(channel, "/t/Double", b"%d" % n) for n in range(100))
+    )
 
-    assert [b"%d" % n * 2 for n in range(100)] == answers
+    assert [b"%d" % n * 2 for n in range(100)] == responses
 
 
 @pytest.mark.parametrize(
-    ("method", "code", "words"),
+    ("method", "code", "message"),
     [
         ("/t/Refuse", grpc.StatusCode.NOT_FOUND, "no such thing: é %"),
         ("/t/Unknown", grpc.StatusCode.UNIMPLEMENTED, "unknown method /t/Unknown"),
         ("/t/Break", grpc.StatusCode.INTERNAL, "internal error: ValueError: a bug"),
     ],
 )
-async def test_error_arrives_with_its_words(
-    channel: grpc.aio.Channel, method: str, code: grpc.StatusCode, words: str
+async def test_error_status_carries_message_and_details(
+    channel: grpc.aio.Channel, method: str, code: grpc.StatusCode, message: str
 ) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as raised:
-        await asked(channel, method)
+        await call_unary(channel, method)
 
     metadata: Any = raised.value.trailing_metadata()
-    assert (code, words) == (raised.value.code(), raised.value.details())
+    assert (code, message) == (raised.value.code(), raised.value.details())
     assert b"more" == metadata["grpc-status-details-bin"]
 
 
-async def test_call_that_its_client_gives_up_is_cancelled(
+async def test_client_cancellation_cancels_the_handler(
     channel: grpc.aio.Channel, service: Service
 ) -> None:
     call = channel.unary_unary("/t/Wait")(b"")
-    await service.began.wait()
+    await service.started.wait()
 
     call.cancel()
 
     await service.cancelled.wait()
-    assert b"aa" == await asked(channel, "/t/Double", b"a")
+    assert b"aa" == await call_unary(channel, "/t/Double", b"a")
 
 
-async def test_calls_end_with_their_connection(channel: grpc.aio.Channel, service: Service) -> None:
+async def test_closed_connection_cancels_its_handlers(
+    channel: grpc.aio.Channel, service: Service
+) -> None:
     call = channel.unary_unary("/t/Wait")(b"")
-    await service.began.wait()
+    await service.started.wait()
 
     await channel.close()
 
@@ -165,14 +169,14 @@ async def test_calls_end_with_their_connection(channel: grpc.aio.Channel, servic
     assert call.done()
 
 
-async def test_both_ends_of_ours_fit(service: Service, tmp_path: Path) -> None:
+async def test_own_client_and_server_interoperate(service: Service, tmp_path: Path) -> None:
     carrier = SocketCarrier(*await asyncio.open_unix_connection(tmp_path / "s"))
-    client = Client(carrier)
+    client = GrpcClient(carrier)
     serving = asyncio.create_task(client.serve())
 
-    found = await exchanged(client, "/t/Echo", sent := [b"a", bytes(LARGE), b""])
+    responses = await exchanged(client, "/t/Echo", sent := [b"a", bytes(LARGE), b""])
 
-    assert sent == found
+    assert sent == responses
     carrier.close()
     await cancel(serving)
 
@@ -185,7 +189,7 @@ async def test_both_ends_of_ours_fit(service: Service, tmp_path: Path) -> None:
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\x01\x01\x04\0\0\0\x01\xff",
     ],
 )
-async def test_what_is_no_http2_ends_its_connection_alone(
+async def test_invalid_http2_closes_only_its_own_connection(
     channel: grpc.aio.Channel, tmp_path: Path, sent: bytes
 ) -> None:
     reader, writer = await asyncio.open_unix_connection(tmp_path / "s")
@@ -193,13 +197,13 @@ async def test_what_is_no_http2_ends_its_connection_alone(
 
     await reader.read()
 
-    assert b"aa" == await asked(channel, "/t/Double", b"a")
+    assert b"aa" == await call_unary(channel, "/t/Double", b"a")
     writer.close()
 
 
-async def test_calls_after_the_end_are_refused(service: Service, tmp_path: Path) -> None:
+async def test_calls_on_a_closed_connection_are_rejected(service: Service, tmp_path: Path) -> None:
     carrier = SocketCarrier(*await asyncio.open_unix_connection(tmp_path / "s"))
-    client = Client(carrier)
+    client = GrpcClient(carrier)
     carrier.close()
     await client.serve()
 

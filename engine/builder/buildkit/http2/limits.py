@@ -1,0 +1,111 @@
+"""Bounds on memory and on CPU time per turn of the event loop, which h2 does not enforce."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sized
+from typing import Any
+
+import hpack
+from h2.errors import ErrorCodes
+from h2.exceptions import ProtocolError
+
+FRAME_LIMIT_BYTES = 256 << 10
+HEADERS_LIMIT_BYTES = 64 << 10
+FRAME_HEADER_BYTES = 9
+
+_DATA, _HEADERS, _SETTINGS, _GOAWAY, _CONTINUATION = 0, 1, 4, 7, 9  # RFC 9113, section 6
+# The unit of work is the cost of one byte of DATA.
+_WORK_PER_BATCH = 128 << 10
+_FRAME_WORK, _HEADER_BYTE_WORK, _STREAM_WORK = 1024, 128, 16
+# RFC 7541, section 4.2, allows two dynamic table size updates in a row.
+_THREE_SIZE_UPDATES = re.compile(rb"(?:[\x20-\x3e]|\x3f[\x80-\xff]*[\x00-\x7f]){3}")
+
+
+class ProtocolViolation(ProtocolError):
+    """The peer violated HTTP/2, gRPC's framing or a limit; `error_code` goes into the GOAWAY."""
+
+    def __init__(self, message: str, error_code: ErrorCodes = ErrorCodes.PROTOCOL_ERROR) -> None:
+        super().__init__(message)
+        self.error_code = error_code
+
+
+class FrameBatcher:
+    """Cuts received bytes into batches of whole frames, by their headers alone.
+
+    h2 processes all of its input in one call, and checks a frame's size only after buffering it.
+    It also rejects every frame after a GOAWAY, although open streams may still finish, so a GOAWAY
+    is reported separately.
+    """
+
+    def __init__(self, preface_bytes: int = 0) -> None:
+        self._preface_bytes = preface_bytes
+        self._rest = b""
+
+    def feed(self, data: bytes, streams: Sized) -> Iterator[bytes | int]:
+        """Yield batches, and the last stream ID of each GOAWAY. Errors: ProtocolViolation.
+
+        `streams` holds the open streams, all of which a control frame may make h2 visit.
+        """
+        if self._preface_bytes:
+            preface, data = data[: self._preface_bytes], data[self._preface_bytes :]
+            self._preface_bytes -= len(preface)
+            yield preface
+        data = self._rest + data
+        start = offset = work = 0
+        while len(data) - offset >= FRAME_HEADER_BYTES:
+            size, kind = int.from_bytes(data[offset : offset + 3]), data[offset + 3]
+            if size > FRAME_LIMIT_BYTES:
+                yield data[start:offset]
+                raise ProtocolViolation(
+                    f"a frame of {size} bytes; the limit is {FRAME_LIMIT_BYTES}",
+                    ErrorCodes.FRAME_SIZE_ERROR,
+                )
+            payload = offset + FRAME_HEADER_BYTES
+            if payload + size > len(data):
+                break
+            if kind == _GOAWAY and size >= 8 and not any(data[offset + 5 : payload]):
+                yield data[start:offset]
+                yield int.from_bytes(data[payload : payload + 4]) & 0x7FFFFFFF
+                start, work = payload + size, 0
+            offset = payload + size
+            work += _FRAME_WORK + (size if kind == _DATA else _control_work(kind, size, streams))
+            if work > _WORK_PER_BATCH:
+                yield data[start:offset]
+                start, work = offset, 0
+        self._rest = data[offset:]
+        if start < offset:
+            yield data[start:offset]
+
+
+def _control_work(kind: int, size: int, streams: Sized) -> int:
+    if kind == _SETTINGS:
+        return _WORK_PER_BATCH  # h2 visits every setting that the peer has ever sent
+    byte_work = _HEADER_BYTE_WORK if kind in {_HEADERS, _CONTINUATION} else 1
+    return size * byte_work + len(streams) * _STREAM_WORK
+
+
+class BoundedDecoder(hpack.Decoder):
+    """An HPACK decoder that rejects blocks which would take long to decode."""
+
+    def decode(self, data: bytes, raw: bool = False) -> Iterable[hpack.HeaderTuple]:
+        """Decode a header block. Errors: ProtocolViolation."""
+        if len(data) > HEADERS_LIMIT_BYTES:
+            limit_kib = HEADERS_LIMIT_BYTES >> 10
+            raise ProtocolViolation(f"headers that are too long: the limit is {limit_kib} KiB")
+        if _THREE_SIZE_UPDATES.match(data):
+            raise ProtocolViolation("too many table size updates", ErrorCodes.COMPRESSION_ERROR)
+        try:
+            return super().decode(data, raw)
+        except hpack.HPACKError as error:
+            raise ProtocolViolation(str(error), ErrorCodes.COMPRESSION_ERROR) from error
+
+
+class PlainEncoder(hpack.Encoder):
+    """An HPACK encoder without Huffman coding, which takes quadratic time on long values."""
+
+    def encode(self, headers: Any, huffman: bool = False) -> bytes:
+        """Encode a header block."""
+        if self.header_table_size:  # without a dynamic table, any size limit of the peer is met
+            self.header_table_size = 0
+        return super().encode(headers, huffman)
