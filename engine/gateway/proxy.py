@@ -12,8 +12,8 @@ from engine.gateway.core.route import ProxyRoute
 class Proxy(Protocol):
     """A proxy process in the gateway's sandbox. It outlives the daemon.
 
-    It serves host names on ports 80 and 443 of every address; the sandbox's firewall decides who
-    reaches them.
+    It serves host names on ports 80 and 443 of every address; the sandbox's firewall decides which
+    clients reach them.
     """
 
     async def start(self, namespace_path: str) -> None:

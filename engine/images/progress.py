@@ -16,7 +16,7 @@ class ProgressOutput(Protocol):
         """Report the current step of a layer."""
 
     def report_bytes(self, status: str, item: str, current: int, total: int) -> None:
-        """Report the bytes done of a layer; total is 0 if unknown."""
+        """Report a layer's progress in bytes; `total` is 0 if unknown."""
 
     def report_aux(self, value: object) -> None:
         """Report a machine-readable value (Docker's `aux`)."""

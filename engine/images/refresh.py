@@ -16,7 +16,7 @@ async def refresh_tag(env: ImagesEnv, name: str, auth: AuthConfig | None) -> Non
     """Pull a local image again if its registry has a different image under the tag.
 
     Ids and digests cannot move, and need no request.
-    Errors:  those of `inspect_distribution` and `pull`; the local image is then unchanged.
+    Errors:  as `inspect_distribution` and `pull`; the local image is then unchanged.
     """
     if name.startswith("sha256:") or name == env.store.resolve_id(name).removeprefix("sha256:"):
         return

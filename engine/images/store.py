@@ -193,11 +193,10 @@ class ImageStore:
         layers: Iterable[LayerRecord],
         references: Sequence[str],
         index: IndexRecord | None = None,
-    ) -> dict[str, str]:
+    ) -> None:
         """Write an image with its layers and references in one transaction.
 
         `index` replaces any index that the references had.
-        Returns the references that named another image before, with its id.
         """
         layers = list(layers)
         if self._has_new_files(image, index):
@@ -212,11 +211,6 @@ class ImageStore:
         indexed = [name for name in references if index or self.indexes.of(name)]
         changes += [RecordChange("index", name, document) for name in indexed]
         await self._records.apply(changes)
-        moved = {
-            name: before
-            for name in references
-            if (before := self._references.get(name)) not in {None, image.id}
-        }
         self._layers.update({layer.chain_id: layer for layer in layers})
         self._images[image.id] = image
         for name in references:
@@ -224,7 +218,6 @@ class ImageStore:
         for name in indexed:
             self.indexes.put(name, index)
         self.derived.clear()
-        return {name: before for name, before in moved.items() if before is not None}
 
     async def tag(
         self, reference: str, image: ImageRecord, index: IndexRecord | None = None

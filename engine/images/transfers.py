@@ -58,7 +58,7 @@ class Transfers:
         """Return when the transfer of this key is done, by this caller's work or another's.
 
         The work runs while any caller waits for it, and is cancelled when the last one leaves.
-        Errors:  those of the work, for all callers.
+        Errors:  any error of the work, raised in all callers.
         """
         while (transfer := self._running.get(key)) is not None and transfer.is_abandoned:
             await asyncio.wait([transfer.task])

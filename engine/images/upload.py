@@ -41,7 +41,7 @@ class PushTarget:
 
 
 class StoredBlobSource:
-    """Implements `Upload`: a stored blob, unchanged."""
+    """Implements `BlobSource`: a stored blob, unchanged."""
 
     def __init__(self, env: ImagesEnv, digest: str, report: ReportBytes) -> None:
         self._env = env
@@ -62,7 +62,7 @@ class StoredBlobSource:
 
 
 class GzipBlobSource:
-    """Implements `Upload`: an uncompressed blob, gzipped on the fly."""
+    """Implements `BlobSource`: an uncompressed blob, gzipped on the fly."""
 
     def __init__(self, env: ImagesEnv, digest: str, report: ReportBytes) -> None:
         self._env = env

@@ -10,7 +10,7 @@ from engine.ports.registry import Registry
 
 
 class BytesBlobSource:
-    """Implements `Upload`."""
+    """Implements `BlobSource`."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content

@@ -101,7 +101,7 @@ def merge_config_from(env: NetworksEnv, request: NetworkCreateRequest) -> Networ
 
 
 def check_config_unused(env: NetworksEnv, record: NetworkRecord) -> None:
-    """Refuse to remove a configuration that networks use. Errors: ConfigurationInUse."""
+    """Reject to remove a configuration that networks use. Errors: ConfigurationInUse."""
     is_source = record.configuration is not None
     if is_source and any(network.config_from == record.name for network in env.store.all()):
         raise ConfigurationInUse(record.name)

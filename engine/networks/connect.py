@@ -46,7 +46,7 @@ async def connect(
     """Connect a running container to a network; return its new sandbox.
 
     After a failure, nothing has changed. DNS works immediately in both directions.
-    Errors:  NoSuchNetwork, NoSandbox, EndpointExists, AlreadyAttached, those of `create_endpoint`,
+    Errors:  NoSuchNetwork, NoSandbox, EndpointExists, AlreadyAttached, errors of `create_endpoint`,
              PublishingFailed, Internal.
     """
     current = require_sandbox(env, container_id)
@@ -103,7 +103,7 @@ async def ensure_network_known(env: NetworksEnv, container_id: str, name: str, r
     """Fetch a network that a container will join from the managers, if it is not known yet.
 
     A stopped container gets its addresses with its next start.
-    Errors:  those of `NetworkDriver.reserve`.
+    Errors:  as `NetworkDriver.reserve`.
     """
     try:
         env.store.get(ref)

@@ -35,7 +35,7 @@ async def create(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkCrea
     """Create a network: record, interfaces and firewall rules. A failure leaves nothing.
 
     Errors:  InvalidArgument, NetworkExists, PredefinedName, NoSuchNetworkDriver, PoolOverlaps,
-             PoolsExhausted, ConfigurationMissing, BadConfiguration, Internal; those of the driver.
+             PoolsExhausted, ConfigurationMissing, BadConfiguration, Internal; errors of the driver.
     """
     _validate(request)
     async with env.store.change_lock, AsyncExitStack() as undo:

@@ -42,7 +42,7 @@ class Drivers:
         """Reserve addresses with every driver; yield the settings, whose networks are now known.
 
         Store the sandbox before the block ends: addresses that it does not use are released.
-        Errors:  those of `NetworkDriver.reserve`.
+        Errors:  as `NetworkDriver.reserve`.
         """
         async with AsyncExitStack() as stack:
             for driver in self.all():

@@ -61,7 +61,7 @@ async def create_endpoint(
     `name` is the interface's name in the container. If necessary, this waits for the addresses of
     closing sandboxes.
     Errors:  ConfigurationOnly, StaticAddressForbidden, AddressTaken, AddressOutside, SubnetFull,
-             InvalidArgument; those of the network's driver.
+             InvalidArgument; errors of the network's driver.
     """
     while True:
         try:

@@ -36,17 +36,17 @@ class NoEndpointDriver(NetworkDriver):
         self._error = error
 
     def check(self, network: NetworkRecord, requested: EndpointSettings) -> None:
-        """Refuse every endpoint. Errors: HostNetwork, NoneNetwork."""
+        """Reject every endpoint. Errors: HostNetwork, NoneNetwork."""
         raise self._error
 
     def assign_addresses(
         self, network: NetworkRecord, requested: EndpointSettings
     ) -> EndpointSettings:
-        """Refuse every endpoint. Errors: HostNetwork, NoneNetwork."""
+        """Reject every endpoint. Errors: HostNetwork, NoneNetwork."""
         raise self._error
 
     def link_spec(
         self, network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
     ) -> LinkSpec:
-        """Refuse every endpoint. Errors: HostNetwork, NoneNetwork."""
+        """Reject every endpoint. Errors: HostNetwork, NoneNetwork."""
         raise self._error

@@ -1,4 +1,4 @@
-"""Refuse to connect a container to two networks with overlapping subnets.
+"""Reject to connect a container to two networks with overlapping subnets.
 
 Local networks never overlap. But managers choose the subnets of cluster networks without
 knowing a node's local subnets.
@@ -25,7 +25,7 @@ class SubnetsOverlap(Forbidden):
 
 
 def check_no_overlap(networks: Iterable[NetworkRecord]) -> None:
-    """Refuse networks of one container whose subnets overlap. Errors: SubnetsOverlap."""
+    """Reject networks of one container whose subnets overlap. Errors: SubnetsOverlap."""
     for other, network in combinations(networks, 2):
         if other.scope == network.scope == LOCAL:
             continue

@@ -24,7 +24,7 @@ async def ensure_predefined(env: NetworksEnv) -> None:
 
     With the bridge "none" there is no default network. An existing one is removed, or, if
     containers use it, kept until the next start.
-    Errors:  Internal, RouterOutside.
+    Errors:  Internal, GatewayOutsideSubnet.
     """
     for name, driver in _DRIVERS.items():
         if env.store.find(name) is None:

@@ -47,7 +47,7 @@ async def reserve_addresses(
 
     Settings for other networks, and tasks' settings, pass unchanged. At the end of the block,
     addresses that the container's sandbox does not use are released.
-    Errors:  those of `Attachments.attach`.
+    Errors:  as `Attachments.attach`.
     """
     state = env.state
     if container_id in state.placed or not any(_may_be_overlay(env, ref) for ref in requested):

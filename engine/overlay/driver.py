@@ -64,7 +64,7 @@ class OverlayDriver(NetworkDriver):
     ) -> EndpointSettings:
         """Return the endpoint's settings with its reserved addresses and the MAC derived from them.
 
-        Errors:  AddressMissing, MacFollowsAddress, AddressTaken.
+        Errors:  AddressMissing, StaticMacUnsupported, AddressTaken.
         """
         store = self._env.store
         ipam = requested.IPAMConfig or EndpointIPAMConfig()

@@ -22,7 +22,7 @@ _INTERVAL_NS = 100_000_000
 
 
 class ProgressFeed:
-    """Implements `Progress`.
+    """Implements `ProgressOutput`.
 
     It collects lines until the client reads them; of each bar it keeps only the last position. So
     its size is bounded by the number of layers, however slowly the client reads.

@@ -40,7 +40,7 @@ class _File:
 
 
 class FileStaging:
-    """Implements `Staging`: the members of one archive by their normalized names.
+    """Implements `StagedArchive`: the members of one archive by their normalized names.
 
     `blobs` is the `blobs` directory of the OCI layout.
     """

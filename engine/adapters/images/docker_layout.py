@@ -6,7 +6,8 @@ paths exist as long as the container's rootfs. The links are relative, because c
 data root below `/rootfs`.
 
 cAdvisor does not follow `diff` if that is a link. So `diff` is the writable layer, and `upper`, the
-name that releases up to 0.2.0 use, links to it. A rootfs of theirs has it the other way round.
+name that releases up to 0.2.0 use, links to it. If such a release created the rootfs, `diff`
+is the link.
 """
 
 from __future__ import annotations

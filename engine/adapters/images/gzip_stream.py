@@ -28,7 +28,7 @@ _HEADER = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"
 
 
 class GzipStream:
-    """One pass over a file; `digest` and `size` are of the compressed bytes once all were read."""
+    """One pass over a file; afterwards, `digest` and `size` describe the compressed bytes."""
 
     def __init__(self, path: Path, progress: Callable[[int], None]) -> None:
         self._path = path
@@ -42,7 +42,7 @@ class GzipStream:
         return f"sha256:{self._hasher.hexdigest()}"
 
     async def chunks(self) -> AsyncIterator[bytes]:
-        """Yield the compressed bytes; `progress` gets how many plain bytes went into them."""
+        """Yield the compressed bytes; `progress` gets the uncompressed bytes consumed."""
         with await asyncio.to_thread(self._path.open, "rb", 0) as file:
             pending: deque[asyncio.Task[tuple[bytes, int]]] = deque()
             window, crc, total, consumed, is_eof = b"", 0, 0, 0, False

@@ -18,7 +18,8 @@ _LAST_VLAN = 4094
 def ensure_parent(host: NetlinkSocket, name: str) -> bool:
     """Create a parent; return False if it exists.
 
-    Errors:  NetworkFailed, KernelLacks, InvalidArgument (neither a dummy's name nor a VLAN's).
+    Errors:  NetworkFailed, LinkKindUnsupported, InvalidArgument (neither a dummy's name nor a
+             VLAN's).
     """
     if exists(name):
         return False
@@ -32,7 +33,7 @@ def ensure_parent(host: NetlinkSocket, name: str) -> bool:
 def create_subinterface(host: NetlinkSocket, path: Path, link: LinkSpec) -> None:
     """Create a subinterface of the link's parent inside the namespace at `path`.
 
-    Errors:  OSError, KernelLacks.
+    Errors:  OSError, LinkKindUnsupported.
     """
     parent = host.index_of(link.parent)
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)

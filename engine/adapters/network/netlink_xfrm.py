@@ -1,6 +1,6 @@
 """The netlink messages of XFRM that encrypted overlay networks need: ESP states and policies.
 
-Source:  linux/xfrm.h; RFC 4106 for keys; net/xfrm/xfrm_user.c for what a message must hold.
+Source:  linux/xfrm.h; RFC 4106 for keys; net/xfrm/xfrm_user.c for required attributes.
 """
 
 from __future__ import annotations

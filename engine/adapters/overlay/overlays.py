@@ -30,14 +30,14 @@ from engine.ports.overlay import OverlayNamespaceSpec
 T = TypeVar("T")
 
 _MAX_THREADS = 4
-# As many messages as fit into the socket's buffers together with the answers.
+# As many messages as fit into the socket's buffers together with their acks.
 _BATCH = 128
 _ADDR_GEN_MODE_NONE = "1"
 _BRIDGE_NETFILTER_HOOKS = "iptables", "ip6tables", "arptables"
 
 
 class KernelOverlayNamespaces:
-    """Implements `Overlays`. `directory` holds a mount of each namespace, named by its key."""
+    """Implements `OverlayNamespaces`. `directory` has a mount of each namespace, by key."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory

@@ -25,7 +25,7 @@ _MAX_CONTEXTS = 32
 
 
 class SandboxNft:
-    """Implements `Balancers`."""
+    """Implements `NftRunner`."""
 
     def __init__(self) -> None:
         self._contexts: OrderedDict[str, NftContext] = OrderedDict()

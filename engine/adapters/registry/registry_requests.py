@@ -270,7 +270,7 @@ def _error_to_report(earlier: SkepError | None, error: RegistryUnreachable, path
 
 
 def _check_redirect(target: str, endpoint: RegistryEndpoint) -> None:
-    """Refuse redirects to this machine, and from TLS to plain HTTP. Errors: Forbidden."""
+    """Reject redirects to this machine, and from TLS to plain HTTP. Errors: Forbidden."""
     parts = urlsplit(target)
     host = parts.hostname or ""
     if parts.scheme not in {"http", "https"} or not host:

@@ -73,7 +73,7 @@ class MappedFileSource:
 
 
 class StreamSource:
-    """A tar that arrives in chunks; `hash` gets every byte once."""
+    """A tar that arrives in chunks; `digest` gets every byte once."""
 
     def __init__(self, chunks: Iterator[bytes], digest: _Hash | None = None) -> None:
         self._chunks = chunks

@@ -46,7 +46,7 @@ class LayerPlan:
 
 
 def check_type(name: str, content_type: str, manifest: Manifest | ImageIndex) -> None:
-    """Refuse a manifest whose kind is not the one that the registry announced (CVE-2021-41190).
+    """Reject a manifest whose kind is not the one that the registry announced (CVE-2021-41190).
 
     `content_type` is bare; "" or a plain JSON type announces nothing.
     Errors:  InvalidArgument.

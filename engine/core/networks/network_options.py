@@ -92,7 +92,7 @@ def parse_options(
 ) -> NetworkOptions:
     """Parse the options of a network, `internal` or not, and fill in defaults.
 
-    Errors:  InvalidArgument, NoSuchNetworkDriver, OptionMissing.
+    Errors:  InvalidArgument, NoSuchNetworkDriver, OptionUnsupported.
     """
     if driver not in DRIVERS:
         raise NoSuchNetworkDriver(driver)

@@ -92,16 +92,6 @@ class BalancerTable:
                 self._apply(batch, address, self._slots[address].update(updates))
         return batch.text()
 
-    def targets(self, address: str) -> tuple[str, ...]:
-        """Return the targets of a virtual address, each as often as it has slots."""
-        slots = self._slots.get(address)
-        return slots.targets if slots is not None else ()
-
-    @property
-    def addresses(self) -> set[str]:
-        """The virtual addresses in the table."""
-        return set(self._slots)
-
     def _apply(self, batch: NftBatch, address: str, change: SlotChange) -> None:
         n = version_of(address)
         self._ensure_chain(batch, n, change.size)

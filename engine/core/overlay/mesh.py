@@ -140,11 +140,6 @@ class MeshTable:
         """The table's name."""
         return self._table
 
-    @property
-    def ports(self) -> set[Port]:
-        """The published ports."""
-        return set(self._slots)
-
     def _replace_table(self) -> str:
         """Return the transaction that replaces the table, with the current slots."""
         maps = "".join(_MAPS.format(n=n, proto=proto) for n, proto in _FAMILIES.items())

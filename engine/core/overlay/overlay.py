@@ -143,11 +143,6 @@ class PeerTable:
         self._forwarding: dict[Key, dict[str, str]] = {}
 
     @property
-    def ids(self) -> set[str]:
-        """The endpoint ids in the table."""
-        return set(self._peers)
-
-    @property
     def nodes(self) -> set[str]:
         """The addresses of other nodes with endpoints on the network."""
         return set(self._nodes)

@@ -166,7 +166,7 @@ def rules_of(plan: RoutePlan, port: int) -> RouteRules:
 
 
 def host_name_rules(gwbridge_ips: Iterable[str], ports: Iterable[int]) -> RouteRules:
-    """Return the elements that lead ports of the host to the same ports of the gateway."""
+    """Return the elements that redirect ports of the host to the same ports of the gateway."""
     targets = [(version_of(ip), port, f"{ip} . {port}") for port in ports for ip in gwbridge_ips]
     return RouteRules(
         host={(f"routes{family}", str(port)): target for family, port, target in targets},

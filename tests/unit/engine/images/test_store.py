@@ -64,12 +64,13 @@ async def test_store_survives_a_restart() -> None:
     assert dict(restarted.by_reference()) == {"docker.io/library/abab:1": SECOND.id}
 
 
-async def test_put_returns_the_previous_image_of_a_moved_tag() -> None:
+async def test_put_moves_a_tag_from_its_previous_image() -> None:
     store = await _store(FakeRecords())
 
-    moved = await store.put(SECOND, [], ["docker.io/library/a:latest"])
+    await store.put(SECOND, [], ["docker.io/library/a:latest"])
 
-    assert moved == {"docker.io/library/a:latest": FIRST.id}
+    assert store.resolve("a") == SECOND
+    assert store.references(FIRST.id) == [f"docker.io/library/a@{DIGEST}"]
 
 
 async def test_holds_are_reference_counted() -> None:

@@ -39,7 +39,7 @@ def test_removed_service_deletes_all_its_elements() -> None:
         "delete element inet skep-vip slots4 { 10.0.7.100 . 0 }",
         "delete element inet skep-vip virtual4 { 10.0.7.100 }",
     ]
-    assert balance.addresses == set()
+    assert balance.change({}, gone=[VIP]) == ""
 
 
 def test_ipv6_virtual_address_uses_the_ipv6_maps() -> None:

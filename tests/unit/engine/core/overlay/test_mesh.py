@@ -26,7 +26,7 @@ def test_port_without_targets_or_unpublished_is_removed() -> None:
 
     assert "delete element inet t ports4 { tcp . 8080 }" in mesh.change({WEB: {}})
     mesh.change({}, gone=[WEB])
-    assert mesh.ports == set()
+    assert "8080" not in mesh.change({}, gone=[WEB])
 
 
 def test_table_is_rebuilt_with_twice_the_chains_when_it_needs_more() -> None:
