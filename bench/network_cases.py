@@ -11,7 +11,7 @@ from bench.api import Connection
 from bench.cases import IMAGE
 from bench.measure import Case
 from bench.servers import Server
-from tests.integration.node.name_client import ask_inside, question
+from tests.integration.node.dns_client import ask_inside, question
 
 _NETWORK = "bench-names"
 _LOOKUPS = 3000

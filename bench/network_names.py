@@ -18,7 +18,7 @@ from pathlib import Path
 from bench.api import Connection
 from bench.network_cluster import CLIENT, WEB, Bed
 from bench.store import Report
-from tests.integration.node.name_client import RESOLVER, addresses_inside, question
+from tests.integration.node.dns_client import RESOLVER, addresses_inside, question
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from bench.network_cluster import HEALTH, WEB, Bed
 from bench.store import Report
-from tests.integration.node.name_client import addresses_inside
+from tests.integration.node.dns_client import addresses_inside
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
 

@@ -16,7 +16,7 @@ from bench.network_bare import bare_forwarding, bare_tunnel
 from bench.network_cluster import CLIENT, SERVER, Bed
 from bench.store import Report
 from tests.integration.cluster.lan import run
-from tests.integration.node.name_client import addresses_inside
+from tests.integration.node.dns_client import addresses_inside
 from tests.integration.node.node import wait_until
 
 _ROUNDS = 11

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from bench.network_cluster import CLIENT, HEALTH, SERVER, Bed
 from bench.store import Report
 from tests.integration.cluster.steady_client import Account, asking
-from tests.integration.node.name_client import addresses_inside
+from tests.integration.node.dns_client import addresses_inside
 from tests.integration.node.node import wait_until
 
 _RATE = 500.0

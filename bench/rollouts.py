@@ -21,7 +21,7 @@ from agent.adapters.unix_http import send_request
 from bench.network_cluster import CLIENT, HEALTH, SERVER, WEB, Bed, swarm_bed
 from bench.store import Report
 from tests.integration.cluster.steady_client import Account, asking
-from tests.integration.node.name_client import addresses_inside
+from tests.integration.node.dns_client import addresses_inside
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
 

@@ -21,7 +21,8 @@ from engine.builder.sources.http_download import ChecksumMismatch, HttpDownloade
 from engine.builder.sources.provider import GitCredentials, SourceLease
 from engine.builder.sources.source_cache import SourceCache
 from process.clock import SystemClock
-from tests.integration.node.build_servers import (
+from tests.integration.node.builder.fileops_harness import fill, listing
+from tests.integration.node.builder.servers import (
     CONTENT,
     GitServer,
     Site,
@@ -29,7 +30,6 @@ from tests.integration.node.build_servers import (
     serving,
     serving_git,
 )
-from tests.integration.node.build_tree import fill, listing
 from tests.integration.node.node import wait_until
 from tests.integration.node.test_images_unpack import entry, packed
 

@@ -17,8 +17,8 @@ from tests.integration.cluster.test_overlay import (
     sandbox,
     short_ids,
 )
-from tests.integration.node.cable import needs_esp, seen_on_cable
 from tests.integration.node.node import wait_until
+from tests.integration.node.packet_capture import needs_esp, seen_on_cable
 
 HOSTS = 2
 

@@ -27,10 +27,10 @@ from tests.integration.cluster.services import (
 from tests.integration.cluster.steady_client import asking
 from tests.integration.cluster.swarm import token
 from tests.integration.cluster.test_tasks import container_of, host_of
-from tests.integration.node.cable import needs_no_esp
-from tests.integration.node.name_client import addresses_inside
+from tests.integration.node.dns_client import addresses_inside
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
+from tests.integration.node.packet_capture import needs_no_esp
 
 # Answers with its host name, which is the start of the container's id, on port 80.
 ANSWER = (

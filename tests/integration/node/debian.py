@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.node.booted import Booted
 from tests.integration.node.node import Node
+from tests.integration.node.systemd_machine import Booted
 
 REPOSITORY = Path(__file__).parents[3]
 RELEASES = {"debian12": "bookworm", "debian13": "trixie"}

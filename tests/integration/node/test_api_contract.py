@@ -17,7 +17,7 @@ import yaml
 
 from tests.api.swagger import Reference
 from tests.api.test_endpoints import read_rows
-from tests.integration.node.health import UnixConnection
+from tests.integration.node.daemon_health import UnixConnection
 from tests.integration.node.node import Node
 
 _BESIDE = Path(__file__).parents[4] / "shared" / "docker-api" / "swagger.yaml"

@@ -10,11 +10,11 @@ import pytest
 from process.version import own_version
 from tests.integration.cluster.docker_host import DOCKER_26, docker_beside_skep
 from tests.integration.cluster.releases import FIRST_RELEASE, unpack
-from tests.integration.node.booted import Booted
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.debian import booted, build_image
 from tests.integration.node.images import busybox_archive
 from tests.integration.node.node import Node, answers_ping, wait_until
+from tests.integration.node.systemd_machine import Booted
 from tests.manual.pages import example
 
 pytestmark = pytest.mark.timeout(1200)

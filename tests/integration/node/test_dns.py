@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.integration.node.name_client import (
+from tests.integration.node.dns_client import (
     ask_inside,
     outside_server,
     question,

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.node.health import UnixConnection, unharmed
+from tests.integration.node.daemon_health import UnixConnection, unharmed
 from tests.integration.node.images import (
     ImageFile,
     ImageSpec,

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 import pytest
 
-from tests.integration.node.health import UnixConnection, connect, unharmed
+from tests.integration.node.daemon_health import UnixConnection, connect, unharmed
 from tests.integration.node.hijacked import Hijacked
 from tests.integration.node.images import busybox_archive
 from tests.integration.node.node import Node, wait_until

@@ -11,7 +11,7 @@ import socket
 
 import pytest
 
-from tests.integration.node.health import (
+from tests.integration.node.daemon_health import (
     UnixConnection,
     connect,
     exchange,

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from tests.integration.node.health import UnixConnection
+from tests.integration.node.daemon_health import UnixConnection
 from tests.integration.node.hijacked import Hijacked
 from tests.integration.node.node import Node, wait_until
 from tests.integration.node.test_requests import SLEEPER, ask

@@ -18,7 +18,6 @@ from engine.core.networks.link_names import mac_of
 from engine.core.overlay.overlay import EncryptionUnavailable, default_mtu
 from engine.overlay.encryption import set_keys
 from engine.overlay.examine import examine
-from tests.integration.node.cable import needs_esp, needs_no_esp, seen_on_cable
 from tests.integration.node.frame_kinds import strays
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (
@@ -33,6 +32,7 @@ from tests.integration.node.overlay_harness import (
     overlay_nodes,
     send_whole,
 )
+from tests.integration.node.packet_capture import needs_esp, needs_no_esp, seen_on_cable
 
 _UDP = 17
 _VNI = 4097

@@ -10,7 +10,7 @@ import pytest
 
 from api.types.overlay import OverlayService, TargetsChange
 from engine.overlay.networks import set_targets
-from tests.integration.node.name_client import addresses_inside
+from tests.integration.node.dns_client import addresses_inside
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,

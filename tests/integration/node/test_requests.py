@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.integration.node.health import UnixConnection
+from tests.integration.node.daemon_health import UnixConnection
 from tests.integration.node.node import Node
 
 SLEEPER = ("busybox", "sleep", "1000")

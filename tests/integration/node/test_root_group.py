@@ -6,7 +6,7 @@ import secrets
 import sys
 
 from tests.integration.cluster.lan import run
-from tests.integration.node.booted import control_groups
+from tests.integration.node.systemd_machine import control_groups
 
 LEAVE = "from agent.startup.root_cgroup import leave_root_cgroup; leave_root_cgroup()"
 INSIDE = f'mount -t cgroup2 none /sys/fs/cgroup; "$0" -c "{LEAVE}"; grep ^0: /proc/$$/cgroup'

@@ -19,7 +19,7 @@ from docker.errors import APIError
 
 from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.integration.node.conftest import new_node, with_busybox
-from tests.integration.node.health import connect
+from tests.integration.node.daemon_health import connect
 from tests.integration.node.images import (
     BUSYBOX,
     ImageFile,
@@ -28,7 +28,7 @@ from tests.integration.node.images import (
     docker_archive,
 )
 from tests.integration.node.node import Node, wait_until
-from tests.integration.node.subordinates import Subordinates, lent_subordinates
+from tests.integration.node.subordinate_ids import Subordinates, lent_subordinates
 
 _SLEEP = ("busybox", "sleep", "1000")
 _WWW = 33

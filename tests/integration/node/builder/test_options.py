@@ -15,8 +15,8 @@ import pytest
 
 from engine.core.images.media_types import ACCEPTED_MANIFESTS
 from tests.docker_plugins import needs_plugins
-from tests.integration.node.build_servers import GitServer, listening
 from tests.integration.node.builder.conftest import Project
+from tests.integration.node.builder.servers import GitServer, listening
 from tests.integration.node.registry import BINARY, RegistryServer, run_registry
 
 pytestmark = needs_plugins

@@ -8,8 +8,8 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from tests.docker_plugins import needs_plugins
-from tests.integration.node.build_servers import GitServer, listening
 from tests.integration.node.builder.conftest import Project
+from tests.integration.node.builder.servers import GitServer, listening
 
 pytestmark = needs_plugins
 

@@ -15,7 +15,7 @@ from engine.builder.fileops.content_hash import HashBudgetExceeded
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.fileops.files import FileOps
 from engine.builder.plan.steps import CopyPart, StepFiles
-from tests.integration.node.build_tree import BuildTree, fill
+from tests.integration.node.builder.fileops_harness import BuildTree, fill
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 

@@ -25,7 +25,7 @@ from engine.core.images.digest import blob_member
 from engine.images.load import load
 from engine.images.remove import remove
 from tests.fakes.layout_store import LayoutStore
-from tests.integration.node.build_harness import Bed, build_bed
+from tests.integration.node.builder.harness import Bed, build_bed
 from tests.integration.node.image_store import pieces
 from tests.integration.node.images import (
     ImageFile,

@@ -15,8 +15,8 @@ from engine.builder.attestations.core.options import ProvenanceOptions
 from engine.builder.attestations.core.provenance import build_provenance
 from engine.builder.build import build, release
 from engine.builder.dockerfile.errors import DockerfileError
-from tests.integration.node.build_harness import Bed, build_bed
-from tests.integration.node.build_servers import CONTENT, GitServer, Site, listening, serving
+from tests.integration.node.builder.harness import Bed, build_bed
+from tests.integration.node.builder.servers import CONTENT, GitServer, Site, listening, serving
 from tests.integration.node.test_images_unpack import entry, packed
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

@@ -7,7 +7,7 @@ import pytest
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.plan.options import StepLimits
 from engine.settings import BuilderSettings
-from tests.integration.node.build_harness import build_bed
+from tests.integration.node.builder.harness import build_bed
 
 CAPABILITIES = "grep CapEff /proc/self/status"
 

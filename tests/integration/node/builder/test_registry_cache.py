@@ -18,7 +18,7 @@ from engine.builder.progress.events import Vertex
 from engine.builder.requests import CacheEntry, Export
 from engine.images.push import push
 from engine.images.remove import remove
-from tests.integration.node.build_harness import Bed, build_bed
+from tests.integration.node.builder.harness import Bed, build_bed
 from tests.integration.node.registry import BINARY, RegistryServer, run_registry
 
 pytestmark = [

@@ -14,7 +14,7 @@ from pathlib import Path
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from tests.integration.node.build_tree import fill
+from tests.integration.node.builder.fileops_harness import fill
 from tests.ports import free_port
 
 CONTENT = os.urandom(300_000)

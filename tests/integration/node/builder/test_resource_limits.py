@@ -11,7 +11,7 @@ from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.builder.plan.options import StepLimits
 from engine.settings import BuilderSettings
-from tests.integration.node.build_harness import Bed, Chain, build_bed
+from tests.integration.node.builder.harness import Bed, Chain, build_bed
 from tests.integration.node.conftest import new_node, with_busybox
 
 GROUPS = Path("/sys/fs/cgroup")

@@ -17,7 +17,7 @@ from engine.builder.dockerfile.errors import NoSuchSource
 from engine.builder.fileops.core.chown import NamedOwnerWithLink
 from engine.core.runtime.id_maps import IdMap, IdMaps
 from engine.core.runtime.users import NoSuchUser
-from tests.integration.node.build_tree import BuildTree, facts, fill, listing
+from tests.integration.node.builder.fileops_harness import BuildTree, facts, fill, listing
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 

@@ -17,8 +17,8 @@ from engine.builder.dockerfile.errors import DockerfileError
 from engine.core.runtime.id_maps import IdMap, IdMaps
 from engine.settings import BuilderSettings
 from process.tasks import cancel
-from tests.integration.node.build_harness import Bed, build_bed, open_bed, settings_in
-from tests.integration.node.build_victim import DOCKERFILE
+from tests.integration.node.builder.build_until_killed import DOCKERFILE
+from tests.integration.node.builder.harness import Bed, build_bed, open_bed, settings_in
 from tests.integration.node.network_harness import run
 from tests.integration.node.node import PATIENCE
 

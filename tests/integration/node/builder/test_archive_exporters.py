@@ -18,7 +18,7 @@ from engine.builder.requests import Export
 from engine.images.load import load
 from engine.images.remove import remove
 from tests.fakes.layout_store import LayoutStore
-from tests.integration.node.build_harness import Bed, build_bed
+from tests.integration.node.builder.harness import Bed, build_bed
 from tests.integration.node.image_store import pieces
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

@@ -28,7 +28,7 @@ from engine.builder.progress.events import CANCELED, Vertex
 from engine.builder.solver.solve import solve
 from engine.settings import RuntimeBinary
 from process.tasks import cancel
-from tests.integration.node.build_harness import CONTEXT, Bed, build_bed
+from tests.integration.node.builder.harness import CONTEXT, Bed, build_bed
 from tests.integration.node.node import PATIENCE
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

@@ -18,7 +18,7 @@ import zstandard
 from api.errors import InvalidArgument
 from engine.builder.plan.steps import RemoteFile
 from engine.core.runtime.id_maps import IdMap, IdMaps
-from tests.integration.node.build_tree import BuildTree, facts, fill, listing
+from tests.integration.node.builder.fileops_harness import BuildTree, facts, fill, listing
 from tests.integration.node.node import wait_until
 from tests.integration.node.test_images_unpack import entry, packed
 

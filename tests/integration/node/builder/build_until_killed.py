@@ -10,7 +10,7 @@ import sys
 from itertools import count
 from pathlib import Path
 
-from tests.integration.node.build_harness import open_bed, settings_in
+from tests.integration.node.builder.harness import open_bed, settings_in
 
 DOCKERFILE = """FROM busybox
 RUN --mount=type=cache,target=/cache echo {0} >> /cache/log; echo {0} > /number
