@@ -20,7 +20,7 @@ log = structlog.get_logger(__name__)
 
 
 class RequestAnalysisLoop:
-    """Runs while this manager leads."""
+    """Fails a rollout whose requests exceed its limits."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, reports: GatewayReports) -> None:
         self._store = store

@@ -22,7 +22,7 @@ log = structlog.get_logger(__name__)
 
 
 class ResultLoop:
-    """Runs while this manager leads."""
+    """Stores the final statistics of rollouts."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, monitor: RolloutMonitor) -> None:
         self._store = store

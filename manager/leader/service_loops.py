@@ -32,7 +32,7 @@ def create_service_loops(
     monitor: RolloutMonitor,
 ) -> Mapping[str, Loop]:
     """Return the loops of one term, by name. `now_ns` returns the wall-clock time."""
-    reports, connections, board = monitor.reports, monitor.connections, monitor.board
+    reports, connections, check_results = monitor.reports, monitor.connections, monitor.board
     return {
         "orchestrate": OrchestrateLoop(store, clock, now_ns).run,
         "allocate": AllocateLoop(store, clock).run,
@@ -43,8 +43,8 @@ def create_service_loops(
         "timetables": CronJobLoop(store, clock, now_ns).run,
         "rollouts": RolloutLoop(store, clock, now_ns, reports).run,
         "requests": RequestAnalysisLoop(store, clock, reports).run,
-        "connections": ConnectionAnalysisLoop(store, clock, now_ns, connections, board).run,
+        "connections": ConnectionAnalysisLoop(store, clock, now_ns, connections, check_results).run,
         "results": ResultLoop(store, clock, monitor).run,
-        "analysis": AnalysisLoop(store, clock, metrics_provider, connections, board).run,
+        "analysis": AnalysisLoop(store, clock, metrics_provider, connections, check_results).run,
         "notifications": NotificationLoop(store, clock, metrics_provider).run,
     }

@@ -34,7 +34,7 @@ _GATEWAY_RETRY_S = 5.0
 
 
 class AllocateLoop:
-    """Runs while this manager leads."""
+    """The allocator: assigns ports and addresses."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
         self._store = store

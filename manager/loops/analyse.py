@@ -51,7 +51,7 @@ _SMOKE_POLL_S = 0.5
 
 
 class AnalysisLoop:
-    """Runs while this manager leads."""
+    """Runs the checks of rollouts at their interval."""
 
     def __init__(
         self,
@@ -59,13 +59,13 @@ class AnalysisLoop:
         clock: Clock,
         metrics_provider: MetricsProvider,
         connections: ConnectionReports,
-        board: CheckResultCache,
+        check_results: CheckResultCache,
     ) -> None:
         self._store = store
         self._clock = clock
         self._metrics_provider = metrics_provider
         self._connections = connections
-        self._board = board
+        self._check_results = check_results
         self._due_s: dict[str, float] = {}
 
     async def run(self) -> None:
@@ -90,7 +90,7 @@ class AnalysisLoop:
         if old is not None and (old.since_ns, old.analysis) != (new.since_ns, new.analysis):
             self._due_s.pop(new.id, None)
             for name in result_names(old) - result_names(new):
-                self._board.discard(new, name)
+                self._check_results.discard(new, name)
         self.resync(self._store.view())
 
     async def reconcile(self) -> float:
@@ -123,7 +123,7 @@ class AnalysisLoop:
         """Return the result of the smoke test and the checks; None while the test runs."""
         if needs_smoke_test(rollout):
             smoke = smoke_verdict(view, rollout, analysis.smoke)
-            self._board.record(rollout, smoke_result(analysis.smoke, smoke))
+            self._check_results.record(rollout, smoke_result(analysis.smoke, smoke))
             # A user may pause before the new tasks are ready to be tested.
             if smoke is None and not has_started(rollout) and rollout.state is RolloutState.HOLDING:
                 await self._store.update(
@@ -149,7 +149,7 @@ class AnalysisLoop:
         current = self._store.view().rollouts.get(rollout.id)
         if current is not None and current.analysis == analysis:
             for outcome in outcomes:
-                self._board.record(rollout, outcome.result)
+                self._check_results.record(rollout, outcome.result)
         return combine(
             [
                 *(outcome.verdict for outcome in outcomes),

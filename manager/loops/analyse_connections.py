@@ -32,7 +32,7 @@ _POLL_S = 2.0
 
 
 class ConnectionAnalysisLoop:
-    """Runs while this manager leads. `now_ns` returns the wall-clock time."""
+    """Fails a rollout with too many failed connections. `now_ns` returns the wall-clock time."""
 
     def __init__(
         self,
@@ -40,13 +40,13 @@ class ConnectionAnalysisLoop:
         clock: Clock,
         now_ns: Callable[[], int],
         reports: ConnectionReports,
-        board: CheckResultCache,
+        check_results: CheckResultCache,
     ) -> None:
         self._store = store
         self._clock = clock
         self._now_ns = now_ns
         self._reports = reports
-        self._board = board
+        self._check_results = check_results
         self._trials: dict[str, ConnectionStats] = {}
 
     async def run(self) -> None:
@@ -104,7 +104,7 @@ class ConnectionAnalysisLoop:
         if trial is None or trial.since_ns != rollout.since_ns:
             return
         verdict = trial.judge(rollout.analysis, self._reports, groups, now_ns)
-        self._board.record(rollout, trial.result(rollout.analysis.connections))
+        self._check_results.record(rollout, trial.result(rollout.analysis.connections))
         self._reports.verdicts[service_id] = verdict
         if verdict.failure:
             log.warning("rollout.connections_failed", service_id=service_id, why=verdict.failure)

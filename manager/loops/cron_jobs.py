@@ -30,7 +30,7 @@ _STOPPED = "schedule stopped: "
 
 
 class CronJobLoop:
-    """Runs while this manager leads. `now_ns` returns the wall-clock time."""
+    """Starts the runs of cron jobs. `now_ns` returns the wall-clock time."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int]) -> None:
         self._store = store

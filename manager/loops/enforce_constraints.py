@@ -28,7 +28,7 @@ log = structlog.get_logger(__name__)
 
 
 class ConstraintEnforcerLoop:
-    """Runs while this manager leads."""
+    """The constraint enforcer: checks tasks when their node changes."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
         self._store = store

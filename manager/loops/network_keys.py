@@ -25,7 +25,7 @@ _MAX_SLEEP_S = 60.0
 
 
 class NetworkKeyLoop:
-    """Runs while this manager leads. now_ns: the wall clock; new_secret: returns random bytes."""
+    """Rotates the network keys. now_ns: the wall clock; new_secret: returns random bytes."""
 
     def __init__(
         self,

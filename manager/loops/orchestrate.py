@@ -48,7 +48,7 @@ _FINISHED_STATES = frozenset({UpdateState.COMPLETED.value, UpdateState.ROLLBACK_
 
 
 class OrchestrateLoop:
-    """Runs while this manager leads. `now_ns` returns the wall-clock time."""
+    """The orchestrator: creates and stops tasks. `now_ns` returns the wall-clock time."""
 
     def __init__(
         self,

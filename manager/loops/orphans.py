@@ -35,7 +35,7 @@ _NS = 1_000_000_000
 
 
 class OrphanLoop:
-    """Runs while this manager leads. `now_ns` returns the wall-clock time."""
+    """Orphans the tasks of lost nodes. `now_ns` returns the wall-clock time."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int]) -> None:
         self._store = store

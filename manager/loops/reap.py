@@ -30,7 +30,7 @@ _CHUNK_SIZE = 100
 
 
 class ReapLoop:
-    """Runs while this manager leads."""
+    """Deletes terminated tasks in batches."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
         self._store = store

@@ -36,7 +36,7 @@ _NS = 1e9
 
 
 class RolloutLoop:
-    """Runs while this manager leads. `now_ns` returns the wall-clock time."""
+    """Drives each rollout's state machine. `now_ns` returns the wall-clock time."""
 
     def __init__(
         self,

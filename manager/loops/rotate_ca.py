@@ -33,7 +33,7 @@ _CACHE_SIZE = 20_000
 
 
 class RootRotationLoop:
-    """Runs while this manager leads. Checks all nodes once, then each that changes."""
+    """Drives a root rotation. Checks all nodes once, then each that changes."""
 
     def __init__(self, store: ReplicatedStore, issuer: Issuer) -> None:
         self._store = store

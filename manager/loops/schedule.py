@@ -30,7 +30,7 @@ _CHUNK_SIZE = 100
 
 
 class ScheduleLoop:
-    """Runs while this manager leads. `now_ns` returns the wall-clock time."""
+    """Runs the scheduler on the store. `now_ns` returns the wall-clock time."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int]) -> None:
         self._store = store

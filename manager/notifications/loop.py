@@ -22,7 +22,7 @@ _RETRY_S = 5.0
 
 
 class NotificationLoop:
-    """Runs while this manager leads."""
+    """Starts a sender for each queue of notifications."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, http: MetricsProvider) -> None:
         self._store = store

@@ -110,7 +110,7 @@ class Cluster:
         self._ids.stop()
 
     async def _bootstrap(self) -> None:
-        await self.leader.begin(workers=len(NODES))
+        await self.leader.populate(workers=len(NODES))
         await self.leader.store.update(lambda tx: add_network(tx, ingress_network()))
         await self.leader.change_node(
             "m1", lambda node: replace(node, spec=replace(node.spec, Availability="drain"))
