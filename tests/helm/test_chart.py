@@ -14,7 +14,7 @@ import pytest
 import yaml
 from cryptography import x509
 
-from tests.helm.looked_up import kubernetes_with
+from tests.helm.fake_api_server import kubernetes_with
 
 _CHART = Path(__file__).parents[2] / "helm" / "skep"
 _VERSIONS = ("1.27", "1.37")  # the oldest that the chart takes, and the newest known

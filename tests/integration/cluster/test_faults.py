@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 
-from tests.integration.cluster.following import COUNT, Followed, following, name_of
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.leftovers import swarms_traces
+from tests.integration.cluster.log_follower import COUNT, Followed, following, name_of
 from tests.integration.cluster.services import remove_services, running, serve, tasks, until_running
 from tests.integration.cluster.swarm import join, leader_of, nodes, until_managers, until_state
 from tests.integration.node.node import wait_until

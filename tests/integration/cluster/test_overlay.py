@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 
 from api.addresses import first_address
-from tests.integration.cluster.docker_command import needs_docker_command
+from tests.integration.cluster.cpu_priority import let_containers_go_first
+from tests.integration.cluster.docker_cli import needs_docker_command
 from tests.integration.cluster.doctor import until_sound
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import run
-from tests.integration.cluster.precedence import let_containers_go_first
 from tests.integration.cluster.services import (
     load_busybox,
     serve,

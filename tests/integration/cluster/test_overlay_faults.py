@@ -11,14 +11,14 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from tests.integration.cluster.docker_command import needs_docker_command
+from tests.integration.cluster.cpu_priority import let_containers_go_first
+from tests.integration.cluster.docker_cli import needs_docker_command
 from tests.integration.cluster.doctor import until_sound
-from tests.integration.cluster.held_connection import held
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import kill_all, run
 from tests.integration.cluster.overlay_tables import entries, until_right
-from tests.integration.cluster.precedence import let_containers_go_first
+from tests.integration.cluster.persistent_connection import held
 from tests.integration.cluster.services import serve, until_empty, until_running
 from tests.integration.cluster.steady_client import asking
 from tests.integration.cluster.swarm import leader_of, until_managers, until_state

@@ -11,10 +11,10 @@ import pytest
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
-from tests.integration.cluster.receiver import receiving
 from tests.integration.cluster.services import remove_services, serve, until_running
 from tests.integration.cluster.steady_client import asking
 from tests.integration.cluster.test_overlay import addresses, answered, host_space, network, sandbox
+from tests.integration.cluster.webhook_receiver import receiving
 from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example

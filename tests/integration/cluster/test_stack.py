@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.cluster.docker_command import needs_docker_command
-from tests.integration.cluster.following import following, name_of
+from tests.integration.cluster.docker_cli import needs_docker_command
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import kill_all
+from tests.integration.cluster.log_follower import following, name_of
 from tests.integration.cluster.services import until_empty, until_running
 from tests.integration.cluster.swarm import leader_of, until_managers, until_state
 from tests.integration.node.node import wait_until
