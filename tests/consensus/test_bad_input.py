@@ -107,7 +107,7 @@ async def test_member_speaks_only_for_itself(cluster: Cluster) -> None:
     hello = await greeting(node)
     other = RaftMessage(kind="RAFT_MESSAGE_KIND_VOTE", to=hello.receiver, sender=1, term=99)
 
-    with pytest.raises(InvalidArgument, match="somebody else"):
+    with pytest.raises(InvalidArgument, match="wrong sender"):
         await step(node, shown, [StepRequest(greeting=hello), StepRequest(messages=[other])])
     with pytest.raises(Forbidden, match="is not node stranger"):
         await step(node, shown, [StepRequest(greeting=await greeting(node, sender=hello.receiver))])
