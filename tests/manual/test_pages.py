@@ -11,7 +11,7 @@ import pytest
 from tests.integration.cluster.lan import run
 from tests.manual.pages import PAGES, ROOT, example, read_blocks
 
-_CALL = re.compile(r'example\(\s*"([\w.]+)",\s*"([\w.-]+)"')
+_CALL = re.compile(r'example\(\s*"([\w.-]+)",\s*"([\w.-]+)"')
 
 
 @pytest.mark.parametrize("page", PAGES)
