@@ -19,7 +19,7 @@ from agent.ports.manager_api import Header, LocalManagerClient, ManagerRequest, 
 from agent.routes.image_pinning import FindDigest, needs_pinning, pin_image, with_warnings
 from api.http.author import header
 from api.http.bodies import StreamAnswer, Whole, read_body, while_connected
-from api.http.head_spelling import canonical
+from api.http.header_case import canonical
 from api.http.hijack import connection_of
 from api.versions import spell, version_of
 

@@ -21,7 +21,7 @@ from uvicorn.server import ServerState
 
 from api.http.author import peer, peer_program
 from api.http.hangup import HangupWatch
-from api.http.head_spelling import SpellingTransport
+from api.http.header_case import SpellingTransport
 from api.http.hijack import EXTENSION
 from api.http.raw_stream import RawStream
 
