@@ -117,12 +117,12 @@ class Subnet:
         in_use, free = self.usage()
         return SubnetStatus(IPsInUse=min(in_use, _MOST), DynamicIPsAvailable=min(free, _MOST))
 
-    def may_hold(self, address: str) -> bool:
+    def is_assignable(self, address: str) -> bool:
         """Return whether an endpoint can have the address. Errors: InvalidArgument (malformed)."""
         first, last = self._bounds
         return first <= _parse(address, self.version) <= last
 
-    def holds(self, address: str) -> bool:
+    def contains(self, address: str) -> bool:
         """Return whether the address belongs to the subnet."""
         return ip_address(address) in self.network
 
@@ -187,7 +187,7 @@ def overlaps(subnet: str, others: Iterable[str]) -> bool:
     return False
 
 
-def free_subnet(pools: Iterable[tuple[str, int]], used: Iterable[str], after: str = "") -> str:
+def find_free_subnet(pools: Iterable[tuple[str, int]], used: Iterable[str], after: str = "") -> str:
     """Return the first subnet from the pools (base, prefix length) that overlaps no used one.
 
     after:   start the search behind this subnet, and wrap around at the end.

@@ -34,7 +34,7 @@ from msgspec.inspect import (
     type_info,
 )
 
-from api.json_keys import DuplicateKey, check_value_count, folded
+from api.json_keys import DuplicateKey, check_value_count, fold_key
 
 Clean = Callable[[Any], Any]
 
@@ -101,7 +101,7 @@ class _Cleaners:
             kept = {}
             seen: dict[str, Any] = {}
             for given, item in value.items():
-                key = given if given in fields else names.get(folded(given))
+                key = given if given in fields else names.get(fold_key(given))
                 if key is None:
                     kept[given] = item
                     continue
@@ -117,7 +117,7 @@ class _Cleaners:
         self._structs[kind.cls] = clean
         for field in kind.fields:
             fields[field.encode_name] = self._of_field(field)
-            names.setdefault(folded(field.encode_name), field.encode_name)
+            names.setdefault(fold_key(field.encode_name), field.encode_name)
         return clean
 
     def _of_field(self, field: Field) -> tuple[bool, Clean]:

@@ -10,12 +10,12 @@ _SIZE = re.compile(r"([0-9]{1,18}(?:\.[0-9]{1,18})?) ?([kmgtp]?)i?b?", re.IGNORE
 _POWERS = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4, "p": 5}
 
 
-def read_bool(text: str) -> bool | None:
+def parse_bool(text: str) -> bool | None:
     """Return a boolean, None for any other text. Source: Go's `strconv.ParseBool`."""
     return _BOOLEANS.get(text)
 
 
-def read_size(text: str, kilo: int = 1024) -> int | None:
+def parse_size(text: str, kilo: int = 1024) -> int | None:
     """Return the bytes of "10m", "1.5 GB" and the like, None for any other text.
 
     `kilo` is the number of bytes that a k means: 1024 for memory, 1000 for log files.

@@ -71,7 +71,7 @@ def check_value_count(raw: bytes) -> None:
         raise TooManyValues
 
 
-def folded(key: str) -> str:
+def fold_key(key: str) -> str:
     """Return a key in the form in which Go's decoder compares it."""
     if len(key) > _FIELD_NAME_LIMIT:
         return key
@@ -85,10 +85,10 @@ class KeyScanner:
 
     def __init__(self, kind: Any) -> None:
         names = set(_field_names(type_info(kind), set()))
-        spellings = Counter(map(folded, names))
+        spellings = Counter(map(fold_key, names))
         # The scanner does not know which struct an object is. If one struct has `name` and
         # another `Name`, either key may be misspelled where it stands.
-        self._names = frozenset(name for name in names if spellings[folded(name)] == 1)
+        self._names = frozenset(name for name in names if spellings[fold_key(name)] == 1)
         self._folded_names = frozenset(spellings)
 
     def are_plain(self, text: str) -> bool:
@@ -122,7 +122,7 @@ class KeyScanner:
         if len(members) > _MOST_FIELDS:  # a map: cleaning it is cheaper than folding its keys
             return False
         return self._names.issuperset(members) or self._folded_names.isdisjoint(
-            map(folded, members.keys() - self._names)
+            map(fold_key, members.keys() - self._names)
         )
 
 

@@ -6,13 +6,13 @@ from collections.abc import Mapping, Sequence
 
 import structlog
 
-from api.labels import Place, check_labels
+from api.labels import LabelScope, check_labels
 
 log = structlog.get_logger(__name__)
 
 
 def check_and_log_labels(
-    labels: Mapping[str, str], place: Place, stored: Sequence[Mapping[str, str]] = ()
+    labels: Mapping[str, str], place: LabelScope, stored: Sequence[Mapping[str, str]] = ()
 ) -> None:
     """Log the warnings of `check_labels`. Errors: MistypedLabel."""
     for warning in check_labels(labels, place, stored):

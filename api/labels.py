@@ -14,7 +14,7 @@ from api.errors import InvalidArgument
 from api.types.networks import NetworkCreateRequest
 
 
-class Place(StrEnum):
+class LabelScope(StrEnum):
     """A place for labels, in the words of messages."""
 
     SERVICE = "a service (--label, or deploy.labels in a stack file)"
@@ -31,7 +31,7 @@ class Place(StrEnum):
 class Label:
     """A label that Skep reads. is_switch: `auto` turns it on. is_internal: Skep also writes it."""
 
-    places: tuple[Place, ...] = (Place.SERVICE,)
+    places: tuple[LabelScope, ...] = (LabelScope.SERVICE,)
     is_switch: bool = False
     is_internal: bool = False
 
@@ -39,9 +39,9 @@ class Label:
 _CHECK: Final = "skep.rollout.check."
 
 LABELS: Final[Mapping[str, Label]] = {
-    "skep.acme.ca": Label((Place.SWARM,)),
-    "skep.acme.directory": Label((Place.SWARM,)),
-    "skep.acme.email": Label((Place.SWARM,)),
+    "skep.acme.ca": Label((LabelScope.SWARM,)),
+    "skep.acme.directory": Label((LabelScope.SWARM,)),
+    "skep.acme.email": Label((LabelScope.SWARM,)),
     "skep.depends_on": Label(),
     "skep.http.certificate": Label(),
     "skep.http.drain": Label(),
@@ -52,10 +52,10 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.http.trusted-proxies": Label(),
     "skep.ingress.health-port": Label(),
     "skep.ingress.policy": Label(),
-    "skep.overlay.key-rotation": Label((Place.SWARM,)),
-    "skep.overlay.port": Label((Place.NETWORK_OPTIONS,)),
-    "skep.rebalance": Label((Place.SERVICE, Place.SWARM), is_switch=True),
-    "skep.replaced-at": Label((Place.NODE,), is_internal=True),
+    "skep.overlay.key-rotation": Label((LabelScope.SWARM,)),
+    "skep.overlay.port": Label((LabelScope.NETWORK_OPTIONS,)),
+    "skep.rebalance": Label((LabelScope.SERVICE, LabelScope.SWARM), is_switch=True),
+    "skep.replaced-at": Label((LabelScope.NODE,), is_internal=True),
     "skep.rollout.bake": Label(),
     f"{_CHECK}NAME": Label(),
     "skep.rollout.compare": Label(),
@@ -68,9 +68,9 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.rollout.max-failed-connections": Label(),
     "skep.rollout.max-latency": Label(),
     "skep.rollout.min-requests": Label(),
-    "skep.rollout.notify": Label((Place.SERVICE, Place.SWARM)),
-    "skep.rollout.notify.format": Label((Place.SERVICE, Place.SWARM)),
-    "skep.rollout.notify.secret": Label((Place.SERVICE, Place.SWARM)),
+    "skep.rollout.notify": Label((LabelScope.SERVICE, LabelScope.SWARM)),
+    "skep.rollout.notify.format": Label((LabelScope.SERVICE, LabelScope.SWARM)),
+    "skep.rollout.notify.secret": Label((LabelScope.SERVICE, LabelScope.SWARM)),
     "skep.rollout.on-fail": Label(),
     "skep.rollout.prometheus": Label(),
     "skep.rollout.prometheus.secret": Label(),
@@ -83,13 +83,13 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.rollout.warm-up": Label(),
     "skep.rollout.webhook": Label(),
     "skep.rollout.webhook.secret": Label(),
-    "skep.rotate": Label((Place.SECRET,), is_switch=True),
+    "skep.rotate": Label((LabelScope.SECRET,), is_switch=True),
     "skep.schedule": Label(),
     "skep.schedule.missed": Label(),
     "skep.schedule.overlap": Label(),
     "skep.schedule.timezone": Label(),
     "skep.stop-delay": Label(),
-    "skep.version-of": Label((Place.SECRET,), is_internal=True),
+    "skep.version-of": Label((LabelScope.SECRET,), is_internal=True),
 }
 
 # Any other label of these families is a mistake.
@@ -99,7 +99,7 @@ _PREFIX: Final = re.compile(r"""[\s"']{0,8}skep(?P<separator>[._-])""", re.IGNOR
 _SEPARATORS: Final = re.compile(r"""[\s"'._-]+""")
 # Managers index every label of an object in one turn of their event loop.
 COUNT_LIMIT: Final = 5000
-_UNINDEXED: Final = (Place.CONTAINER, Place.VOLUME, Place.NETWORK_OPTIONS)
+_UNINDEXED: Final = (LabelScope.CONTAINER, LabelScope.VOLUME, LabelScope.NETWORK_OPTIONS)
 _KEY_LIMIT: Final = 100
 _COMPARED_LIMIT: Final = 48
 _REPORT_LIMIT: Final = 20
@@ -112,7 +112,7 @@ class MistypedLabel(InvalidArgument):
 
 
 def check_labels(
-    labels: Mapping[str, str], place: Place, stored: Sequence[Mapping[str, str]] = ()
+    labels: Mapping[str, str], place: LabelScope, stored: Sequence[Mapping[str, str]] = ()
 ) -> list[str]:
     """Return a warning for each label that begins like Skep's and has no effect in this place.
 
@@ -143,22 +143,22 @@ def check_labels(
 
 def check_network_labels(request: NetworkCreateRequest) -> str:
     """Return the warning about a new network's labels and options. Errors: MistypedLabel."""
-    warnings = check_labels(request.Labels or {}, Place.NETWORK)
-    return "; ".join(warnings + check_labels(request.Options or {}, Place.NETWORK_OPTIONS))
+    warnings = check_labels(request.Labels or {}, LabelScope.NETWORK)
+    return "; ".join(warnings + check_labels(request.Options or {}, LabelScope.NETWORK_OPTIONS))
 
 
 def _known_name(key: str) -> str:
     return f"{_CHECK}NAME" if key.startswith(_CHECK) else key
 
 
-def _has_effect(key: str, value: str, place: Place) -> bool:
+def _has_effect(key: str, value: str, place: LabelScope) -> bool:
     label = LABELS.get(_known_name(key))
     if label is None or place not in label.places:
         return False
     return not label.is_switch or value == "auto" or value.lower() in _OFF
 
 
-def _diagnose(key: str, place: Place) -> tuple[str, bool]:
+def _diagnose(key: str, place: LabelScope) -> tuple[str, bool]:
     """Return advice on a label without effect ("" for none), and whether it is a clear mistake."""
     if label := LABELS.get(_known_name(key)):
         if place in label.places:
@@ -167,7 +167,7 @@ def _diagnose(key: str, place: Place) -> tuple[str, bool]:
     return _diagnose_unknown(key, place)
 
 
-def _diagnose_unknown(key: str, place: Place) -> tuple[str, bool]:
+def _diagnose_unknown(key: str, place: LabelScope) -> tuple[str, bool]:
     name, similarity = _closest(key[:_COMPARED_LIMIT])
     places = LABELS[name].places
     where = "" if place in places else f" on {' or '.join(places)}"
@@ -182,7 +182,7 @@ def _diagnose_unknown(key: str, place: Place) -> tuple[str, bool]:
         return "", False  # `skep-demo` is the user's own
     if similarity >= _SIMILAR:
         # The answer for a secret or the swarm has no warnings that a client would show.
-        is_refused = place in places and place is not Place.SERVICE
+        is_refused = place in places and place is not LabelScope.SERVICE
         return f"Skep has no such label; did you mean {name}{where}?", is_refused
     return "Skep has no such label", False
 

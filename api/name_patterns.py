@@ -17,7 +17,7 @@ _OPTIONS.max_mem = 1 << 20
 _KEPT = 64
 
 
-def fits_any(text: str, patterns: Collection[str]) -> bool:
+def matches_any(text: str, patterns: Collection[str]) -> bool:
     """Return whether a text is one of the patterns, or one of them matches somewhere in it.
 
     What is no regular expression, or too large a one (a megabyte once compiled), matches only

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 from msgspec import NODEFAULT, Struct
 from msgspec.structs import fields, replace
 
-from api.versions import Version, spell
+from api.versions import Version, format_version
 
 T = TypeVar("T", bound=Struct)
 
@@ -25,7 +25,7 @@ def without_newer_fields(
     for path, since in added.items():
         if version < since and (changed := _reset(request, path.split("."))) != request:
             request = changed
-            warnings.append(f"{path} is ignored: it needs API v{spell(since)} or newer")
+            warnings.append(f"{path} is ignored: it needs API v{format_version(since)} or newer")
     return request, warnings
 
 

@@ -61,7 +61,7 @@ def aux_line(value: object) -> bytes:
     return _encoder.encode({"progressDetail": {}, "aux": value}) + b"\r\n"
 
 
-def value_line(value: object, item: str = "") -> bytes:
+def build_aux_line(value: object, item: str = "") -> bytes:
     """Return a line of a build for programs: a value, and what it is of."""
     named = {"id": item} if item else {}
     return _encoder.encode({**named, "aux": value}) + b"\r\n"

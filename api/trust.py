@@ -10,7 +10,7 @@ _CERTIFICATE = re.compile(
 )
 
 
-def trust_as_named(context: ssl.SSLContext) -> None:
+def allow_partial_chain(context: ssl.SSLContext) -> None:
     """Accept each known certificate as the end of a chain, even an intermediate authority's.
 
     By default, OpenSSL requires a self-signed root, which users have no reason to provide. Newer
@@ -20,7 +20,7 @@ def trust_as_named(context: ssl.SSLContext) -> None:
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
 
 
-def add_authorities(context: ssl.SSLContext, document: bytes) -> int:
+def add_ca_certificates(context: ssl.SSLContext, document: bytes) -> int:
     """Trust the certificates in a PEM document; return their number.
 
     Ignores other content, and broken certificates among valid ones.

@@ -21,7 +21,7 @@ OWN_COMPONENT = "Skep"
 _PREFIX = re.compile(r"/v([0-9]{1,4})(?:\.([0-9]{1,4}))?(?:\.[0-9]{1,4})*(?=/)")
 
 _COMPOSE = "docker-compose/1."
-_COMPOSE_KNOWS = (1, 44)
+_COMPOSE_MAX_VERSION = (1, 44)
 
 
 class VersionTooOld(InvalidArgument):
@@ -29,8 +29,9 @@ class VersionTooOld(InvalidArgument):
 
     def __init__(self, version: Version) -> None:
         super().__init__(
-            f"client version {spell(version)} is too old. Minimum supported API version is "
-            f"{spell(MINIMUM)}, please upgrade your client to a newer version"
+            f"client version {format_version(version)} is too old. Minimum supported API "
+            f"version is {format_version(MINIMUM)}, please upgrade your client to a newer "
+            "version"
         )
 
 
@@ -39,12 +40,12 @@ class VersionTooNew(InvalidArgument):
 
     def __init__(self, version: Version) -> None:
         super().__init__(
-            f"client version {spell(version)} is too new. Maximum supported API version is "
-            f"{spell(CURRENT)}"
+            f"client version {format_version(version)} is too new. Maximum supported API "
+            f"version is {format_version(CURRENT)}"
         )
 
 
-def spell(version: Version) -> str:
+def format_version(version: Version) -> str:
     """Return the version as the API writes it: `1.56`."""
     return f"{version[0]}.{version[1]}"
 
@@ -71,10 +72,10 @@ def version_of(request: Any) -> Version:
     return version
 
 
-def understood(version: Version, user_agent: str) -> Version:
+def effective_version(version: Version, user_agent: str) -> Version:
     """Return the newest version whose shapes a client understands.
 
     docker-compose 1 asks for the newest version that there is, and reads `ContainerConfig` of
     images, which 1.45 took away: with Docker itself it fails at the first service that changes.
     """
-    return min(version, _COMPOSE_KNOWS) if user_agent.startswith(_COMPOSE) else version
+    return min(version, _COMPOSE_MAX_VERSION) if user_agent.startswith(_COMPOSE) else version

@@ -24,12 +24,12 @@ _PLUGIN_TYPE: Final = "Skep"
 _PLUGIN_NAME: Final = "tasks.v"
 
 
-def version_of(value: Any) -> int:
+def required_version(value: Any) -> int:
     """Return the oldest version that holds all of a value."""
     return version_needed(value, ADDED) if ADDED else 1
 
 
-def as_plugins(version: int = VERSION) -> list[PluginDescription]:
+def version_plugins(version: int = VERSION) -> list[PluginDescription]:
     """Return how a node that reads a version names it; nothing for the first one."""
     return [
         PluginDescription(_PLUGIN_TYPE, f"{_PLUGIN_NAME}{number}")
@@ -37,6 +37,6 @@ def as_plugins(version: int = VERSION) -> list[PluginDescription]:
     ]
 
 
-def version_read(node: NodeDescription) -> int:
+def supported_version(node: NodeDescription) -> int:
     """Return the newest version that a node reads."""
     return 1 + sum(plugin.Type == _PLUGIN_TYPE for plugin in node.Engine.Plugins)

@@ -18,7 +18,7 @@ from api.types.overlay import (
     OverlayUpdate,
     TargetsChange,
 )
-from api.wire_version import VERSION, version_of
+from api.wire_version import VERSION, required_version
 from protos.skep.v1 import dispatcher_pb2, overlay_pb2
 
 
@@ -97,7 +97,7 @@ def _change_from_wire(change: overlay_pb2.NetworkChange) -> NetworkUpdate:
 def _network_to_wire(network: ClusterNetwork) -> dispatcher_pb2.ApiValue:
     """Return a network, marked with the oldest version that reads all of it."""
     return dispatcher_pb2.ApiValue(
-        version=version_of(network), msgpack=msgspec.msgpack.encode(network)
+        version=required_version(network), msgpack=msgspec.msgpack.encode(network)
     )
 
 

@@ -16,7 +16,7 @@ import httptools
 
 from agent.adapters.manager_http import ManagerConnection, ManagerHttp
 from agent.ports.manager_api import ManagerGone
-from api.http.shortcut import Asker, Relay
+from api.http.shortcut import Downstream, Relay
 
 _BODY_LIMIT_BYTES = 256 << 10
 _HEADER_LINE = rb"[-!#$%&'*+.^_`|~0-9A-Za-z]+:[^\r\n\0]*\r\n"
@@ -60,12 +60,12 @@ class ManagerShortcut:
             return None
         return int(match[1])
 
-    def begin(self, request: bytes, asker: Asker) -> Relay | None:
+    def forward(self, request: bytes, downstream: Downstream) -> Relay | None:
         """Forward a request over an idle connection; return None if there is none."""
         connection = self._manager.acquire() if self._is_available() else None
         if connection is None:
             return None
-        relay = _Relay(connection, self._manager.release, asker)
+        relay = _Relay(connection, self._manager.release, downstream)
         relay.send(request)
         return relay
 
@@ -77,12 +77,12 @@ class _Relay(asyncio.Protocol):
         self,
         connection: ManagerConnection,
         release: Callable[[ManagerConnection], None],
-        asker: Asker,
+        downstream: Downstream,
     ) -> None:
         self._connection = connection
         self._transport = connection.transport
         self._release = release
-        self._asker: Asker | None = asker
+        self._downstream: Downstream | None = downstream
         self._parser = httptools.HttpResponseParser(self)
         self._is_complete = self._keep_alive = False
 
@@ -94,14 +94,14 @@ class _Relay(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Forward the data, and finish at the end of the response."""
-        if self._asker is None:
+        if self._downstream is None:
             return
         try:
             self._parser.feed_data(data)
         except (httptools.HttpParserError, httptools.HttpParserUpgrade):
             self._fail()
             return
-        self._asker.relay(data)
+        self._downstream.relay(data)
         if self._is_complete:
             self._finish()
 
@@ -121,26 +121,26 @@ class _Relay(asyncio.Protocol):
 
     def resume(self) -> None:
         """Continue to read the response."""
-        if self._asker is not None:
+        if self._downstream is not None:
             self._transport.resume_reading()
 
     def abandon(self) -> None:
         """Close the connection: the client is gone."""
-        self._asker = None
+        self._downstream = None
         self._transport.abort()
 
     def _finish(self) -> None:
-        asker, self._asker = self._asker, None
+        downstream, self._downstream = self._downstream, None
         self._transport.set_protocol(self._connection)
         self._transport.resume_reading()
         if self._keep_alive:
             self._release(self._connection)
         else:
             self._transport.abort()
-        cast("Asker", asker).end_relay(is_kept=self._keep_alive)
+        cast("Downstream", downstream).end_relay(keep_alive=self._keep_alive)
 
     def _fail(self) -> None:
-        asker, self._asker = self._asker, None
+        downstream, self._downstream = self._downstream, None
         self._transport.abort()
-        if asker is not None:
-            asker.fail_relay(ManagerGone())
+        if downstream is not None:
+            downstream.fail_relay(ManagerGone())

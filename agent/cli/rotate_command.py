@@ -13,7 +13,7 @@ import msgspec
 from agent.adapters.unix_http import send_request
 from agent.cli.host_flag import add_host_flag, socket_of
 from api.errors import InvalidArgument, SkepError
-from api.types.contents import Rotated
+from api.types.contents import RotateResponse
 
 _LIMIT_BYTES = 1000 * 1024
 
@@ -37,7 +37,7 @@ def run(parsed: argparse.Namespace) -> int:
         target = f"/{kind}s/{quote(parsed.name, safe='')}/rotate"
         body = {"Data": base64.b64encode(data).decode()}
         with send_request(socket_of(parsed.host), "POST", target, body) as response:
-            result = msgspec.json.decode(response.read(), type=Rotated)
+            result = msgspec.json.decode(response.read(), type=RotateResponse)
     except SkepError as error:
         sys.stderr.write(f"skep {kind} rotate: {error.message}\n")
         return 1

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 
-from api.versions import CURRENT, MINIMUM, spell
+from api.versions import CURRENT, MINIMUM, format_version
 from process.version import own_version, revision
 
 
@@ -22,5 +22,7 @@ def version_line() -> str:
 def run(parsed: argparse.Namespace) -> int:
     """Print the versions of Skep and of its API."""
     del parsed
-    sys.stdout.write(f"skep {own_version()}, API {spell(MINIMUM)} to {spell(CURRENT)}\n")
+    sys.stdout.write(
+        f"skep {own_version()}, API {format_version(MINIMUM)} to {format_version(CURRENT)}\n"
+    )
     return 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from api.types.nodes import EngineDescription, NodeDescription, Platform, PluginDescription
 from api.types.resources import ResourceObject
 from api.types.system import SystemInfo
-from api.wire_version import as_plugins
+from api.wire_version import version_plugins
 
 _NANOS = 1_000_000_000
 
@@ -36,7 +36,7 @@ def describe(info: SystemInfo, version: str) -> NodeDescription:
             Labels={name: value for name, _, value in labels},
             Plugins=sorted(
                 (
-                    *as_plugins(),
+                    *version_plugins(),
                     *(
                         PluginDescription(kind, name)
                         for kind, names in plugins.items()

@@ -17,11 +17,11 @@ from starlette.responses import Response
 from agent.core.swarm_status import SwarmStatus, manager_unavailable_error
 from agent.ports.manager_api import Header, LocalManagerClient, ManagerRequest, ResponseStream
 from agent.routes.image_pinning import FindDigest, needs_pinning, pin_image, with_warnings
-from api.http.author import header
-from api.http.bodies import StreamAnswer, Whole, read_body, while_connected
-from api.http.header_case import canonical
+from api.http.author import author_header
+from api.http.bodies import BufferedResponse, StreamResponse, read_body, while_connected
+from api.http.header_case import canonical_name
 from api.http.hijack import connection_of
-from api.versions import spell, version_of
+from api.versions import format_version, version_of
 
 PREFIXES = ("swarm", "nodes", "services", "tasks", "secrets", "configs", "cluster")
 # Prefixes whose requests all go to the manager, and whose responses are short, except for logs.
@@ -92,14 +92,14 @@ async def relay_to_manager(env: ManagerProxyEnv, request: Request) -> Response:
             content = content or b"".join([chunk async for chunk in response.iter_chunks()])
             content = with_warnings(content, warnings)
         if content is not None:
-            return Whole(response.status, _render_headers(response, content), content)
+            return BufferedResponse(response.status, _render_headers(response, content), content)
         headers = {
             name.decode("latin-1"): value.decode("latin-1")
             for name, value in _response_headers(response)
         }
         media_type = headers.pop("content-type", "application/octet-stream")
         chunks = _ResponseBody(response, stack.pop_all())
-        return StreamAnswer(chunks, media_type, status=response.status, headers=headers)
+        return StreamResponse(chunks, media_type, status=response.status, headers=headers)
 
 
 async def _build_request(
@@ -122,13 +122,13 @@ async def _build_request(
 def _build_target(request: Request) -> bytes:
     path = quote(request.scope["path"], safe=_SAFE)
     query: bytes = request.scope["query_string"]
-    target = f"/v{spell(version_of(request))}{path}".encode()
+    target = f"/v{format_version(version_of(request))}{path}".encode()
     return target + b"?" + query if query else target
 
 
 def _headers_with_author(request: Request) -> Sequence[Header]:
     connection = connection_of(request.scope)
-    author = [] if connection is None else [header(connection.author)]
+    author = [] if connection is None else [author_header(connection.author)]
     return [*author, *request.scope["headers"]]
 
 
@@ -148,7 +148,7 @@ def _render_headers(response: ResponseStream, content: bytes) -> bytes:
     headers = [pair for pair in _response_headers(response) if pair[0] != b"content-length"]
     if response.status not in _STATUSES_WITHOUT_BODY:
         headers.append((b"content-length", str(len(content)).encode()))
-    return b"".join(b"%b: %b\r\n" % (canonical(name), value) for name, value in headers)
+    return b"".join(b"%b: %b\r\n" % (canonical_name(name), value) for name, value in headers)
 
 
 class _ResponseBody:

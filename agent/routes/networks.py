@@ -18,7 +18,7 @@ from agent.swarm.networks import (
     remove_any,
 )
 from api.errors import NotFound
-from api.http.bodies import Answer, Empty, body
+from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.query import Form, Query
 from api.types.networks import Network, NetworkCreateRequest
 from api.versions import version_of
@@ -43,12 +43,12 @@ Networks = Annotated[NodeNetworks, Depends(_from_app)]
 
 
 @router.get("/networks")
-async def get_networks(env: Networks, query: Query, request: Request) -> Answer:
+async def get_networks(env: Networks, query: Query, request: Request) -> JsonResponse:
     """List the node's networks and, on a manager, the cluster's."""
     networks = await list_all(env, query.filters())
     if version_of(request) < _LISTS_CONTAINERS_BEFORE:
         networks = [await _with_containers(env, network) for network in networks]
-    return Answer(networks)
+    return JsonResponse(networks)
 
 
 @router.post("/networks/create")
@@ -56,40 +56,40 @@ async def create_network(
     env: Networks,
     request: Request,
     spec: Annotated[NetworkCreateRequest, body(NetworkCreateRequest)],
-) -> Answer:
+) -> JsonResponse:
     """Create a network of the node or, on a manager, of the cluster."""
     if version_of(request) < _ENABLE_IPV4_SINCE:
         spec = replace(spec, EnableIPv4=None)
-    return Answer(await create_any(env, spec), status=201)
+    return JsonResponse(await create_any(env, spec), status=201)
 
 
 @router.post("/networks/prune")
-async def prune_networks(env: Networks, engine: Containers, query: Form) -> Answer:
+async def prune_networks(env: Networks, engine: Containers, query: Form) -> JsonResponse:
     """Remove unused networks."""
     in_use = set(networks_in_use(engine.store))
-    return Answer(await prune_all(env, query.filters(), in_use))
+    return JsonResponse(await prune_all(env, query.filters(), in_use))
 
 
 @router.get("/skep/networks/differences")
-async def get_differences(env: Networks) -> Answer:
+async def get_differences(env: Networks) -> JsonResponse:
     """Compare the node's overlay networks with the managers' description."""
-    return Answer(await examine(env.overlay))
+    return JsonResponse(await examine(env.overlay))
 
 
 @router.get("/networks/{ref:path}")
-async def get_network(ref: str, env: Networks, query: Query, request: Request) -> Answer:
+async def get_network(ref: str, env: Networks, query: Query, request: Request) -> JsonResponse:
     """Show a network with its containers on this node; its status only from API 1.52 on."""
     scope, is_verbose = query.text("scope"), query.boolean("verbose")
     inspected = await inspect_any(env, ref, scope=scope, is_verbose=is_verbose)
     has_status = version_of(request) >= _WITH_STATUS
-    return Answer(inspected if has_status else replace(inspected, Status=UNSET))
+    return JsonResponse(inspected if has_status else replace(inspected, Status=UNSET))
 
 
 @router.delete("/networks/{ref:path}")
-async def remove_network(ref: str, env: Networks) -> Empty:
+async def remove_network(ref: str, env: Networks) -> EmptyResponse:
     """Remove a network: 403 when predefined or in use."""
     await remove_any(env, ref)
-    return Empty()
+    return EmptyResponse()
 
 
 async def _with_containers(env: NodeNetworks, network: Network) -> Network:

@@ -13,7 +13,7 @@ from agent.swarm.join import join
 from agent.swarm.leave import leave
 from agent.swarm.restore import RestoreRequest, restore
 from agent.swarm.unlock import unlock
-from api.http.bodies import Answer, Empty, body
+from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.query import Query
 from api.newer_fields import without_newer_fields
 from api.types.swarm import SwarmInitRequest, SwarmJoinRequest, SwarmUnlockRequest
@@ -37,44 +37,44 @@ Swarm = Annotated[SwarmEnv, Depends(_from_app)]
 @router.post("/swarm/init")
 async def init_swarm(
     env: Swarm, request: Request, swarm_request: Annotated[SwarmInitRequest, body(SwarmInitRequest)]
-) -> Answer:
+) -> JsonResponse:
     """Create a swarm with this node as its manager; return the node's id."""
     swarm_request, warnings = without_newer_fields(
         swarm_request, version_of(request), _ADDED_TO_INIT
     )
     for warning in warnings:
         log.warning("swarm.option_ignored", reason=warning)
-    return Answer(await init(env, swarm_request))
+    return JsonResponse(await init(env, swarm_request))
 
 
 @router.post("/swarm/join")
 async def join_swarm(
     env: Swarm, swarm_request: Annotated[SwarmJoinRequest, body(SwarmJoinRequest)]
-) -> Empty:
+) -> EmptyResponse:
     """Join a swarm."""
     await join(env, swarm_request)
-    return Empty(200)
+    return EmptyResponse(200)
 
 
 @router.post("/swarm/leave")
-async def leave_swarm(env: Swarm, query: Query) -> Empty:
+async def leave_swarm(env: Swarm, query: Query) -> EmptyResponse:
     """Leave the swarm."""
     await leave(env, force=query.boolean("force"))
-    return Empty(200)
+    return EmptyResponse(200)
 
 
 @router.post("/swarm/unlock")
 async def unlock_swarm(
     env: Swarm, swarm_request: Annotated[SwarmUnlockRequest, body(SwarmUnlockRequest)]
-) -> Empty:
+) -> EmptyResponse:
     """Unlock the local manager."""
     await unlock(env, swarm_request)
-    return Empty(200)
+    return EmptyResponse(200)
 
 
 @router.post("/cluster/restore")
 async def restore_cluster(
     env: Swarm, swarm_request: Annotated[RestoreRequest, body(RestoreRequest)]
-) -> Answer:
+) -> JsonResponse:
     """Create a swarm from a backup with this node as its manager; return the node's id."""
-    return Answer(await restore(env, swarm_request))
+    return JsonResponse(await restore(env, swarm_request))

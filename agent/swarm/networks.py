@@ -24,7 +24,7 @@ from api.types.networks import (
     NetworkCreateResponse,
     NetworkPruneResponse,
 )
-from api.versions import CURRENT, spell
+from api.versions import CURRENT, format_version
 from engine.core.networks.network_filters import matches
 from engine.networks.create import NetworkExists, create
 from engine.networks.env import NetworksEnv
@@ -214,7 +214,7 @@ async def _call_manager(
 ) -> Any:
     body = msgspec.json.encode(content) if content is not None else b""
     headers = [(b"content-type", b"application/json"), (b"content-length", b"%d" % len(body))]
-    target = f"/v{spell(CURRENT)}{path}".encode()
+    target = f"/v{format_version(CURRENT)}{path}".encode()
     reply = await fetch(
         env.manager, ManagerRequest(method.encode(), target, headers if body else (), body)
     )

@@ -20,10 +20,10 @@ from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from api.errors import Forbidden, InvalidArgument, SkepError
-from api.http.bodies import Empty, Whole
+from api.http.bodies import BufferedResponse, EmptyResponse
 from api.http.dispatch import Dispatcher
 from api.http.hijack import connection_of
-from api.versions import CURRENT, spell, split_version
+from api.versions import CURRENT, format_version, split_version
 
 log = structlog.get_logger(__name__)
 
@@ -44,9 +44,9 @@ class Api(FastAPI):
         super().__init__(openapi_url=None, redirect_slashes=False)
 
     def build_middleware_stack(self) -> ASGIApp:
-        """Return the routes behind `Gate`."""
+        """Return the routes behind `ApiMiddleware`."""
         router = AsyncExitStackMiddleware(self.router)
-        return Gate(Dispatcher(iter_route_contexts(self.routes), router))
+        return ApiMiddleware(Dispatcher(iter_route_contexts(self.routes), router))
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
@@ -66,14 +66,14 @@ class Api(FastAPI):
 def fixed_headers(version: str) -> list[tuple[bytes, bytes]]:
     """Return the headers of every response of the daemon of this version."""
     return [
-        (b"Api-Version", spell(CURRENT).encode()),
+        (b"Api-Version", format_version(CURRENT).encode()),
         (b"Docker-Experimental", b"false"),
         (b"Ostype", b"linux"),
         (b"Server", f"Skep/{version} (linux)".encode()),
     ]
 
 
-class Gate:
+class ApiMiddleware:
     """Removes the version from the path, and converts errors to Docker's error bodies."""
 
     def __init__(self, app: ASGIApp) -> None:
@@ -110,7 +110,7 @@ class Gate:
                 await _send_error(send, failure)
 
 
-def _admit(scope: Scope) -> Whole | None:
+def _admit(scope: Scope) -> BufferedResponse | None:
     """Prepare a request for the routes; return the response if it needs no route."""
     if scope["client"] is not None:
         _check_browser(scope)
@@ -125,15 +125,15 @@ def _admit(scope: Scope) -> Whole | None:
     version, path = split_version(path)
     scope["path"] = path.rstrip("/") or "/"
     scope["state"] = {**scope.get("state", {}), "api_version": version}
-    return Empty(200) if scope["method"] == "OPTIONS" else None
+    return EmptyResponse(200) if scope["method"] == "OPTIONS" else None
 
 
-def _redirect_to_clean_path(path: str, query: bytes) -> Whole:
+def _redirect_to_clean_path(path: str, query: bytes) -> BufferedResponse:
     """Redirect to the path without `.` segments, as Go does; `..` is never resolved."""
     location = quote("/" + _DOT_SEGMENT.sub("", path).lstrip("/"), safe="/:@").encode()
     if query:
         location += b"?" + query
-    return Whole(301, b"Location: %b\r\nContent-Length: 0\r\n" % location, b"")
+    return BufferedResponse(301, b"Location: %b\r\nContent-Length: 0\r\n" % location, b"")
 
 
 def _check_browser(scope: Scope) -> None:

@@ -25,7 +25,7 @@ def author_of(request: Request) -> str:
     return request.headers.get(HEADER.decode(), "")
 
 
-def header(author: str) -> tuple[bytes, bytes]:
+def author_header(author: str) -> tuple[bytes, bytes]:
     """Return the header that names the sender; "?" replaces all but printable ASCII."""
     return HEADER, _UNPRINTABLE.sub("?", author).strip().encode()
 
@@ -33,10 +33,10 @@ def header(author: str) -> tuple[bytes, bytes]:
 def with_author(request: bytes, author: str) -> bytes:
     """Return a request with that header before its own."""
     line, end, rest = request.partition(b"\r\n")
-    return b"%b%b%b: %b\r\n%b" % (line, end, *header(author), rest)
+    return b"%b%b%b: %b\r\n%b" % (line, end, *author_header(author), rest)
 
 
-def peer(transport: Any) -> str:
+def peer_identity(transport: Any) -> str:
     """Return a connection's peer: `user@host`, a certificate's name, or an address."""
     certificate = transport.get_extra_info("peercert")
     if certificate:
@@ -50,7 +50,7 @@ def peer(transport: Any) -> str:
     return f"{_user(user_id)}@{socket.gethostname()}"
 
 
-def peer_program(transport: Any) -> str:
+def peer_process_name(transport: Any) -> str:
     """Return the name of a unix socket's peer process, or "". A process can choose its name."""
     connection = transport.get_extra_info("socket")
     if connection is None or connection.family != socket.AF_UNIX:

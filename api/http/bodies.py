@@ -143,7 +143,7 @@ def _check_type(media_type: str) -> None:
         )
 
 
-class Whole(Response):
+class BufferedResponse(Response):
     """A response with known content, sent in one piece by our own server.
 
     `lines` are the encoded headers, each with its line end.
@@ -167,13 +167,13 @@ class Whole(Response):
         if connection is None:
             await super().__call__(scope, receive, send)
         else:
-            connection.answer(self.status_code, self._lines, bytes(self.body))
+            connection.send_response(self.status_code, self._lines, bytes(self.body))
 
 
 _JSON_LINES = b"Content-Type: application/json\r\nContent-Length: %d\r\n"
 
 
-class Answer(Whole):
+class JsonResponse(BufferedResponse):
     """A value of the API's types as JSON."""
 
     def __init__(self, value: Any, status: int = 200) -> None:
@@ -181,14 +181,14 @@ class Answer(Whole):
         super().__init__(status, _JSON_LINES % len(content), content)
 
 
-class Encoded(Whole):
+class EncodedJsonResponse(BufferedResponse):
     """JSON that is already encoded, including the line end."""
 
     def __init__(self, content: bytes, status: int = 200) -> None:
         super().__init__(status, _JSON_LINES % len(content), content)
 
 
-class Empty(Whole):
+class EmptyResponse(BufferedResponse):
     """A status without a body."""
 
     def __init__(self, status: int = 204) -> None:
@@ -196,7 +196,7 @@ class Empty(Whole):
         super().__init__(status, b"Content-Length: 0\r\n" if has_length else b"", b"")
 
 
-class StreamAnswer(Response):
+class StreamResponse(Response):
     """A response whose chunks are sent as they arrive, no faster than the client reads.
 
     Status and headers are sent before the first chunk exists. If the client disconnects, the
@@ -224,7 +224,7 @@ class StreamAnswer(Response):
             if connection is None:
                 await self._pump(send)
             else:
-                await _until_gone(self._pump(send), connection.gone)
+                await _until_gone(self._pump(send), connection.disconnected)
         finally:
             await _close(self._chunks)
 
@@ -245,7 +245,7 @@ async def while_connected(request: Request, work: Awaitable[T]) -> T:
     task = asyncio.ensure_future(work)
     if connection is None:
         return await task
-    await _until_gone(task, connection.gone)
+    await _until_gone(task, connection.disconnected)
     if task.cancelled():
         raise ClientDisconnect
     return task.result()

@@ -11,24 +11,24 @@ from functools import lru_cache
 _INTERIM = b"HTTP/1.1 100 "
 
 
-def spelled(head: bytes) -> bytes:
+def canonicalize_head(head: bytes) -> bytes:
     """Return a response's head with every name in canonical spelling."""
     first, *lines = head.split(b"\r\n")
-    return b"\r\n".join([first, *map(_with_name, lines)])
+    return b"\r\n".join([first, *map(_canonicalize_line, lines)])
 
 
-def _with_name(line: bytes) -> bytes:
+def _canonicalize_line(line: bytes) -> bytes:
     name, colon, value = line.partition(b":")
-    return canonical(name) + colon + value
+    return canonical_name(name) + colon + value
 
 
 @lru_cache(maxsize=128)
-def canonical(name: bytes) -> bytes:
+def canonical_name(name: bytes) -> bytes:
     """Return a header's name with a capital at the start of each word."""
     return name.title()
 
 
-class SpellingTransport:
+class CanonicalHeaderTransport:
     """The transport of one response, as uvicorn's cycle uses it; the head is written first."""
 
     def __init__(self, transport: asyncio.Transport) -> None:
@@ -39,7 +39,7 @@ class SpellingTransport:
         """Send bytes of the response."""
         if self._is_head_due and not data.startswith(_INTERIM):
             self._is_head_due = False
-            data = spelled(data)
+            data = canonicalize_head(data)
         self._transport.write(data)
 
     def is_closing(self) -> bool:

@@ -56,16 +56,16 @@ class Connection(Protocol):
         ...
 
     @property
-    def program(self) -> str:
+    def peer_process(self) -> str:
         """The name of the peer's program; "" unless it runs on this machine."""
         ...
 
     @property
-    def gone(self) -> asyncio.Event:
+    def disconnected(self) -> asyncio.Event:
         """Set when the client disconnects."""
         ...
 
-    def answer(self, status: int, headers: bytes, content: bytes) -> None:
+    def send_response(self, status: int, headers: bytes, content: bytes) -> None:
         """Send a complete response; `headers` are lines, each with its end."""
         ...
 
@@ -84,7 +84,7 @@ def connection_of(scope: Scope) -> Connection | None:
     return connection
 
 
-class Upgraded(Response):
+class UpgradeResponse(Response):
     """Hands the raw connection to `serve`, and closes it when `serve` returns.
 
     Clients that requested an upgrade get `101 UPGRADED`; older ones get `200 OK`, followed by raw

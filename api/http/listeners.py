@@ -18,7 +18,7 @@ from typing import Any
 import structlog
 
 from api.errors import InvalidArgument, SkepError
-from api.trust import trust_as_named
+from api.trust import allow_partial_chain
 
 log = structlog.get_logger(__name__)
 
@@ -331,7 +331,7 @@ def tls_context(files: TlsFiles) -> ssl.SSLContext:
             if files.ca is not None:
                 context.load_verify_locations(files.ca)
             context.verify_mode = ssl.CERT_REQUIRED
-            trust_as_named(context)
+            allow_partial_chain(context)
     except (OSError, ssl.SSLError) as error:
         raise CannotListen(
             f"cannot use the TLS files {files.cert}, {files.key}, {files.ca}: {error}"

@@ -19,9 +19,9 @@ from uvicorn.config import Config
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 from uvicorn.server import ServerState
 
-from api.http.author import peer, peer_program
+from api.http.author import peer_identity, peer_process_name
 from api.http.hangup import HangupWatch
-from api.http.header_case import SpellingTransport
+from api.http.header_case import CanonicalHeaderTransport
 from api.http.hijack import EXTENSION
 from api.http.raw_stream import RawStream
 
@@ -48,7 +48,7 @@ def header_lines(headers: tuple[tuple[bytes, bytes], ...]) -> bytes:
     return b"".join(name + b": " + value + b"\r\n" for name, value in headers)
 
 
-class Stage(Enum):
+class RequestPhase(Enum):
     """A connection's position in a request."""
 
     HEAD = auto()  # between requests, or in a request's head
@@ -71,9 +71,9 @@ class HijackProtocol(HttpToolsProtocol):
         _loop: asyncio.AbstractEventLoop | None = None,
     ) -> None:
         super().__init__(config, server_state, app_state, _loop)
-        self.gone = asyncio.Event()
+        self.disconnected = asyncio.Event()
         self.wants_upgrade = False
-        self.stage = Stage.HEAD
+        self.stage = RequestPhase.HEAD
         self.begun = b""
         self._body_left = 0
         self._drained = 0
@@ -93,7 +93,7 @@ class HijackProtocol(HttpToolsProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Notify all who wait for the client."""
-        self.gone.set()
+        self.disconnected.set()
         self._stop_watches()
         super().connection_lost(exc)
 
@@ -102,15 +102,15 @@ class HijackProtocol(HttpToolsProtocol):
         self._unset_keepalive_if_required()
         while data and not self._has_left and not self.transport.is_closing():
             match self.stage:
-                case Stage.HEAD:
+                case RequestPhase.HEAD:
                     data = self.take_head(data)
-                case Stage.SIZED:
+                case RequestPhase.SIZED:
                     self._limit_drain(len(data))
                     data = self._take_sized(data)
-                case Stage.CHUNKED:
+                case RequestPhase.CHUNKED:
                     self._limit_drain(len(data))
                     data = self._take_chunked(data)
-                case Stage.AHEAD:
+                case RequestPhase.AHEAD:
                     self._ahead += data
                     if len(self._ahead) > AHEAD_LIMIT_BYTES:
                         self.flow.pause_reading()
@@ -123,7 +123,7 @@ class HijackProtocol(HttpToolsProtocol):
         requested an upgrade, it counts as connected; otherwise as disconnected, as in Go.
         """
         unix = self.client is None
-        if self.stage is not Stage.AHEAD or (not unix and not self.wants_upgrade):
+        if self.stage is not RequestPhase.AHEAD or (not unix and not self.wants_upgrade):
             return None
         self._eof = True
         self._watch = HangupWatch(self.transport, self.transport.abort)
@@ -133,7 +133,7 @@ class HijackProtocol(HttpToolsProtocol):
         """Start the request, with this connection in its scope."""
         self.scope["extensions"] = {EXTENSION: self}  # type: ignore[dict-item] # an extension of ours
         super().on_headers_complete()
-        self.cycle.transport = SpellingTransport(self.transport)  # type: ignore[assignment] # what it uses of one
+        self.cycle.transport = CanonicalHeaderTransport(self.transport)  # type: ignore[assignment] # what it uses of one
         if self.wants_upgrade:
             # After a refused upgrade, the remaining bytes were meant as raw data, and must not
             # become a request.
@@ -147,12 +147,12 @@ class HijackProtocol(HttpToolsProtocol):
     @cached_property
     def author(self) -> str:
         """Who is behind the connection."""
-        return peer(self.transport)
+        return peer_identity(self.transport)
 
     @cached_property
-    def program(self) -> str:
+    def peer_process(self) -> str:
         """The name of the peer's program; "" unless it runs on this machine."""
-        return peer_program(self.transport)
+        return peer_process_name(self.transport)
 
     def on_message_begin(self) -> None:
         """Forget the previous request."""
@@ -168,16 +168,16 @@ class HijackProtocol(HttpToolsProtocol):
     def on_response_complete(self) -> None:
         """Continue with the bytes that the client sent meanwhile."""
         super().on_response_complete()
-        if self.stage is not Stage.AHEAD or self.transport.is_closing():
+        if self.stage is not RequestPhase.AHEAD or self.transport.is_closing():
             return
-        self.stage = Stage.HEAD
+        self.stage = RequestPhase.HEAD
         if self._ahead:
             ahead, self._ahead = bytes(self._ahead), bytearray()
             self.data_received(ahead)
         elif self._eof:
             self.transport.close()
 
-    def answer(self, status: int, headers: bytes, content: bytes) -> None:
+    def send_response(self, status: int, headers: bytes, content: bytes) -> None:
         """Send a complete response; `headers` are lines, each with its end."""
         cycle = self.cycle
         if cycle.disconnected or self.transport.is_closing():
@@ -194,11 +194,11 @@ class HijackProtocol(HttpToolsProtocol):
 
     async def hijack(self, head: bytes) -> RawStream:
         """Send the head and hand over the connection. Errors: ConnectionResetError."""
-        if self.gone.is_set() or self.transport.is_closing():
+        if self.disconnected.is_set() or self.transport.is_closing():
             raise ConnectionResetError("the client is gone")
         self._stop_watches()
         self._unset_keepalive_if_required()
-        stream = RawStream(self.transport, self.gone)
+        stream = RawStream(self.transport, self.disconnected)
         if not self._has_http2:
             self.transport.write(head + self.fixed_lines() + b"\r\n")
         self.cycle.response_started = self.cycle.response_complete = True
@@ -257,9 +257,9 @@ class HijackProtocol(HttpToolsProtocol):
         if self._complete:
             self._finish_request()
         elif self._chunked:
-            self.stage = Stage.CHUNKED
+            self.stage = RequestPhase.CHUNKED
         elif self._body_left:
-            self.stage = Stage.SIZED
+            self.stage = RequestPhase.SIZED
         else:
             # The parser waits for more data after another protocol's start, such as the preface of
             # HTTP/2.
@@ -290,7 +290,7 @@ class HijackProtocol(HttpToolsProtocol):
                 self._leave()
 
     def _finish_request(self) -> None:
-        self.stage = Stage.HEAD if self.cycle.response_complete else Stage.AHEAD
+        self.stage = RequestPhase.HEAD if self.cycle.response_complete else RequestPhase.AHEAD
 
     def _feed(self, data: bytes) -> None:
         try:
@@ -318,7 +318,7 @@ class HijackProtocol(HttpToolsProtocol):
             self.cycle.disconnected = not self.cycle.response_complete
             self.cycle.message_event.set()
         self._has_left = True
-        stream = RawStream(self.transport, self.gone)
+        stream = RawStream(self.transport, self.disconnected)
         self.transport.set_protocol(stream)
         if self._eof:
             stream.eof_received()

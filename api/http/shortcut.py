@@ -16,19 +16,19 @@ from uvicorn.server import ServerState
 
 from api.errors import SkepError
 from api.http.author import with_author
-from api.http.protocol import HijackProtocol, Stage
+from api.http.protocol import HijackProtocol, RequestPhase
 
 _END_OF_HEAD = b"\r\n\r\n"
 
 
-class Asker(Protocol):
+class Downstream(Protocol):
     """The client's connection, from the relay's side."""
 
     def relay(self, data: bytes) -> None:
         """Send bytes of the answer."""
         ...
 
-    def end_relay(self, *, is_kept: bool) -> None:
+    def end_relay(self, *, keep_alive: bool) -> None:
         """Finish the answer; keep the connection for more requests, or close it."""
         ...
 
@@ -60,7 +60,7 @@ class Shortcut(Protocol):
         """Return the length of the body of a request that can be forwarded; None for others."""
         ...
 
-    def begin(self, request: bytes, asker: Asker) -> Relay | None:
+    def forward(self, request: bytes, downstream: Downstream) -> Relay | None:
         """Forward a complete request; return None, without any effect, if no connection is idle.
 
         Calls the asker only after returning.
@@ -116,10 +116,10 @@ class ShortcutProtocol(HijackProtocol):
         self._has_answer_begun = True
         self.transport.write(data)
 
-    def end_relay(self, *, is_kept: bool) -> None:
+    def end_relay(self, *, keep_alive: bool) -> None:
         """Continue with the bytes that the client sent meanwhile, or close."""
         self._forget_relay()
-        if not is_kept or self._closes_afterwards:
+        if not keep_alive or self._closes_afterwards:
             self.transport.close()
         self.on_response_complete()
 
@@ -132,7 +132,7 @@ class ShortcutProtocol(HijackProtocol):
         content = msgspec.json.encode({"message": error.message}) + b"\n"
         lines = b"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n" % len(content)
         self.transport.write(STATUS_LINE[error.http] + self.fixed_lines() + lines + content)
-        self.end_relay(is_kept=True)
+        self.end_relay(keep_alive=True)
 
     def take_head(self, data: bytes) -> bytes:
         """Forward a complete request if it is simple; return the bytes behind it."""
@@ -148,7 +148,7 @@ class ShortcutProtocol(HijackProtocol):
         request = buffered[:end]
         if request.startswith(b"POST"):
             request = with_author(request, self.author)
-        relay = self._shortcut.begin(request, self)
+        relay = self._shortcut.forward(request, self)
         if relay is None:
             return super().take_head(data)
         self.wait_for_more(b"")
@@ -156,7 +156,7 @@ class ShortcutProtocol(HijackProtocol):
         return buffered[end:]
 
     def _begin_relay(self, relay: Relay) -> None:
-        self.stage = Stage.AHEAD
+        self.stage = RequestPhase.AHEAD
         self._relay = relay
         self._has_answer_begun = False
         self._relayed = self.loop.create_future()

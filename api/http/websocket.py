@@ -13,7 +13,7 @@ from api.errors import Forbidden, Internal, InvalidArgument
 from api.http.hijack import Duplex, connection_of
 
 
-class WebSocketUpgraded(Response):
+class WebSocketResponse(Response):
     """Upgrades the connection to a websocket for `serve`, and closes it when that returns."""
 
     def __init__(

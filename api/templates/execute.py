@@ -11,7 +11,7 @@ from api.templates.lexer import Lexer
 from api.templates.limits import Budget, check_depth
 from api.templates.nodes import (
     Chain,
-    Command,
+    CommandNode,
     Conditional,
     Constant,
     Identifier,
@@ -188,7 +188,7 @@ class _Execution:
             self._stack_of(name)[-1] = piped[0]
         return piped[0]
 
-    def _evaluate_command(self, command: Command, dot: Value, piped: list[Value]) -> Value:
+    def _evaluate_command(self, command: CommandNode, dot: Value, piped: list[Value]) -> Value:
         self.place = command.start, command.end
         head = command.head
         if isinstance(head, Identifier):

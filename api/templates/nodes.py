@@ -32,7 +32,7 @@ class Chain(Struct):
     names: list[bytes]
 
 
-class Command(Struct):
+class CommandNode(Struct):
     """A value, or a function or method with its arguments."""
 
     head: Operand
@@ -44,7 +44,7 @@ class Command(Struct):
 class Pipeline(Struct):
     """Commands joined by `|`. The result declares `variables`, or is assigned to them."""
 
-    commands: list[Command]
+    commands: list[CommandNode]
     variables: list[bytes]
     is_assignment: bool
 

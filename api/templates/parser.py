@@ -12,7 +12,7 @@ from api.templates.literals import read_character, read_number, read_string
 from api.templates.nodes import (
     Branch,
     Chain,
-    Command,
+    CommandNode,
     Conditional,
     Constant,
     Identifier,
@@ -194,7 +194,7 @@ class Parser:
 
     def _parse_pipeline(self, context: str, closing: str = "close") -> Pipeline:
         variables, is_assignment = self._parse_declaration(context)
-        commands: list[Command] = []
+        commands: list[CommandNode] = []
         while self._token.kind not in _COMMAND_ENDS:
             command = self._parse_command()
             if commands and (isinstance(command.head, Constant) or command.head is _CURSOR):
@@ -229,12 +229,12 @@ class Parser:
         self._variables.update(dict.fromkeys(names))
         return names, is_assignment
 
-    def _parse_command(self) -> Command:
+    def _parse_command(self) -> CommandNode:
         start = self._token.start
         head, arguments = self._parse_operand(), []
         while self._token.kind not in _COMMAND_ENDS:
             arguments.append(self._parse_operand())
-        return Command(head, arguments, start, self._previous_end)
+        return CommandNode(head, arguments, start, self._previous_end)
 
     def _parse_operand(self) -> Operand:
         receiver: Operand = _CURSOR

@@ -13,7 +13,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType, field
 from api.types.networks import EndpointSettings, NetworkingConfig, PortBinding
 
 # A list that requests may also send as a single string.
-Words = Annotated[list[str], Meta(extra={"takes_string": True})]
+StrSlice = Annotated[list[str], Meta(extra={"takes_string": True})]
 
 
 class HealthConfig(Struct, frozen=True):
@@ -41,20 +41,20 @@ class ContainerConfig(Struct, frozen=True, kw_only=True):
     OpenStdin: bool = False
     StdinOnce: bool = False
     Env: list[str] | None = None
-    Cmd: Words | None = None
+    Cmd: StrSlice | None = None
     Healthcheck: HealthConfig | UnsetType | None = UNSET
     ArgsEscaped: bool | UnsetType = UNSET
     Image: str = ""
     Volumes: dict[str, Any] | None = None
     WorkingDir: str = ""
-    Entrypoint: Words | None = None
+    Entrypoint: StrSlice | None = None
     NetworkDisabled: bool | UnsetType = UNSET
     MacAddress: str | UnsetType = UNSET
     OnBuild: list[str] | UnsetType | None = UNSET
     Labels: dict[str, str] | None = None
     StopSignal: str | UnsetType = UNSET
     StopTimeout: int | UnsetType | None = UNSET
-    Shell: Words | UnsetType | None = UNSET
+    Shell: StrSlice | UnsetType | None = UNSET
 
 
 class RestartPolicy(Struct, frozen=True):
@@ -220,8 +220,8 @@ class HostConfig(Resources, frozen=True, kw_only=True):
     VolumesFrom: list[str] | None = None
     ConsoleSize: list[int] = field(default_factory=lambda: [0, 0])
     Annotations: dict[str, str] | UnsetType | None = UNSET
-    CapAdd: Words | None = None
-    CapDrop: Words | None = None
+    CapAdd: StrSlice | None = None
+    CapDrop: StrSlice | None = None
     CgroupnsMode: str = ""
     Dns: list[str] | None = None
     DnsOptions: list[str] | None = None

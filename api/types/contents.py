@@ -11,7 +11,7 @@ class ContentVersion(Struct, frozen=True, kw_only=True):
     Data: bytes
 
 
-class Rotated(Struct, frozen=True, kw_only=True):
+class RotateResponse(Struct, frozen=True, kw_only=True):
     """The id of the newest version, and the services that are updated to it.
 
     Jobs: the services among them that use it from their next task on. Unchanged: the newest version

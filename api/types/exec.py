@@ -22,7 +22,7 @@ class ExecCreateRequest(Struct, frozen=True, kw_only=True):
     Cmd: list[str] | None = None
 
 
-class IDResponse(Struct, frozen=True):
+class ExecCreateResponse(Struct, frozen=True):
     """The answer to the creation of an exec."""
 
     Id: str

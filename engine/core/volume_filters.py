@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from api.filters import Filters
-from api.name_patterns import fits_any
+from api.name_patterns import matches_any
 
 LIST_KEYS = frozenset({"dangling", "driver", "label", "name"})
 PRUNE_KEYS = frozenset({"all", "label", "label!"})
@@ -12,4 +12,4 @@ PRUNE_KEYS = frozenset({"all", "label", "label!"})
 def matches_name(filters: Filters, name: str) -> bool:
     """Return whether a name matches any `name` filter; True if there is none."""
     patterns = filters.get("name", ())
-    return not patterns or fits_any(name, patterns)
+    return not patterns or matches_any(name, patterns)

@@ -31,7 +31,7 @@ def claim_addresses(
             assigned = settings.IPAddress if subnet.version == 4 else settings.GlobalIPv6Address
             if (
                 assigned
-                or (static_ip and not subnet.may_hold(static_ip))
+                or (static_ip and not subnet.is_assignable(static_ip))
                 or (only_static and not static_ip)
             ):
                 continue
@@ -56,7 +56,7 @@ def release_addresses(store: NetworkStore, network_id: str, settings: EndpointSe
 def address_in(subnet: Subnet, settings: EndpointSettings) -> str:
     """Return an endpoint's address in a subnet, "" for none."""
     address = settings.IPAddress if subnet.version == 4 else settings.GlobalIPv6Address
-    return address if address and subnet.holds(address) else ""
+    return address if address and subnet.contains(address) else ""
 
 
 def with_mac(settings: EndpointSettings) -> EndpointSettings:

@@ -90,7 +90,9 @@ def check_endpoint_settings(
             continue
         if network.name == DEFAULT_BRIDGE:
             raise StaticAddressForbidden
-        if not any(subnet.version == version and subnet.may_hold(static_ip) for subnet in subnets):
+        if not any(
+            subnet.version == version and subnet.is_assignable(static_ip) for subnet in subnets
+        ):
             raise AddressOutside(static_ip, ", ".join(str(subnet.network) for subnet in subnets))
     env.drivers.of(network).check(network, requested)
 

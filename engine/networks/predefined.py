@@ -6,7 +6,7 @@ from ipaddress import ip_address, ip_interface, ip_network
 
 import msgspec
 
-from api.addresses import first_address, free_subnet, overlaps
+from api.addresses import find_free_subnet, first_address, overlaps
 from api.errors import InvalidArgument
 from api.node_networks import NODE_NETWORKS
 from engine.networks.bridge import bridge_spec
@@ -125,7 +125,7 @@ async def _subnet4(env: NetworksEnv, stored: NetworkRecord | None) -> SubnetReco
         if ip_interface(address).version == 4 and not overlaps(address, used):
             return _from_bip(address, settings.fixed_cidr)
     pools = [(pool.base, pool.size) for pool in settings.address_pools if ":" not in pool.base]
-    subnet = free_subnet(pools, used)
+    subnet = find_free_subnet(pools, used)
     return SubnetRecord(subnet=subnet, gateway=first_address(subnet), ip_range=settings.fixed_cidr)
 
 

@@ -7,7 +7,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from msgspec.structs import replace
 
-from api.addresses import first_address, free_subnet, overlaps, parse_cidr, parse_ip
+from api.addresses import find_free_subnet, first_address, overlaps, parse_cidr, parse_ip
 from api.errors import Forbidden, InvalidArgument
 from api.ids import new_id
 from api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
@@ -94,7 +94,7 @@ def allocate_subnet(env: NetworksEnv, version: int, used: list[str]) -> SubnetRe
     if version == 6 and not pools:
         # No pool is configured: use a random unique local prefix (RFC 4193).
         pools = [(f"fd{new_id()[:2]}:{new_id()[:4]}:{new_id()[:4]}::/48", 64)]
-    subnet = free_subnet(pools, used)
+    subnet = find_free_subnet(pools, used)
     return SubnetRecord(subnet=subnet, gateway=first_address(subnet))
 
 

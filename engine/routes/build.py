@@ -5,7 +5,7 @@ from __future__ import annotations
 import structlog
 from fastapi import APIRouter, Request, Response
 
-from api.http.bodies import Answer, Empty, StreamAnswer, while_connected
+from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, while_connected
 from api.http.query import Query
 from api.types.system import BuildPruneReport
 from engine.builder.cache.core.usage import reclaimed_bytes
@@ -36,7 +36,7 @@ async def build_image(request: Request, env: Builds, server: BuildKit, query: Qu
     if build_id.startswith(_UPLOAD_PREFIX):
         target_id = build_id.removeprefix(_UPLOAD_PREFIX)
         await while_connected(request, env.active_builds.put_context(target_id, request.stream()))
-        return Empty(200)
+        return EmptyResponse(200)
     spec = ClassicBuildSpec(
         request=parse_build_request(query, env.images.platform),
         exports=parse_exporters(query),
@@ -51,21 +51,23 @@ async def build_image(request: Request, env: Builds, server: BuildKit, query: Qu
     async def run(feed: ProgressFeed) -> None:
         await build_classic(env, server, spec, request.stream(), feed)
 
-    return StreamAnswer(await while_connected(request, stream_progress(env.clock, run)))
+    return StreamResponse(await while_connected(request, stream_progress(env.clock, run)))
 
 
 @router.post("/build/prune")
-async def prune_cache(env: Builds, query: Query) -> Answer:
+async def prune_cache(env: Builds, query: Query) -> JsonResponse:
     """Prune the build cache."""
     pruned = await prune(env, parse_prune_rule(query, env.clock.now_ns()))
-    return Answer(BuildPruneReport([entry.id for entry in pruned] or None, reclaimed_bytes(pruned)))
+    return JsonResponse(
+        BuildPruneReport([entry.id for entry in pruned] or None, reclaimed_bytes(pruned))
+    )
 
 
 @router.post("/build/cancel")
-async def cancel_build(env: Builds, query: Query) -> Empty:
+async def cancel_build(env: Builds, query: Query) -> EmptyResponse:
     """Cancel a build, by the id that its client chose."""
     env.active_builds.cancel(query.text("id"))
-    return Empty(200)
+    return EmptyResponse(200)
 
 
 def _parse_credentials(header: str) -> dict[str, RegistryCredentials]:

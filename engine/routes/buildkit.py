@@ -8,7 +8,7 @@ from fastapi import APIRouter, Request
 from starlette.responses import Response
 
 from api.errors import InvalidArgument
-from api.http.hijack import Duplex, Upgraded, connection_of
+from api.http.hijack import Duplex, UpgradeResponse, connection_of
 from engine.routes.buildx import count_buildkit_connection
 from engine.routes.envs import BuildKit
 
@@ -24,14 +24,16 @@ async def serve_calls(request: Request, server: BuildKit) -> Response:
         with count_buildkit_connection(request):
             await server.serve(duplex)
 
-    return Upgraded(serve, protocol="h2c")
+    return UpgradeResponse(serve, protocol="h2c")
 
 
 @router.post("/session")
 async def attend_session(request: Request, server: BuildKit) -> Response:
     """Accept a session, on which the client is the gRPC server; 400 without an upgrade."""
     _check_upgrade(request)
-    return Upgraded(partial(server.serve_session, headers=request.headers.items()), protocol="h2c")
+    return UpgradeResponse(
+        partial(server.serve_session, headers=request.headers.items()), protocol="h2c"
+    )
 
 
 def _check_upgrade(request: Request) -> None:

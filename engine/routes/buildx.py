@@ -29,7 +29,7 @@ def is_from_buildx(request: Request) -> bool:
     if "traceparent" in request.headers and _buildkit_connections(request) > 0:
         return True
     connection = connection_of(request.scope)
-    return connection is not None and connection.program.endswith(("buildx", "compose"))
+    return connection is not None and connection.peer_process.endswith(("buildx", "compose"))
 
 
 def _buildkit_connections(request: Request) -> int:

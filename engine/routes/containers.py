@@ -11,15 +11,15 @@ from msgspec.structs import replace
 from starlette.responses import Response
 
 from api.errors import InvalidArgument
-from api.http.bodies import Answer, Empty, StreamAnswer, body, while_connected
+from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body, while_connected
 from api.http.query import Arguments, Form, Query
-from api.labels import Place, check_labels
+from api.labels import LabelScope, check_labels
 from api.types.containers import (
     ContainerCreateRequest,
     ContainerSummary,
     ContainerWaitResponse,
 )
-from api.versions import understood, version_of
+from api.versions import effective_version, version_of
 from engine.containers.create import create
 from engine.containers.inspect import inspect, with_old_aliases, with_old_config
 from engine.containers.kill import kill
@@ -66,7 +66,7 @@ async def list_all(request: Request, query: Query, env: Containers) -> Response:
     )
     if version_of(request) < _ANNOTATIONS_IN_LIST:
         rows = without_annotations(rows)
-    return Answer(rows)
+    return JsonResponse(rows)
 
 
 @router.post("/containers/create", response_model=None)
@@ -81,7 +81,7 @@ async def create_container(
     spec, warnings = upgrade_request(spec, version)
     # Only warnings: one compose file may serve both as a stack and for plain containers.
     labels = spec.Labels or {}
-    warnings = [*warnings, *check_labels(labels, Place.CONTAINER, [labels])]
+    warnings = [*warnings, *check_labels(labels, LabelScope.CONTAINER, [labels])]
     created = await create(
         env,
         spec,
@@ -89,24 +89,26 @@ async def create_container(
         platform=query.text("platform") if version >= PLATFORM_SINCE else "",
         shallow_read_only=version < RECURSIVE_READ_ONLY_SINCE,
     )
-    return Answer(replace(created, Warnings=[*created.Warnings, *warnings]), status=201)
+    return JsonResponse(replace(created, Warnings=[*created.Warnings, *warnings]), status=201)
 
 
 @router.post("/containers/prune", response_model=None)
 async def prune_containers(query: Form, env: Containers) -> Response:
     """Remove all stopped containers."""
     pruned: ContainersPruned = await prune(env, query.filters())
-    return Answer(pruned)
+    return JsonResponse(pruned)
 
 
 @router.get("/containers/{ref:path}/json", response_model=None)
 async def inspect_container(ref: str, request: Request, query: Query, env: Containers) -> Response:
     """Inspect a container: 404."""
     response = await inspect(env, ref, size=query.boolean("size"))
-    version = understood(version_of(request), request.headers.get("user-agent", ""))
+    version = effective_version(version_of(request), request.headers.get("user-agent", ""))
     if version < _OLD_CONFIG_REMOVED_SINCE:
         response = with_old_config(env, response)
-    return Answer(response if version >= _OWN_ALIASES_ONLY_SINCE else with_old_aliases(response))
+    return JsonResponse(
+        response if version >= _OWN_ALIASES_ONLY_SINCE else with_old_aliases(response)
+    )
 
 
 @router.post("/containers/{ref:path}/start", response_model=None)
@@ -120,49 +122,49 @@ async def start_container(ref: str, request: Request, query: Query, env: Contain
     if query.text("checkpoint"):
         raise InvalidArgument("checkpoints are not supported: start the container without one")
     await start(env, ref)
-    return Empty()
+    return EmptyResponse()
 
 
 @router.post("/containers/{ref:path}/stop", response_model=None)
 async def stop_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Stop a container: 304 if it does not run, 404."""
     await stop(env, ref, timeout_s=_parse_timeout(query), signal=_parse_signal(request, query))
-    return Empty()
+    return EmptyResponse()
 
 
 @router.post("/containers/{ref:path}/restart", response_model=None)
 async def restart_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Stop and start a container: 404."""
     await restart(env, ref, timeout_s=_parse_timeout(query), signal=_parse_signal(request, query))
-    return Empty()
+    return EmptyResponse()
 
 
 @router.post("/containers/{ref:path}/kill", response_model=None)
 async def kill_container(ref: str, query: Form, env: Containers) -> Response:
     """Signal a container: 404, 409 if it does not run."""
     await kill(env, ref, query.text("signal"))
-    return Empty()
+    return EmptyResponse()
 
 
 @router.post("/containers/{ref:path}/pause", response_model=None)
 async def pause_container(ref: str, env: Containers) -> Response:
     """Pause a container: 404, 409 if it does not run."""
     await pause(env, ref)
-    return Empty()
+    return EmptyResponse()
 
 
 @router.post("/containers/{ref:path}/unpause", response_model=None)
 async def unpause_container(ref: str, env: Containers) -> Response:
     """Resume a container: 404, 409 if it is not paused."""
     await unpause(env, ref)
-    return Empty()
+    return EmptyResponse()
 
 
 @router.post("/containers/{ref:path}/rename", response_model=None)
 async def rename_container(ref: str, query: Form, env: Containers) -> Response:
     """Rename a container: 404, 409 if the name is taken."""
     await rename(env, ref, query.text("name"))
-    return Empty()
+    return EmptyResponse()
 
 
 @router.post("/containers/{ref:path}/wait", response_model=None)
@@ -170,8 +172,8 @@ async def wait_for_container(ref: str, request: Request, query: Form, env: Conta
     """Wait for an exit: send the headers immediately, and the body once the condition is met."""
     if version_of(request) < _WAIT_CONDITION_SINCE:
         # These clients treat the response headers as the exit.
-        return Answer(await while_connected(request, wait(env, ref)()))
-    return StreamAnswer(_stream_wait_result(wait(env, ref, query.text("condition"))))
+        return JsonResponse(await while_connected(request, wait(env, ref)()))
+    return StreamResponse(_stream_wait_result(wait(env, ref, query.text("condition"))))
 
 
 @router.delete("/containers/{ref:path}", response_model=None)
@@ -179,9 +181,9 @@ async def remove_container(ref: str, query: Query, env: Containers) -> Response:
     """Remove a container, or a link to one: 404, 409 if it runs and force is not set."""
     if query.boolean("link"):
         await unlink(env, ref)
-        return Empty()
+        return EmptyResponse()
     await remove(env, ref, force=query.boolean("force"), volumes=query.boolean("v"))
-    return Empty()
+    return EmptyResponse()
 
 
 def _parse_signal(request: Request, query: Arguments) -> str:

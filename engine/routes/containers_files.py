@@ -8,10 +8,10 @@ from typing import Annotated
 from fastapi import APIRouter, Request
 from starlette.responses import Response
 
-from api.http.bodies import Answer, Empty, StreamAnswer, body
+from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body
 from api.http.query import Query
 from api.types.containers import ContainerConfig
-from api.types.exec import IDResponse
+from api.types.exec import ExecCreateResponse
 from engine.builder.dockerfile.changes import apply_changes
 from engine.containers.archive import PutOptions, get_archive, path_stat, put_archive
 from engine.containers.changes import changes
@@ -35,7 +35,7 @@ async def stat_path(ref: str, query: Query, env: Containers) -> Response:
 async def read_path(ref: str, query: Query, env: Containers) -> Response:
     """Send a path of a container as a tar: 404."""
     stat, chunks = await get_archive(env, ref, query.text("path"))
-    return StreamAnswer(chunks, _TAR, headers={_STAT: stat})
+    return StreamResponse(chunks, _TAR, headers={_STAT: stat})
 
 
 @router.put("/containers/{ref:path}/archive", response_model=None)
@@ -46,19 +46,19 @@ async def write_path(request: Request, ref: str, query: Query, env: Containers) 
         copy_uid_gid=query.boolean("copyUIDGID"),
     )
     await put_archive(env, ref, query.text("path"), request.stream(), options)
-    return Empty(200)
+    return EmptyResponse(200)
 
 
 @router.get("/containers/{ref:path}/export", response_model=None)
 async def export_container(ref: str, env: Containers) -> Response:
     """Send a container's rootfs as a tar."""
-    return StreamAnswer(await export(env, ref), "application/octet-stream")
+    return StreamResponse(await export(env, ref), "application/octet-stream")
 
 
 @router.get("/containers/{ref:path}/changes", response_model=None)
 async def container_changes(ref: str, env: Containers) -> Response:
     """List differences from the image; null if there are none."""
-    return Answer(await changes(env, ref))
+    return JsonResponse(await changes(env, ref))
 
 
 @router.post("/commit", response_model=None)
@@ -77,4 +77,6 @@ async def commit_container(
         apply_changes=partial(apply_changes, changes=query.texts("changes")),
         config=config,
     )
-    return Answer(IDResponse(Id=await commit(env, query.text("container"), request)), status=201)
+    return JsonResponse(
+        ExecCreateResponse(Id=await commit(env, query.text("container"), request)), status=201
+    )

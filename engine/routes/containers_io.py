@@ -8,11 +8,11 @@ from fastapi import APIRouter, Request
 from starlette.responses import Response
 
 from api.errors import InvalidArgument
-from api.http.bodies import Answer, Empty, StreamAnswer
-from api.http.hijack import Upgraded
+from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse
+from api.http.hijack import UpgradeResponse
 from api.http.query import Arguments, Form, Query
 from api.http.stream_type import stream_media_type
-from api.http.websocket import WebSocketUpgraded, handshake_key
+from api.http.websocket import WebSocketResponse, handshake_key
 from api.types.containers import ContainerTopResponse
 from api.versions import version_of
 from engine.containers.attach import AttachQuery, attach
@@ -43,7 +43,9 @@ async def container_logs(request: Request, ref: str, query: Query, env: Containe
         follow=query.boolean("follow"),
         details=query.boolean("details"),
     )
-    return StreamAnswer(chunks, media_type=stream_media_type(tty=tty, version=version_of(request)))
+    return StreamResponse(
+        chunks, media_type=stream_media_type(tty=tty, version=version_of(request))
+    )
 
 
 def _parse_log_query(query: Arguments) -> LogQuery:
@@ -76,7 +78,7 @@ async def attach_container(request: Request, ref: str, query: Query, env: Contai
     )
     session = await attach(env, ref, attach_query)
     media_type = stream_media_type(tty=session.tty, version=version_of(request))
-    return Upgraded(session.serve, media_type)
+    return UpgradeResponse(session.serve, media_type)
 
 
 @router.get("/containers/{ref:path}/attach/ws")
@@ -94,21 +96,21 @@ async def attach_websocket(request: Request, ref: str, query: Query, env: Contai
     )
     key = handshake_key(request)
     is_text = version_of(request) < _BINARY_FRAMES_SINCE
-    return WebSocketUpgraded((await attach(env, ref, attach_query)).serve, key, is_text=is_text)
+    return WebSocketResponse((await attach(env, ref, attach_query)).serve, key, is_text=is_text)
 
 
 @router.post("/containers/{ref:path}/resize")
 async def resize_container(ref: str, query: Form, env: Containers) -> Response:
     """Set the size of a container's terminal: 409 if it does not run."""
     await resize(env, ref, *terminal_size(query))
-    return Empty(200)
+    return EmptyResponse(200)
 
 
 @router.get("/containers/{ref:path}/top")
 async def container_top(ref: str, query: Query, env: Containers) -> Response:
     """List a container's processes: 409 if it does not run, 400 if `ps` refuses the arguments."""
     table = await top(env, ref, query.text("ps_args"))
-    return Answer(ContainerTopResponse(Titles=table.titles, Processes=table.rows))
+    return JsonResponse(ContainerTopResponse(Titles=table.titles, Processes=table.rows))
 
 
 def terminal_size(query: Arguments) -> tuple[int, int]:

@@ -11,7 +11,7 @@ from fastapi import APIRouter, Request
 from starlette.responses import Response
 
 from api.errors import InvalidArgument
-from api.http.bodies import Answer, StreamAnswer, body
+from api.http.bodies import JsonResponse, StreamResponse, body
 from api.http.query import Query
 from api.types.stats import ContainerStatsResponse
 from api.types.update import ContainerUpdateRequest, ContainerUpdateResponse
@@ -36,8 +36,8 @@ async def container_stats(ref: str, request: Request, query: Query, env: Contain
         raise InvalidArgument("cannot have stream=true and one-shot=true")
     os_type = version_of(request) >= _OS_TYPE_SINCE
     if is_stream:
-        return StreamAnswer(_encode_lines(stats_stream(env, ref, os_type=os_type)))
-    return Answer(await stats_once(env, ref, one_shot=one_shot, os_type=os_type))
+        return StreamResponse(_encode_lines(stats_stream(env, ref, os_type=os_type)))
+    return JsonResponse(await stats_once(env, ref, one_shot=one_shot, os_type=os_type))
 
 
 @router.post("/containers/{ref:path}/update", response_model=None)
@@ -49,7 +49,7 @@ async def update_container(
 ) -> Response:
     """Change limits and restart policy: 400, 404, 409 during removal."""
     warnings = await update(env, ref, without_ignored_fields(update_request, version_of(request)))
-    return Answer(ContainerUpdateResponse(warnings))
+    return JsonResponse(ContainerUpdateResponse(warnings))
 
 
 async def _encode_lines(

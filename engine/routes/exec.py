@@ -7,12 +7,12 @@ from typing import Annotated
 from fastapi import APIRouter, Request
 from starlette.responses import Response
 
-from api.http.bodies import Answer, Empty, body
-from api.http.hijack import Upgraded
+from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.http.hijack import UpgradeResponse
 from api.http.query import Form
 from api.http.stream_type import stream_media_type
 from api.newer_fields import without_newer_fields
-from api.types.exec import ExecCreateRequest, ExecStartRequest, IDResponse
+from api.types.exec import ExecCreateRequest, ExecCreateResponse, ExecStartRequest
 from api.versions import version_of
 from engine.containers.exec_create import exec_create
 from engine.containers.exec_inspect import exec_inspect
@@ -33,7 +33,7 @@ StartBody = Annotated[ExecStartRequest, body(ExecStartRequest, optional=True)]
 async def create_exec(http: Request, ref: str, request: CreateBody, env: Containers) -> Response:
     """Prepare a command: 400 without one, 409 if the container does not run or is paused."""
     request, _ = without_newer_fields(request, version_of(http), _ADDED)
-    return Answer(IDResponse(Id=await exec_create(env, ref, request)), status=201)
+    return JsonResponse(ExecCreateResponse(Id=await exec_create(env, ref, request)), status=201)
 
 
 @router.post("/exec/{exec_id}/start")
@@ -42,19 +42,19 @@ async def start_exec(http: Request, exec_id: str, request: StartBody, env: Conta
     request, _ = without_newer_fields(request, version_of(http), _ADDED)
     session = await exec_start(env, exec_id, request)
     if session is None:
-        return Empty(200)
+        return EmptyResponse(200)
     media_type = stream_media_type(tty=session.tty, version=version_of(http))
-    return Upgraded(session.serve, media_type)
+    return UpgradeResponse(session.serve, media_type)
 
 
 @router.post("/exec/{exec_id}/resize")
 async def resize_exec(exec_id: str, query: Form, env: Containers) -> Response:
     """Set the size of a command's terminal."""
     await exec_resize(env, exec_id, *terminal_size(query))
-    return Empty(200)
+    return EmptyResponse(200)
 
 
 @router.get("/exec/{exec_id}/json")
 async def inspect_exec(exec_id: str, env: Containers) -> Response:
     """Describe a command and its exit."""
-    return Answer(await exec_inspect(env, exec_id))
+    return JsonResponse(await exec_inspect(env, exec_id))

@@ -11,12 +11,18 @@ from fastapi import APIRouter, Request, Response
 from api.errors import InvalidArgument, SkepError
 from api.filters import Filters
 from api.go_json import decode_like_go
-from api.http.bodies import Answer, Empty, Encoded, StreamAnswer, while_connected
+from api.http.bodies import (
+    EmptyResponse,
+    EncodedJsonResponse,
+    JsonResponse,
+    StreamResponse,
+    while_connected,
+)
 from api.http.query import Form, Query
 from api.progress import error_line
 from api.references import parse_normalized
 from api.types.registry import AuthConfig
-from api.versions import understood, version_of
+from api.versions import effective_version, version_of
 from engine.builder.dockerfile.changes import apply_changes
 from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import normalized, parse_platform
@@ -58,7 +64,7 @@ async def get_images(request: Request, env: Images, query: Query) -> Response:
         )
     manifests = query.boolean("manifests")
     if not (filters or shared or manifests):
-        return Encoded(cached_image_list(env, version))
+        return EncodedJsonResponse(cached_image_list(env, version))
     images = list_images(
         env,
         filters,
@@ -67,7 +73,7 @@ async def get_images(request: Request, env: Images, query: Query) -> Response:
         counts_containers=version >= COUNTS_CONTAINERS_SINCE,
         version=version,
     )
-    return Answer(images)
+    return JsonResponse(images)
 
 
 @router.post("/images/create")
@@ -78,9 +84,9 @@ async def create_image(request: Request, env: Images, query: Query) -> Response:
         auth = parse_credentials(request.headers.get("x-registry-auth", ""))
         name, tag_, platform = map(query.text, ("fromImage", "tag", "platform"))
         lines = pull_lines(env, name, tag_, platform, auth)
-        return StreamAnswer(await while_connected(request, lines))
+        return StreamResponse(await while_connected(request, lines))
     check_source(query.text("fromSrc"))
-    return StreamAnswer(
+    return StreamResponse(
         await import_lines(env, request.stream(), _parse_import_request(env, query))
     )
 
@@ -124,10 +130,10 @@ async def load_images(request: Request, env: Images, query: Query) -> Response:
     quiet = query.boolean("quiet", default=True)
     platform = next(iter(_archive_platforms(request, query)), None)
     try:
-        return StreamAnswer(await load_lines(env, request.stream(), platform, quiet=quiet))
+        return StreamResponse(await load_lines(env, request.stream(), platform, quiet=quiet))
     except SkepError as error:
         # Clients look for this route's errors in the stream.
-        return Encoded(error_line(error.message))
+        return EncodedJsonResponse(error_line(error.message))
 
 
 async def load_lines(
@@ -145,64 +151,64 @@ async def load_lines(
 
 
 @router.get("/images/get")
-async def save_images(request: Request, env: Images, query: Query) -> StreamAnswer:
+async def save_images(request: Request, env: Images, query: Query) -> StreamResponse:
     """Save several images as an archive."""
-    return StreamAnswer(save(env, query.texts("names"), _archive_platforms(request, query)), _TAR)
+    return StreamResponse(save(env, query.texts("names"), _archive_platforms(request, query)), _TAR)
 
 
 @router.get("/images/search")
-async def search_images(request: Request, env: Images, query: Query) -> Answer:
+async def search_images(request: Request, env: Images, query: Query) -> JsonResponse:
     """Search a registry."""
     auth = parse_credentials(request.headers.get("x-registry-auth", ""))
     limit = query.integer("limit", 0)
-    return Answer(await search(env, query.text("term"), limit, query.filters(), auth))
+    return JsonResponse(await search(env, query.text("term"), limit, query.filters(), auth))
 
 
 @router.post("/images/prune")
-async def prune_images(env: Images, query: Form) -> Answer:
+async def prune_images(env: Images, query: Form) -> JsonResponse:
     """Remove unused images."""
-    return Answer(await prune(env, query.filters()))
+    return JsonResponse(await prune(env, query.filters()))
 
 
 @router.get("/images/{name:path}/get")
-async def save_image(name: str, request: Request, env: Images, query: Query) -> StreamAnswer:
+async def save_image(name: str, request: Request, env: Images, query: Query) -> StreamResponse:
     """Save one image as an archive."""
-    return StreamAnswer(save(env, [name], _archive_platforms(request, query)), _TAR)
+    return StreamResponse(save(env, [name], _archive_platforms(request, query)), _TAR)
 
 
 @router.get("/images/{name:path}/json")
-async def get_image(name: str, request: Request, env: Images, query: Query) -> Answer:
+async def get_image(name: str, request: Request, env: Images, query: Query) -> JsonResponse:
     """Inspect an image."""
     query = query.in_version(version_of(request), {"manifests": (1, 48), "platform": (1, 49)})
     platform, manifests = _platform(query), query.boolean("manifests")
     if manifests and platform:
         raise InvalidArgument("conflicting options: manifests and platform options cannot both be "
                               "set")  # fmt: skip
-    version = understood(version_of(request), request.headers.get("user-agent", ""))
-    return Answer(inspect(env, name, version=version, platform=platform, manifests=manifests))
+    version = effective_version(version_of(request), request.headers.get("user-agent", ""))
+    return JsonResponse(inspect(env, name, version=version, platform=platform, manifests=manifests))
 
 
 @router.get("/images/{name:path}/history")
-async def get_history(name: str, request: Request, env: Images, query: Query) -> Answer:
+async def get_history(name: str, request: Request, env: Images, query: Query) -> JsonResponse:
     """Show an image's history."""
     query = query.in_version(version_of(request), {"platform": (1, 48)})
-    return Answer(history(env, name, _platform(query)))
+    return JsonResponse(history(env, name, _platform(query)))
 
 
 @router.post("/images/{name:path}/tag")
-async def tag_image(name: str, env: Images, query: Form) -> Empty:
+async def tag_image(name: str, env: Images, query: Form) -> EmptyResponse:
     """Tag an image."""
     await tag(env, name, query.text("repo"), query.text("tag"))
-    return Empty(201)
+    return EmptyResponse(201)
 
 
 @router.post("/images/{name:path}/push")
-async def push_image(name: str, request: Request, env: Images, query: Query) -> StreamAnswer:
+async def push_image(name: str, request: Request, env: Images, query: Query) -> StreamResponse:
     """Push an image, or every tag of a repository."""
     auth = parse_credentials(request.headers.get("x-registry-auth", ""))
     query = query.in_version(version_of(request), {"platform": (1, 46)})
     lines = push_lines(env, name, query.text("tag"), _platform(query), auth)
-    return StreamAnswer(await lines)
+    return StreamResponse(await lines)
 
 
 async def push_lines(
@@ -217,11 +223,11 @@ async def push_lines(
 
 
 @router.delete("/images/{name:path}")
-async def remove_image(name: str, request: Request, env: Images, query: Query) -> Answer:
+async def remove_image(name: str, request: Request, env: Images, query: Query) -> JsonResponse:
     """Remove an image, or one of its names."""
     query = query.in_version(version_of(request), {"platforms": (1, 50)})
     platforms = _platforms(query, "platforms")
-    return Answer(await remove(env, name, force=query.boolean("force"), platforms=platforms))
+    return JsonResponse(await remove(env, name, force=query.boolean("force"), platforms=platforms))
 
 
 def _platform(query: Query) -> OciPlatform | None:

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from fastapi import APIRouter
 
-from api.http.bodies import Empty, body
+from api.http.bodies import EmptyResponse, body
 from api.types.networks import NetworkConnectRequest, NetworkDisconnectRequest
 from engine.containers.connect import connect
 from engine.containers.disconnect import disconnect
@@ -20,10 +20,10 @@ async def connect_network(
     ref: str,
     env: Containers,
     request: Annotated[NetworkConnectRequest, body(NetworkConnectRequest)],
-) -> Empty:
+) -> EmptyResponse:
     """Connect a container."""
     await connect(env, ref, request)
-    return Empty(200)
+    return EmptyResponse(200)
 
 
 @router.post("/networks/{ref:path}/disconnect")
@@ -31,7 +31,7 @@ async def disconnect_network(
     ref: str,
     env: Containers,
     request: Annotated[NetworkDisconnectRequest, body(NetworkDisconnectRequest)],
-) -> Empty:
+) -> EmptyResponse:
     """Disconnect a container."""
     await disconnect(env, ref, request)
-    return Empty(200)
+    return EmptyResponse(200)

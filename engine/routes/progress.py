@@ -8,12 +8,12 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from api.errors import SkepError
 from api.progress import (
     aux_line,
+    build_aux_line,
     error_line,
     progress_line,
     status_line,
     step_line,
     stream_line,
-    value_line,
 )
 from engine.builder.dockerfile.errors import StepFailed
 from process.clock import Clock
@@ -66,7 +66,7 @@ class ProgressFeed:
 
     def report_build_aux(self, value: object, item: str = "") -> None:
         """Send a build's machine-readable value in the `aux` field, with an `id`."""
-        self._append(value_line(value, item))
+        self._append(build_aux_line(value, item))
 
     def report_output(self, text: str) -> None:
         """Send output that clients display unchanged."""

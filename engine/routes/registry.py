@@ -6,7 +6,7 @@ from typing import Annotated
 
 from fastapi import APIRouter, Request
 
-from api.http.bodies import Answer, body
+from api.http.bodies import JsonResponse, body
 from api.types.registry import AuthConfig
 from engine.images.credentials import parse_credentials
 from engine.images.distribution import inspect_distribution
@@ -17,13 +17,13 @@ router = APIRouter()
 
 
 @router.post("/auth")
-async def post_auth(env: Images, auth: Annotated[AuthConfig, body(AuthConfig)]) -> Answer:
+async def post_auth(env: Images, auth: Annotated[AuthConfig, body(AuthConfig)]) -> JsonResponse:
     """Check credentials: 401 when the registry refuses them."""
-    return Answer(await login(env, auth))
+    return JsonResponse(await login(env, auth))
 
 
 @router.get("/distribution/{name:path}/json")
-async def get_distribution(request: Request, env: Images, name: str) -> Answer:
+async def get_distribution(request: Request, env: Images, name: str) -> JsonResponse:
     """Describe an image in its registry: digest, size, platforms."""
     auth = parse_credentials(request.headers.get("x-registry-auth", ""))
-    return Answer(await inspect_distribution(env, name, auth))
+    return JsonResponse(await inspect_distribution(env, name, auth))

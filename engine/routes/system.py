@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fastapi import APIRouter, Request, Response
 
-from api.http.bodies import Answer, StreamAnswer, Whole
+from api.http.bodies import BufferedResponse, JsonResponse, StreamResponse
 from api.http.query import Query
 from api.versions import version_of
 from engine.events.stream import EventQuery, EventStream
@@ -34,7 +34,7 @@ async def ping(request: Request) -> Response:
     """Respond with OK; the headers describe the engine to clients."""
     body = b"" if request.method == "HEAD" else b"OK"
     state = request.app.state.system_env.cluster.ping_state()
-    return Whole(200, _PING_HEADERS % (len(body), state.encode()), body)
+    return BufferedResponse(200, _PING_HEADERS % (len(body), state.encode()), body)
 
 
 # A plain route: this request is the most frequent one, and does not need FastAPI's features.
@@ -42,22 +42,22 @@ router.add_route("/_ping", ping, methods=["GET", "HEAD"])
 
 
 @router.get("/version")
-async def get_version(env: System) -> Answer:
+async def get_version(env: System) -> JsonResponse:
     """Return the engine's version."""
-    return Answer(await version(env))
+    return JsonResponse(await version(env))
 
 
 @router.get("/info")
-async def get_info(request: Request, env: System) -> Answer:
+async def get_info(request: Request, env: System) -> JsonResponse:
     """Describe the engine and its host."""
     response = await info(env)
     if is_from_buildx(request):
         response = for_buildx(response)
-    return Answer(for_api_version(response, version_of(request)))
+    return JsonResponse(for_api_version(response, version_of(request)))
 
 
 @router.get("/events")
-async def get_events(request: Request, env: System, query: Query) -> StreamAnswer:
+async def get_events(request: Request, env: System, query: Query) -> StreamResponse:
     """Stream events as JSON lines."""
     is_legacy = version_of(request) < _LEGACY_UNTIL
     accepted = request.headers.get("accept", "")
@@ -73,14 +73,14 @@ async def get_events(request: Request, env: System, query: Query) -> StreamAnswe
         is_sequence=media_type == _SEQUENCE,
         hides_image_create=version_of(request) < _IMAGE_CREATE_SINCE,
     )
-    return StreamAnswer(EventStream(env.events, env.clock, event_query), media_type)
+    return StreamResponse(EventStream(env.events, env.clock, event_query), media_type)
 
 
 @router.get("/system/df")
-async def get_disk_usage(request: Request, env: System, query: Query) -> Answer:
+async def get_disk_usage(request: Request, env: System, query: Query) -> JsonResponse:
     """Return the disk usage of objects."""
     kinds = query.texts("type")
     version = version_of(request)
     if version < _LEGACY_UNTIL:
-        return Answer(await legacy_disk_usage(env, kinds, version))
-    return Answer(await disk_usage(env, kinds, version, is_verbose=query.boolean("verbose")))
+        return JsonResponse(await legacy_disk_usage(env, kinds, version))
+    return JsonResponse(await disk_usage(env, kinds, version, is_verbose=query.boolean("verbose")))

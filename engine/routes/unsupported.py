@@ -11,7 +11,7 @@ from fastapi import APIRouter
 from starlette.responses import Response
 
 from api.errors import NotFound, Unsupported
-from api.http.bodies import Answer
+from api.http.bodies import JsonResponse
 
 router = APIRouter()
 
@@ -25,7 +25,7 @@ _ATTESTATIONS = "this engine does not show attestations of images"
 @router.get("/plugins", response_model=None)
 async def list_plugins() -> Response:
     """Return an empty list of plugins; clients request it when they start."""
-    return Answer([])
+    return JsonResponse([])
 
 
 def _unsupported_route(reason: str) -> Callable[[], Awaitable[Response]]:

@@ -7,10 +7,10 @@ from typing import Annotated
 from fastapi import APIRouter, Request
 
 from api.errors import Unavailable
-from api.http.bodies import Answer, Empty, body
+from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.query import Form, Query
 from api.label_log import check_and_log_labels
-from api.labels import Place
+from api.labels import LabelScope
 from api.types.volumes import VolumeCreateRequest
 from api.versions import version_of
 from engine.routes.envs import Volumes
@@ -36,19 +36,19 @@ class NotAManager(Unavailable):
 
 
 @router.get("/volumes")
-async def get_volumes(env: Volumes, query: Query) -> Answer:
+async def get_volumes(env: Volumes, query: Query) -> JsonResponse:
     """List volumes."""
-    return Answer(list_volumes(env, query.filters()))
+    return JsonResponse(list_volumes(env, query.filters()))
 
 
 @router.post("/volumes/create")
 async def create_volume(
     env: Volumes, request: Annotated[VolumeCreateRequest, body(VolumeCreateRequest, optional=True)]
-) -> Answer:
+) -> JsonResponse:
     """Create a volume, or return the existing one of that name."""
     if request.ClusterVolumeSpec is not None:
         raise NotAManager
-    check_and_log_labels(request.Labels or {}, Place.VOLUME)
+    check_and_log_labels(request.Labels or {}, LabelScope.VOLUME)
     record = await create(
         env,
         request.Name,
@@ -56,30 +56,30 @@ async def create_volume(
         options=request.DriverOpts,
         labels=request.Labels,
     )
-    return Answer(to_api(env, record), status=201)
+    return JsonResponse(to_api(env, record), status=201)
 
 
 @router.post("/volumes/prune")
-async def prune_volumes(request: Request, env: Volumes, query: Form) -> Answer:
+async def prune_volumes(request: Request, env: Volumes, query: Form) -> JsonResponse:
     """Remove unused volumes: all of them before API 1.42, only anonymous ones from there on."""
     is_all = version_of(request) < _ANONYMOUS_SINCE
-    return Answer(await prune(env, query.filters(), is_all=is_all))
+    return JsonResponse(await prune(env, query.filters(), is_all=is_all))
 
 
 @router.get("/volumes/{name:path}")
-async def get_volume(name: str, env: Volumes) -> Answer:
+async def get_volume(name: str, env: Volumes) -> JsonResponse:
     """Inspect a volume."""
-    return Answer(inspect(env, name))
+    return JsonResponse(inspect(env, name))
 
 
 @router.put("/volumes/{name:path}")
-async def update_volume(name: str, env: Volumes) -> Answer:
+async def update_volume(name: str, env: Volumes) -> JsonResponse:
     """Refuse: only cluster volumes can be changed."""
     raise NotAManager
 
 
 @router.delete("/volumes/{name:path}")
-async def remove_volume(name: str, env: Volumes, query: Query) -> Empty:
+async def remove_volume(name: str, env: Volumes, query: Query) -> EmptyResponse:
     """Remove a volume."""
     await remove(env, name, force=query.boolean("force"))
-    return Empty()
+    return EmptyResponse()

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from api.types.system import ComponentVersion, PlatformName, SystemVersion
-from api.versions import CURRENT, DOCKER_RELEASE, MINIMUM, OWN_COMPONENT, spell
+from api.versions import CURRENT, DOCKER_RELEASE, MINIMUM, OWN_COMPONENT, format_version
 from engine.ports.host import HostInfo
 from engine.system.env import SystemEnv
 
-NEWEST_API = spell(CURRENT)
-OLDEST_API = spell(MINIMUM)
+NEWEST_API = format_version(CURRENT)
+OLDEST_API = format_version(MINIMUM)
 
 
 async def version(env: SystemEnv) -> SystemVersion:

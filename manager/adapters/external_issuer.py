@@ -18,7 +18,7 @@ from cryptography import x509
 from msgspec import Struct, field
 
 from api.errors import Unavailable
-from api.trust import trust_as_named
+from api.trust import allow_partial_chain
 from api.types.swarm import ExternalCA
 from manager.core.objects.cluster import RootCA
 from pki.certificates import (
@@ -121,7 +121,7 @@ class CfsslIssuer:
     def _context(self) -> ssl.SSLContext:
         credentials = self._credentials()
         context = ssl.create_default_context()
-        trust_as_named(context)
+        allow_partial_chain(context)
         if credentials is not None:
             context.load_verify_locations(cadata=credentials.roots.decode())
             load_credentials(context, credentials)

@@ -11,7 +11,7 @@ from functools import lru_cache
 import aiohttp
 
 from api.exact_url import exact_url
-from api.trust import trust_as_named
+from api.trust import allow_partial_chain
 from manager.core.credentials import NO_CREDENTIALS, HttpCredentials
 
 _MAX_RESPONSE_BYTES = 1 << 20
@@ -74,7 +74,7 @@ def _describe(error: Exception) -> str:
 def _context(authorities: str) -> ssl.SSLContext:
     """Return a context that trusts only these CAs, or without any the system's."""
     context = ssl.create_default_context(cadata=authorities or None)
-    trust_as_named(context)
+    allow_partial_chain(context)
     return context
 
 

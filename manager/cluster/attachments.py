@@ -122,7 +122,7 @@ def _check_addresses(network: Network, addresses: Sequence[str]) -> None:
     subnets = [Subnet(pool.Subnet) for pool in configs]
     for address in addresses:
         same_family = [subnet for subnet in subnets if version_of(address) == subnet.version]
-        if not any(subnet.may_hold(address) for subnet in same_family):
+        if not any(subnet.is_assignable(address) for subnet in same_family):
             raise AddressOutside(address, ", ".join(str(subnet.network) for subnet in subnets))
 
 

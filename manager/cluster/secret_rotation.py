@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from api.ids import new_object_id
-from api.types.contents import Rotated
+from api.types.contents import RotateResponse
 from api.types.services import ServiceSpec, UpdateState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
@@ -40,7 +40,7 @@ async def rotate_contents(
     data: bytes,
     author: str,
     labels: Mapping[str, str] | None = None,
-) -> Rotated:
+) -> RotateResponse:
     """Create a new version, and update each service that uses an older one by its own policy.
 
     The old version stays under another name until a user removes it. Unchanged content creates no
@@ -49,7 +49,7 @@ async def rotate_contents(
     Errors:  the kind's NotFound, AmbiguousRef, InvalidSpec; those of updates.
     """
 
-    def change(tx: Transaction) -> Rotated:
+    def change(tx: Transaction) -> RotateResponse:
         newest, is_new = _store_version(tx, kind, ref, data, labels)
         names: set[str] = set()
         if is_new and isinstance(newest, Secret):
@@ -61,7 +61,7 @@ async def rotate_contents(
         users = [service for service in tx.services if _uses_old_version(tx, service, new_ids)]
         for service in users:
             _rotate_service(tx, service, new_ids, author)
-        return Rotated(
+        return RotateResponse(
             ID=newest.id,
             Services=sorted(names | {service.spec.Name for service in users}),
             Jobs=sorted(service.spec.Name for service in users if service.job is not None),

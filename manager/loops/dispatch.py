@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 
 from api.errors import SkepError
 from api.types.tasks import TaskStatus
-from api.wire_version import version_read
+from api.wire_version import supported_version
 from manager.core.dispatcher.assign import AssignmentChange, NodeAssignments, concerns_node
 from manager.core.dispatcher.statuses import apply_report, check_report
 from manager.core.objects.task import Task
@@ -91,7 +91,7 @@ class DispatchLoop:
             while True:
                 view = self._store.view()
                 assignments = NodeAssignments(
-                    node_id, version_read(view.nodes.need(node_id).description)
+                    node_id, supported_version(view.nodes.need(node_id).description)
                 )
                 yield assignments.all(view), True
                 while (task_ids := await outbox.next_batch()) is not None:

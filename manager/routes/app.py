@@ -6,7 +6,7 @@ from fastapi.middleware.asyncexitstack import AsyncExitStackMiddleware
 from fastapi.routing import iter_route_contexts
 from starlette.types import ASGIApp
 
-from api.http.app import Api, Gate
+from api.http.app import Api, ApiMiddleware
 from api.http.dispatch import Dispatcher
 from manager.core.objects.rollout import Rollout
 from manager.core.store.additions import FIELDS
@@ -32,7 +32,7 @@ class ManagerHttpApi(Api):
         router = AsyncExitStackMiddleware(self.router)
         routes = Dispatcher(iter_route_contexts(self.routes), router)
         forwarding = LeaderProxy(routes, self._leadership, self._leader, self._is_upgraded)
-        return Gate(FeatureGate(forwarding, self._store, self._leadership))
+        return ApiMiddleware(FeatureGate(forwarding, self._store, self._leadership))
 
     def _is_upgraded(self) -> bool:
         return self._store.view().schema >= FIELDS[Rollout]["history"]

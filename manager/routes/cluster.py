@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fastapi import APIRouter, Request
 
-from api.http.bodies import Answer, StreamAnswer
+from api.http.bodies import JsonResponse, StreamResponse
 from manager.cluster.backup import back_up
 from manager.cluster.events import stream_events
 from manager.cluster.status import cluster_status
@@ -16,22 +16,22 @@ KEY_HEADER = "Skep-Backup-Key"
 
 
 @router.get("/cluster/status")
-async def get_status(env: Manager) -> Answer:
+async def get_status(env: Manager) -> JsonResponse:
     """Show the managers: the leader, each one's progress, and missing ones."""
-    return Answer(await cluster_status(env))
+    return JsonResponse(await cluster_status(env))
 
 
 @router.get("/cluster/backup")
-async def get_backup(env: Manager, request: Request) -> StreamAnswer:
+async def get_backup(env: Manager, request: Request) -> StreamResponse:
     """Send the whole state as a file; its key is in a header and is not stored.
 
     If the request has a key in that header, the file is encrypted with it.
     """
     key, pieces = await back_up(env, request.headers.get(KEY_HEADER, ""))
-    return StreamAnswer(pieces, media_type="application/octet-stream", headers={KEY_HEADER: key})
+    return StreamResponse(pieces, media_type="application/octet-stream", headers={KEY_HEADER: key})
 
 
 @router.get("/cluster/events")
-async def get_events(env: Manager) -> StreamAnswer:
+async def get_events(env: Manager) -> StreamResponse:
     """Stream changes of nodes, services, networks, secrets and configs as JSON lines."""
-    return StreamAnswer(stream_events(env), media_type="application/x-ndjson")
+    return StreamResponse(stream_events(env), media_type="application/x-ndjson")

@@ -6,7 +6,7 @@ import asyncio
 
 from fastapi import APIRouter
 
-from api.http.bodies import Answer
+from api.http.bodies import JsonResponse
 from manager.gateway.core.status import gateway_status
 from manager.routes.envs import Cluster, Manager
 
@@ -14,9 +14,9 @@ router = APIRouter()
 
 
 @router.get("/cluster/gateway")
-async def get_gateway(env: Cluster, manager: Manager) -> Answer:
+async def get_gateway(env: Cluster, manager: Manager) -> JsonResponse:
     """Show the HTTP routes, their certificates, and problems. The leader has the nodes' reports."""
     monitor = env.rollout_monitor()
     latest = None if monitor is None else dict(monitor.reports.latest)
     view, now_ns = env.store.view(), manager.clock.now_ns()
-    return Answer(await asyncio.to_thread(gateway_status, view, latest, now_ns))
+    return JsonResponse(await asyncio.to_thread(gateway_status, view, latest, now_ns))

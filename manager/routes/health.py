@@ -5,7 +5,7 @@ from __future__ import annotations
 from fastapi import APIRouter
 from starlette.responses import Response
 
-from api.http.bodies import Answer
+from api.http.bodies import JsonResponse
 from manager.cluster.metrics import render_metrics
 from manager.cluster.readiness import check_ready
 from manager.routes.envs import Cluster, Manager
@@ -14,16 +14,16 @@ router = APIRouter()
 
 
 @router.get("/health/live")
-async def live() -> Answer:
+async def live() -> JsonResponse:
     """Answer that the process serves."""
-    return Answer({"status": "live"})
+    return JsonResponse({"status": "live"})
 
 
 @router.get("/health/ready")
-async def ready(env: Manager) -> Answer:
+async def ready(env: Manager) -> JsonResponse:
     """Return whether this manager can serve requests: 503 while locked, or without a leader."""
     await check_ready(env)
-    return Answer({"status": "ready"})
+    return JsonResponse({"status": "ready"})
 
 
 @router.get("/metrics")

@@ -14,7 +14,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from api.errors import NotFound, SkepError, Unavailable
 from api.http.bodies import read_body
 from api.swarm_errors import NoLeader
-from api.versions import spell
+from api.versions import format_version
 from manager.ports.leadership import ApiRequest, ApiResponse, LeaderClient, Leadership
 from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
 from process.tasks import race
@@ -181,7 +181,7 @@ def _is_local(path: str) -> bool:
 
 def _to_api_request(scope: Scope, body: bytes) -> ApiRequest:
     """Return the original request, with its API version."""
-    version = spell(scope["state"]["api_version"])
+    version = format_version(scope["state"]["api_version"])
     return ApiRequest(
         method=scope["method"],
         path=f"/v{version}{scope['path']}",

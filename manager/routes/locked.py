@@ -8,7 +8,7 @@ from typing import Annotated
 from fastapi import APIRouter, Request
 
 from api.http.app import Api
-from api.http.bodies import Answer, Empty, body
+from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.swarm_errors import SwarmLocked
 from api.types.swarm import SwarmUnlockRequest
 
@@ -24,16 +24,16 @@ def locked_api(unlock: Unlock) -> Api:
     @router.post("/swarm/unlock")
     async def post_unlock(
         wanted: Annotated[SwarmUnlockRequest, body(SwarmUnlockRequest)],
-    ) -> Empty:
+    ) -> EmptyResponse:
         await unlock(wanted.UnlockKey)
-        return Empty(200)
+        return EmptyResponse(200)
 
     @router.get("/health/live")
-    async def live() -> Answer:
-        return Answer({"status": "live"})
+    async def live() -> JsonResponse:
+        return JsonResponse({"status": "live"})
 
     @router.api_route("/{rest:path}", methods=_METHODS)
-    async def refuse(rest: str, request: Request) -> Answer:
+    async def refuse(rest: str, request: Request) -> JsonResponse:
         raise SwarmLocked
 
     app = Api()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from fastapi import APIRouter, Request
 from starlette.responses import Response
 
-from api.http.bodies import StreamAnswer
+from api.http.bodies import StreamResponse
 from api.http.query import Arguments, Query
 from api.http.stream_type import stream_media_type
 from api.types.logs import LogOptions
@@ -36,7 +36,7 @@ async def get_task_logs(request: Request, ref: str, query: Query, env: Cluster) 
 
 def _stream_response(request: Request, stream: LogStream) -> Response:
     media_type = stream_media_type(tty=stream.has_terminal, version=version_of(request))
-    return StreamAnswer(stream.pieces, media_type=media_type)
+    return StreamResponse(stream.pieces, media_type=media_type)
 
 
 def _parse_options(query: Arguments) -> LogOptions:

@@ -8,7 +8,7 @@ from fastapi import APIRouter, Request
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.http.bodies import Answer, Empty, body
+from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.query import Query
 from api.types.networks import NetworkCreateRequest
 from api.versions import version_of
@@ -24,29 +24,29 @@ _STATUS_SINCE = 1, 52
 
 
 @router.get("/networks")
-async def get_networks(env: Cluster) -> Answer:
+async def get_networks(env: Cluster) -> JsonResponse:
     """List the networks of the cluster."""
-    return Answer(await list_networks(env))
+    return JsonResponse(await list_networks(env))
 
 
 @router.post("/networks/create")
 async def post_network(
     env: Cluster, wanted: Annotated[NetworkCreateRequest, body(NetworkCreateRequest)]
-) -> Answer:
+) -> JsonResponse:
     """Create a network of the cluster: 409 if its name is taken."""
-    return Answer(await create_network(env, wanted), status=201)
+    return JsonResponse(await create_network(env, wanted), status=201)
 
 
 @router.get("/networks/{ref}")
-async def get_network(ref: str, env: Cluster, query: Query, request: Request) -> Answer:
+async def get_network(ref: str, env: Cluster, query: Query, request: Request) -> JsonResponse:
     """Show one network of the cluster; its status only from API 1.52 on."""
     network = await inspect_network(env, ref, is_verbose=query.boolean("verbose"))
     has_status = version_of(request) >= _STATUS_SINCE
-    return Answer(network if has_status else replace(network, Status=UNSET))
+    return JsonResponse(network if has_status else replace(network, Status=UNSET))
 
 
 @router.delete("/networks/{ref}")
-async def delete_network(ref: str, env: Cluster) -> Empty:
+async def delete_network(ref: str, env: Cluster) -> EmptyResponse:
     """Remove a network of the cluster: 400 while services use it."""
     await remove_network(env, ref)
-    return Empty()
+    return EmptyResponse()

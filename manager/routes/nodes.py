@@ -6,7 +6,7 @@ from typing import Annotated
 
 from fastapi import APIRouter
 
-from api.http.bodies import Answer, Empty, body
+from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.query import Query
 from api.types.nodes import NodeSpec
 from manager.cluster.nodes.inspect import inspect_node
@@ -20,28 +20,28 @@ router = APIRouter()
 
 
 @router.get("/nodes")
-async def get_nodes(env: Cluster, query: Query) -> Answer:
+async def get_nodes(env: Cluster, query: Query) -> JsonResponse:
     """List nodes."""
-    return Answer(await list_nodes(env, query.filters()))
+    return JsonResponse(await list_nodes(env, query.filters()))
 
 
 @router.get("/nodes/{ref}")
-async def get_node(ref: str, env: Cluster) -> Answer:
+async def get_node(ref: str, env: Cluster) -> JsonResponse:
     """Show one node."""
-    return Answer(await inspect_node(env, ref))
+    return JsonResponse(await inspect_node(env, ref))
 
 
 @router.delete("/nodes/{ref}")
-async def delete_node(ref: str, env: Cluster, query: Query) -> Empty:
+async def delete_node(ref: str, env: Cluster, query: Query) -> EmptyResponse:
     """Remove a node: 400 while it is up or a manager, unless forced."""
     await remove_node(env, ref, force=query.boolean("force"))
-    return Empty(200)
+    return EmptyResponse(200)
 
 
 @router.post("/nodes/{ref}/update")
 async def post_node(
     ref: str, env: Cluster, query: Query, spec: Annotated[NodeSpec, body(NodeSpec)]
-) -> Empty:
+) -> EmptyResponse:
     """Replace a node's spec: role, availability, labels."""
     await update_node(env, ref, version_argument("node", query), spec)
-    return Empty(200)
+    return EmptyResponse(200)

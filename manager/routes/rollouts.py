@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument
 from api.http.author import author_of
-from api.http.bodies import Answer
+from api.http.bodies import JsonResponse
 from api.http.query import Query
 from manager.cluster.services.rollout import (
     control_rollout,
@@ -25,32 +25,34 @@ _RETRY = "retry"
 
 
 @router.get("/cluster/rollouts")
-async def get_rollouts(env: Cluster) -> Answer:
+async def get_rollouts(env: Cluster) -> JsonResponse:
     """List the rollouts in progress."""
-    return Answer(list_rollouts(env))
+    return JsonResponse(list_rollouts(env))
 
 
 @router.get("/services/{ref}/rollout")
-async def get_rollout(request: Request, ref: str, env: Cluster) -> Answer:
+async def get_rollout(request: Request, ref: str, env: Cluster) -> JsonResponse:
     """Show a service's last rollout."""
     is_stale = request.scope["state"].get(IS_STALE, False)
-    return Answer(replace(show_rollout(env, ref), IsStale=is_stale))
+    return JsonResponse(replace(show_rollout(env, ref), IsStale=is_stale))
 
 
 @router.get("/services/{ref}/rollouts")
-async def get_results(ref: str, env: Cluster) -> Answer:
+async def get_results(ref: str, env: Cluster) -> JsonResponse:
     """List the results of a service's past rollouts."""
-    return Answer(list_results(env, ref))
+    return JsonResponse(list_results(env, ref))
 
 
 @router.post("/services/{ref}/rollout/{verb}")
-async def post_rollout(request: Request, ref: str, verb: str, env: Cluster, query: Query) -> Answer:
+async def post_rollout(
+    request: Request, ref: str, verb: str, env: Cluster, query: Query
+) -> JsonResponse:
     """Promote, pause, resume, abort or retry a rollout."""
     if verb == _RETRY:
-        return Answer(await retry_rollout(env, ref, author_of(request)))
+        return JsonResponse(await retry_rollout(env, ref, author_of(request)))
     if verb not in [*RolloutCommand]:
         raise InvalidArgument(
             f"unknown verb {verb!r}: expected {', '.join([*RolloutCommand, _RETRY])}"
         )
     revision, step = query.integer("revision", 0), query.integer("step", 0)
-    return Answer(await control_rollout(env, ref, RolloutCommand(verb), revision, step))
+    return JsonResponse(await control_rollout(env, ref, RolloutCommand(verb), revision, step))

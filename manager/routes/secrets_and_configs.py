@@ -8,12 +8,12 @@ from fastapi import APIRouter, Request
 
 from api.errors import InvalidArgument
 from api.http.author import author_of
-from api.http.bodies import Answer, Empty, body
+from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.query import Query
 from api.label_log import check_and_log_labels
-from api.labels import Place
+from api.labels import LabelScope
 from api.types.contents import ContentVersion
-from api.versions import spell, version_of
+from api.versions import format_version, version_of
 from manager.cluster.configs import CONFIG
 from manager.cluster.secret_rotation import rotate_contents
 from manager.cluster.secrets import SECRET
@@ -40,45 +40,45 @@ def _add_routes(kind: ContentKind[Any]) -> None:
     sent_spec = body(kind.spec)
 
     @router.get(prefix)
-    async def get_all(env: Cluster, query: Query) -> Answer:
+    async def get_all(env: Cluster, query: Query) -> JsonResponse:
         """List the objects."""
-        return Answer(await list_contents(env, kind, query.filters()))
+        return JsonResponse(await list_contents(env, kind, query.filters()))
 
     @router.post(f"{prefix}/create")
-    async def post(env: Cluster, request: Request, spec: Any = sent_spec) -> Answer:
+    async def post(env: Cluster, request: Request, spec: Any = sent_spec) -> JsonResponse:
         """Create an object: 409 if its name is taken."""
-        check_and_log_labels(spec.Labels, Place.SECRET)
+        check_and_log_labels(spec.Labels, LabelScope.SECRET)
         if spec.Templating is not None and version_of(request) < _TEMPLATING_SINCE:
             raise InvalidArgument(
                 f"{resource} templating is not supported on the specified API version: "
-                f"{spell(version_of(request))}"
+                f"{format_version(version_of(request))}"
             )
-        return Answer(await create_contents(env, kind, spec), status=201)
+        return JsonResponse(await create_contents(env, kind, spec), status=201)
 
     @router.get(f"{prefix}/{{ref}}")
-    async def get_one(ref: str, env: Cluster) -> Answer:
+    async def get_one(ref: str, env: Cluster) -> JsonResponse:
         """Show an object."""
-        return Answer(await inspect_contents(env, kind, ref))
+        return JsonResponse(await inspect_contents(env, kind, ref))
 
     @router.delete(f"{prefix}/{{ref}}")
-    async def delete(ref: str, env: Cluster) -> Empty:
+    async def delete(ref: str, env: Cluster) -> EmptyResponse:
         """Remove an object: 400 while services use it."""
         await remove_contents(env, kind, ref)
-        return Empty()
+        return EmptyResponse()
 
     @router.post(f"{prefix}/{{ref}}/update")
     async def post_update(
         ref: str, env: Cluster, query: Query, request: Request, spec: Any = sent_spec
-    ) -> Empty:
+    ) -> EmptyResponse:
         """Replace an object's labels. New content creates a version, if the object allows this."""
         version = version_argument(resource, query)
         stored = [old.spec.Labels for old in env.store.view().rows(kind.table).lookup(ref)]
-        check_and_log_labels(spec.Labels, Place.SECRET, stored)
+        check_and_log_labels(spec.Labels, LabelScope.SECRET, stored)
         if spec.Data and spec.Labels.get(ROTATE) == "auto":
             await rotate_contents(env, kind, ref, spec.Data, author_of(request), spec.Labels)
         else:
             await update_contents(env, kind, ref, version, spec)
-        return Empty(200)
+        return EmptyResponse(200)
 
     @router.post(f"{prefix}/{{ref}}/rotate")
     async def post_rotate(
@@ -86,10 +86,10 @@ def _add_routes(kind: ContentKind[Any]) -> None:
         env: Cluster,
         request: Request,
         version: Annotated[ContentVersion, body(ContentVersion)],
-    ) -> Answer:
+    ) -> JsonResponse:
         """Create a new version under the same name."""
         rotation = await rotate_contents(env, kind, ref, version.Data, author_of(request))
-        return Answer(rotation)
+        return JsonResponse(rotation)
 
 
 for _kind in (SECRET, CONFIG):

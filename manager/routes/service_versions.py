@@ -8,7 +8,7 @@ from __future__ import annotations
 from api.errors import InvalidArgument
 from api.newer_fields import without_newer_fields
 from api.types.services import ServiceSpec
-from api.versions import Version, spell
+from api.versions import Version, format_version
 
 STATUS_SINCE = (1, 41)
 _JOBS_SINCE = (1, 41)
@@ -40,5 +40,5 @@ def translate_spec(spec: ServiceSpec, version: Version) -> tuple[ServiceSpec, li
     """
     is_job = spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None
     if is_job and version < _JOBS_SINCE:
-        raise InvalidArgument(f"jobs need API v{spell(_JOBS_SINCE)} or newer")
+        raise InvalidArgument(f"jobs need API v{format_version(_JOBS_SINCE)} or newer")
     return without_newer_fields(spec, version, _ADDED)

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument
 from api.http.author import author_of
-from api.http.bodies import Answer, Empty, body
+from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.query import Arguments, Query
 from api.types.services import ServiceCreateResponse, ServiceSpec, ServiceUpdateResponse
 from api.versions import version_of
@@ -27,36 +27,36 @@ router = APIRouter()
 
 
 @router.get("/services")
-async def get_services(env: Cluster, query: Query, request: Request) -> Answer:
+async def get_services(env: Cluster, query: Query, request: Request) -> JsonResponse:
     """List services."""
     with_status = version_of(request) >= STATUS_SINCE and query.strict_boolean("status")
     services = await list_services(env, query.filters(), with_status=with_status)
-    return Answer(services)
+    return JsonResponse(services)
 
 
 @router.post("/services/create")
 async def post_service(
     env: Cluster, request: Request, spec: Annotated[ServiceSpec, body(ServiceSpec)]
-) -> Answer:
+) -> JsonResponse:
     """Create a service: 409 if its name is taken."""
     auth = request.headers.get("x-registry-auth", "")
     spec, warnings = translate_spec(spec, version_of(request))
     created = await create_service(env, spec, auth, author_of(request))
-    return Answer(_with_warnings(created, warnings), status=201)
+    return JsonResponse(_with_warnings(created, warnings), status=201)
 
 
 @router.get("/services/{ref}")
-async def get_service(ref: str, env: Cluster, query: Query) -> Answer:
+async def get_service(ref: str, env: Cluster, query: Query) -> JsonResponse:
     """Show one service."""
     insert_defaults = query.strict_boolean("insertDefaults")
-    return Answer(await inspect_service(env, ref, insert_defaults=insert_defaults))
+    return JsonResponse(await inspect_service(env, ref, insert_defaults=insert_defaults))
 
 
 @router.delete("/services/{ref}")
-async def delete_service(ref: str, env: Cluster) -> Empty:
+async def delete_service(ref: str, env: Cluster) -> EmptyResponse:
     """Remove a service."""
     await remove_service(env, ref)
-    return Empty(200)
+    return EmptyResponse(200)
 
 
 @router.post("/services/{ref}/update")
@@ -66,7 +66,7 @@ async def post_service_update(
     query: Query,
     request: Request,
     spec: Annotated[ServiceSpec, body(ServiceSpec)],
-) -> Answer:
+) -> JsonResponse:
     """Update a service; `rollback=previous` reverts its last change."""
     version = version_argument("service", query)
     match query.text("rollback"):
@@ -74,23 +74,23 @@ async def post_service_update(
             auth = _registry_auth(request, query)
             spec, warnings = translate_spec(spec, version_of(request))
             updated = await update_service(env, ref, version, spec, auth, author_of(request))
-            return Answer(_with_warnings(updated, warnings))
+            return JsonResponse(_with_warnings(updated, warnings))
         case "previous":
-            return Answer(await roll_back_service(env, ref, version, author_of(request)))
+            return JsonResponse(await roll_back_service(env, ref, version, author_of(request)))
         case other:
             raise InvalidArgument(f"unrecognized rollback option {other}")
 
 
 @router.get("/services/{ref}/revisions")
-async def get_revisions(ref: str, env: Cluster) -> Answer:
+async def get_revisions(ref: str, env: Cluster) -> JsonResponse:
     """List a service's revisions, newest first."""
-    return Answer(await list_revisions(env, ref))
+    return JsonResponse(await list_revisions(env, ref))
 
 
 @router.post("/services/{ref}/revisions/{number}")
-async def post_revision(ref: str, number: int, env: Cluster, request: Request) -> Answer:
+async def post_revision(ref: str, number: int, env: Cluster, request: Request) -> JsonResponse:
     """Return a service to an earlier revision."""
-    return Answer(await return_to_revision(env, ref, number, author_of(request)))
+    return JsonResponse(await return_to_revision(env, ref, number, author_of(request)))
 
 
 def _with_warnings(

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from fastapi import APIRouter
 
-from api.http.bodies import Answer, Empty, body
+from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.query import Query
 from api.swarm_errors import SwarmNotLocked
 from api.types.swarm import SwarmSpec
@@ -21,15 +21,15 @@ router = APIRouter()
 
 
 @router.get("/swarm")
-async def get_swarm(env: Cluster) -> Answer:
+async def get_swarm(env: Cluster) -> JsonResponse:
     """Show the swarm with its join tokens."""
-    return Answer(await inspect_swarm(env))
+    return JsonResponse(await inspect_swarm(env))
 
 
 @router.post("/swarm/update")
 async def post_swarm(
     env: Cluster, query: Query, spec: Annotated[SwarmSpec, body(SwarmSpec)]
-) -> Empty:
+) -> EmptyResponse:
     """Change the swarm's spec, and replace tokens or the unlock key."""
     rotations = Rotations(
         worker_token=query.strict_boolean("rotateWorkerToken"),
@@ -37,29 +37,29 @@ async def post_swarm(
         unlock_key=query.strict_boolean("rotateManagerUnlockKey"),
     )
     await update_swarm(env, version_argument("swarm", query), spec, rotations)
-    return Empty(200)
+    return EmptyResponse(200)
 
 
 @router.get("/swarm/unlockkey")
-async def get_unlock_key(env: Cluster) -> Answer:
+async def get_unlock_key(env: Cluster) -> JsonResponse:
     """Show the key that unlocks managers."""
-    return Answer(await show_unlock_key(env))
+    return JsonResponse(await show_unlock_key(env))
 
 
 @router.post("/swarm/leave")
-async def post_leave(env: Cluster, ask: OwnApi, query: Query) -> Empty:
+async def post_leave(env: Cluster, ask: OwnApi, query: Query) -> EmptyResponse:
     """Let this manager leave: 503 without `force`, if the cluster needs it."""
     await leave(env, ask, force=query.boolean("force"))
-    return Empty(200)
+    return EmptyResponse(200)
 
 
 @router.get("/info")
-async def get_info(env: Cluster) -> Answer:
+async def get_info(env: Cluster) -> JsonResponse:
     """Show the managers' part of `docker info` for the swarm."""
-    return Answer(await describe_swarm(env))
+    return JsonResponse(await describe_swarm(env))
 
 
 @router.post("/swarm/unlock")
-async def post_unlock() -> Empty:
+async def post_unlock() -> EmptyResponse:
     """Refuse: a manager with these routes is not locked."""
     raise SwarmNotLocked

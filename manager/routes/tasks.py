@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fastapi import APIRouter, Request
 
-from api.http.bodies import Answer
+from api.http.bodies import JsonResponse
 from api.http.query import Query
 from manager.cluster.tasks.list import inspect_task, list_tasks
 from manager.routes.envs import Cluster
@@ -13,13 +13,13 @@ router = APIRouter()
 
 
 @router.get("/tasks")
-async def get_tasks(request: Request, env: Cluster, query: Query) -> Answer:
+async def get_tasks(request: Request, env: Cluster, query: Query) -> JsonResponse:
     """List tasks. Traefik, which sends requests to every running task, gets those with traffic."""
     is_traefik = request.headers.get("user-agent", "").startswith("Traefik")
-    return Answer(await list_tasks(env, query.filters(), only_serving=is_traefik))
+    return JsonResponse(await list_tasks(env, query.filters(), only_serving=is_traefik))
 
 
 @router.get("/tasks/{ref}")
-async def get_task(ref: str, env: Cluster) -> Answer:
+async def get_task(ref: str, env: Cluster) -> JsonResponse:
     """Show one task."""
-    return Answer(await inspect_task(env, ref))
+    return JsonResponse(await inspect_task(env, ref))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fastapi import APIRouter
 
-from api.http.bodies import Answer
+from api.http.bodies import JsonResponse
 from api.http.query import Query
 from manager.gateway.core.traefik_provider import traefik_configuration
 from manager.routes.envs import Cluster
@@ -13,6 +13,6 @@ router = APIRouter()
 
 
 @router.get("/cluster/traefik")
-async def get_traefik(env: Cluster, query: Query) -> Answer:
+async def get_traefik(env: Cluster, query: Query) -> JsonResponse:
     """Show the configuration for Traefik's HTTP provider."""
-    return Answer(traefik_configuration(env.store.view(), query.text("network")))
+    return JsonResponse(traefik_configuration(env.store.view(), query.text("network")))

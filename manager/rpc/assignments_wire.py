@@ -10,7 +10,7 @@ from api.errors import InvalidArgument, Unsupported
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
 from api.types.tasks import TaskStatus
-from api.wire_version import VERSION, version_of
+from api.wire_version import VERSION, required_version
 from manager.core.dispatcher.assign import AssignmentChange
 from protos.skep.v1.dispatcher_pb2 import (
     ApiValue,
@@ -45,7 +45,7 @@ def change_to_wire(change: AssignmentChange, *, is_complete: bool) -> Iterator[A
         assignment = message.set.add()
         assignment.key.kind = _KINDS[type(item)]
         assignment.key.id = item.ID
-        assignment.value.version = version_of(item)
+        assignment.value.version = required_version(item)
         assignment.value.msgpack = data
         size_bytes += len(data)
     for kind, object_id in change.removed:

@@ -18,8 +18,8 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from api.errors import SkepError, Unavailable, Unsupported
 from api.http.app import Api
-from api.http.author import header
-from api.http.bodies import Answer, Whole
+from api.http.author import author_header
+from api.http.bodies import BufferedResponse, JsonResponse
 from api.http.hijack import connection_of
 from api.types.swarm import SwarmInfo
 from api.types.system import (
@@ -30,7 +30,14 @@ from api.types.system import (
     SystemInfo,
     SystemVersion,
 )
-from api.versions import CURRENT, DOCKER_RELEASE, MINIMUM, OWN_COMPONENT, spell, split_version
+from api.versions import (
+    CURRENT,
+    DOCKER_RELEASE,
+    MINIMUM,
+    OWN_COMPONENT,
+    format_version,
+    split_version,
+)
 from manager.ports.leadership import ApiRequest
 from manager.routes.local_call import serve_own
 from process.version import own_version, revision
@@ -82,7 +89,7 @@ class DockerApiApp:
         is_local = scope["type"] == "http" and _first_segment(scope["path"]) in _LOCAL_RESOURCES
         if not is_local and (connection := connection_of(scope)) is not None:
             # Before the client's own headers: the first one counts.
-            name, author = header(connection.author)
+            name, author = author_header(connection.author)
             scope["headers"] = [(name.lower(), author), *scope["headers"]]
         await (self._local_api if is_local else self._manager)(scope, receive, send)
 
@@ -92,20 +99,20 @@ class DockerApiApp:
         async def ping(request: Request) -> Response:
             body = b"" if request.method == "HEAD" else b"OK"
             state = b"locked" if self._is_locked() else b"active/manager"
-            return Whole(_OK, _PING % (len(body), state), body)
+            return BufferedResponse(_OK, _PING % (len(body), state), body)
 
         router.add_route("/_ping", ping, methods=["GET", "HEAD"])
 
         @router.get("/version")
-        async def version() -> Answer:
-            return Answer(_version())
+        async def version() -> JsonResponse:
+            return JsonResponse(_version())
 
         @router.get("/info")
-        async def info() -> Answer:
-            return Answer(_info(await self._swarm()))
+        async def info() -> JsonResponse:
+            return JsonResponse(_info(await self._swarm()))
 
         @router.api_route("/{rest:path}", methods=["GET", "HEAD", "POST", "PUT", "DELETE"])
-        async def refuse(rest: str) -> Answer:
+        async def refuse(rest: str) -> JsonResponse:
             raise Unsupported(_NO_ENGINE)
 
         return router
@@ -125,11 +132,11 @@ def bootstrap_app() -> Api:
     router = APIRouter()
 
     @router.get("/health/live")
-    async def live() -> Answer:
-        return Answer({"status": "live"})
+    async def live() -> JsonResponse:
+        return JsonResponse({"status": "live"})
 
     @router.get("/health/ready")
-    async def ready() -> Answer:
+    async def ready() -> JsonResponse:
         raise NotServing
 
     app = Api()
@@ -157,8 +164,8 @@ def _version() -> SystemVersion:
         Platform=PlatformName("Skep"),
         Components=[ComponentVersion(name, own_version()) for name in ("Manager", OWN_COMPONENT)],
         Version=DOCKER_RELEASE,
-        ApiVersion=spell(CURRENT),
-        MinAPIVersion=spell(MINIMUM),
+        ApiVersion=format_version(CURRENT),
+        MinAPIVersion=format_version(MINIMUM),
         GitCommit=revision(),
         Arch=platform.machine(),
         KernelVersion=platform.release(),

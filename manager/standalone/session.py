@@ -13,7 +13,7 @@ import structlog
 from api.engineless import NO_ENGINE
 from api.errors import SkepError, Unavailable
 from api.types.nodes import EngineDescription, NodeDescription, Platform
-from api.wire_version import as_plugins
+from api.wire_version import version_plugins
 from process.backoff import Backoff
 from process.clock import Clock
 from process.tasks import wait_first
@@ -108,6 +108,8 @@ def _description() -> ApiValue:
     description = NodeDescription(
         Hostname=socket.gethostname(),
         Platform=Platform(platform.machine(), "linux"),
-        Engine=EngineDescription(EngineVersion=own_version(), Plugins=[*as_plugins(), NO_ENGINE]),
+        Engine=EngineDescription(
+            EngineVersion=own_version(), Plugins=[*version_plugins(), NO_ENGINE]
+        ),
     )
     return ApiValue(version=1, msgpack=msgspec.msgpack.encode(description))

@@ -11,8 +11,8 @@ from starlette.requests import Request
 
 from api.errors import NoSuchContainer, NotModified
 from api.http.app import Api
-from api.http.bodies import Answer, Empty, StreamAnswer, body
-from api.http.hijack import Duplex, Upgraded
+from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body
+from api.http.hijack import Duplex, UpgradeResponse
 from api.http.query import Query
 from api.versions import version_of
 
@@ -48,30 +48,30 @@ class Sample:
 
     def _add_plain(self) -> None:
         @self.app.get("/version")
-        async def version(request: Request) -> Answer:
-            return Answer(version_of(request))
+        async def version(request: Request) -> JsonResponse:
+            return JsonResponse(version_of(request))
 
         @self.app.get("/images/{name:path}/json")
-        async def image(name: str, query: Query) -> Answer:
-            return Answer([name, query.boolean("size"), query.integer("n")])
+        async def image(name: str, query: Query) -> JsonResponse:
+            return JsonResponse([name, query.boolean("size"), query.integer("n")])
 
         @self.app.post("/wish")
-        async def wish(wish: Annotated[Wish, body(Wish)]) -> Answer:
-            return Answer(wish, status=201)
+        async def wish(wish: Annotated[Wish, body(Wish)]) -> JsonResponse:
+            return JsonResponse(wish, status=201)
 
         @self.app.post("/maybe")
-        async def maybe(wish: Annotated[Wish, body(Wish, optional=True)]) -> Answer:
-            return Answer(wish)
+        async def maybe(wish: Annotated[Wish, body(Wish, optional=True)]) -> JsonResponse:
+            return JsonResponse(wish)
 
         @self.app.post("/empty", status_code=204)
         async def empty() -> None: ...
 
         @self.app.delete("/empty")
-        async def delete() -> Empty:
-            return Empty()
+        async def delete() -> EmptyResponse:
+            return EmptyResponse()
 
         @self.app.get("/fails/{how}")
-        async def fails(how: str) -> Answer:
+        async def fails(how: str) -> JsonResponse:
             match how:
                 case "known":
                     raise NoSuchContainer("x")
@@ -82,20 +82,20 @@ class Sample:
 
     def _add_streams(self) -> None:
         @self.app.get("/endless")
-        async def endless() -> StreamAnswer:
-            return StreamAnswer(self._endless())
+        async def endless() -> StreamResponse:
+            return StreamResponse(self._endless())
 
         @self.app.get("/broken")
-        async def broken() -> StreamAnswer:
-            return StreamAnswer(self._broken())
+        async def broken() -> StreamResponse:
+            return StreamResponse(self._broken())
 
         @self.app.post("/upload")
-        async def upload(request: Request) -> Answer:
+        async def upload(request: Request) -> JsonResponse:
             async for chunk in request.stream():
                 self.received += len(chunk)
                 if not self.resume.is_set():
                     await self.resume.wait()
-            return Answer(self.received)
+            return JsonResponse(self.received)
 
     async def _endless(self) -> AsyncIterator[bytes]:
         try:
@@ -110,7 +110,7 @@ class Sample:
 
     def _add_hijacks(self) -> None:
         @self.app.post("/echo")
-        async def echo(wish: Annotated[Wish, body(Wish, optional=True)]) -> Upgraded:
+        async def echo(wish: Annotated[Wish, body(Wish, optional=True)]) -> UpgradeResponse:
             async def serve(client: Duplex) -> None:
                 for name in wish.Names:
                     await client.write(name.encode())
@@ -118,19 +118,19 @@ class Sample:
                     await client.write(data)
                 await client.write(b"end")
 
-            return Upgraded(serve, RAW)
+            return UpgradeResponse(serve, RAW)
 
         @self.app.post("/deaf")
-        async def deaf() -> Upgraded:
+        async def deaf() -> UpgradeResponse:
             async def serve(client: Duplex) -> None:
                 await client.write(DEAF_ANSWER)
 
-            return Upgraded(serve, RAW)
+            return UpgradeResponse(serve, RAW)
 
         @self.app.post("/idle")
-        async def idle() -> Upgraded:
+        async def idle() -> UpgradeResponse:
             async def serve(client: Duplex) -> None:
                 await client.closed()
                 self.gone.set()
 
-            return Upgraded(serve, RAW)
+            return UpgradeResponse(serve, RAW)

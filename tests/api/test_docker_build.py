@@ -16,7 +16,7 @@ from fastapi import Request
 from starlette.responses import Response
 
 from api.http.app import Api
-from api.http.bodies import Whole
+from api.http.bodies import BufferedResponse
 from engine.builder.requests import Export
 from engine.routes import buildkit
 from tests.api.served import Client, serve
@@ -83,12 +83,12 @@ async def harness(
 
 
 async def _ping(request: Request) -> Response:
-    return Whole(200, b"Builder-Version: 2\r\nContent-Length: 0\r\n", b"")
+    return BufferedResponse(200, b"Builder-Version: 2\r\nContent-Length: 0\r\n", b"")
 
 
 async def _version(request: Request) -> Response:
     head = b"Content-Type: application/json\r\nContent-Length: %d\r\n" % len(_VERSION)
-    return Whole(200, head, _VERSION)
+    return BufferedResponse(200, head, _VERSION)
 
 
 async def test_worker_is_listed(harness: DockerBuildHarness) -> None:

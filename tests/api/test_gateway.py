@@ -18,7 +18,7 @@ from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.routes.manager_proxy import ManagerProxyEnv, router
 from api.errors import Conflict
 from api.http.app import Api
-from api.http.bodies import StreamAnswer
+from api.http.bodies import StreamResponse
 from api.types.nodes import NodeRole
 from api.versions import version_of
 from tests.api.served import Client, serve
@@ -65,7 +65,7 @@ class Manager:
             yield b"one "
             yield b"two"
 
-        return StreamAnswer(lines())
+        return StreamResponse(lines())
 
     async def nothing(self, ref: str) -> Response:
         del ref
@@ -81,7 +81,7 @@ class Manager:
             finally:
                 self.closed.set()
 
-        return StreamAnswer(lines(), media_type="application/x-test")
+        return StreamResponse(lines(), media_type="application/x-test")
 
 
 async def at_once() -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from api.frames import FrameDecoder, Stream
+from api.frames import Stream
 from api.http.app import Api
 from api.types.containers import ContainerConfig
 from engine.adapters.logs.log_files import DiskLogFiles
@@ -17,6 +17,7 @@ from engine.routes.containers_io import router as io_router
 from engine.routes.exec import router as exec_router
 from tests.api.served import Client, serve, shut_write
 from tests.fakes.container_io import ContainerHarness
+from tests.frame_decoder import FrameDecoder
 
 UPGRADE = b"Connection: Upgrade\r\nUpgrade: tcp\r\n"
 EXEC_BODY = b'{"Cmd": ["cat"], "AttachStdin": true, "AttachStdout": true}'

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from api.errors import Internal, Unavailable
-from api.trust import trust_as_named
+from api.trust import allow_partial_chain
 from engine.adapters.logs.datagram_connection import DatagramConnection
 from engine.adapters.logs.log_growth import LogGrowth
 from engine.adapters.logs.stream_connection import StreamConnection
@@ -80,7 +80,7 @@ class LogServers:
 def _create_tls_context(options: TlsOptions) -> ssl.SSLContext:
     """Return the TLS settings of a client. Errors: OSError, including ssl.SSLError."""
     context = ssl.create_default_context(cafile=options.ca or None)
-    trust_as_named(context)
+    allow_partial_chain(context)
     if options.cert:
         context.load_cert_chain(options.cert, options.key or None)
     if not options.verify:

@@ -15,7 +15,7 @@ from pathlib import Path
 import structlog
 
 from api.errors import Internal
-from api.trust import add_authorities, trust_as_named
+from api.trust import add_ca_certificates, allow_partial_chain
 
 log = structlog.get_logger(__name__)
 
@@ -70,14 +70,14 @@ class RegistryCertificates:
 
 def _create_context(files: Sequence[Path], *, verify: bool) -> ssl.SSLContext:
     context = ssl.create_default_context()
-    trust_as_named(context)
+    allow_partial_chain(context)
     if not verify:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
     for file in files:
         try:
             if file.suffix == ".crt":
-                if not add_authorities(context, file.read_bytes()):
+                if not add_ca_certificates(context, file.read_bytes()):
                     log.warning("registry.no_certificate_in_file", file=str(file))
             elif file.suffix == ".cert":
                 context.load_cert_chain(file, _paired_file(file, ".key", files))

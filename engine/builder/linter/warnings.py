@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from api.errors import InvalidArgument
-from api.go_text import read_bool
+from api.go_text import parse_bool
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import Dockerfile, LineRange
 from engine.builder.linter import rules as check_rules
@@ -68,7 +68,7 @@ def parse_lint_config(text: str) -> LintConfig:
             case ("skip" | "experimental") as name if equals:
                 rules = _NAMES.intersection(rule.strip() for rule in value.split(","))
                 values["skipped" if name == "skip" else name] = rules
-            case "error" if (is_error := read_bool(value.strip())) is not None:
+            case "error" if (is_error := parse_bool(value.strip())) is not None:
                 values["is_error"] = is_error
             case _:
                 raise InvalidArgument(f'invalid check option "{option[:200]}"')

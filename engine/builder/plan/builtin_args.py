@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from api.go_text import read_bool
+from api.go_text import parse_bool
 from engine.builder.dockerfile.instructions import Arg, Dockerfile
 
 CACHE_MOUNT_NS = "BUILDKIT_CACHE_MOUNT_NS"
@@ -27,7 +27,7 @@ _SUPPORTED = _FLAGS | {
 
 def is_enabled(build_args: Mapping[str, str | None], name: str) -> bool:
     """Return whether a boolean build argument is true."""
-    return read_bool(build_args.get(name) or "") is True
+    return parse_bool(build_args.get(name) or "") is True
 
 
 def check_build_args(build_args: Mapping[str, str | None], dockerfile: Dockerfile) -> list[str]:
@@ -44,7 +44,7 @@ def check_build_args(build_args: Mapping[str, str | None], dockerfile: Dockerfil
     warnings = []
     for name, value in sorted(build_args.items()):
         is_used = name in _SUPPORTED or name in declared or name.startswith("BUILDKIT_ATTEST_")
-        if name in _FLAGS and value and read_bool(value) is None:
+        if name in _FLAGS and value and parse_bool(value) is None:
             warnings.append(f"build argument {name} is neither true nor false and has no effect")
         elif name.startswith("BUILDKIT_") and not is_used:
             warnings.append(f"build argument {name[:100]} is not supported and has no effect")

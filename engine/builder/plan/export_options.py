@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from api.errors import InvalidArgument, Unsupported
-from api.go_text import read_bool
+from api.go_text import parse_bool
 from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import normalized, parse_platform
 
@@ -64,7 +64,7 @@ def parse_bool_attribute(attributes: Mapping[str, str], name: str) -> bool | Non
     """
     if name not in attributes:
         return None
-    flag = read_bool(attributes[name].lower() or "true")
+    flag = parse_bool(attributes[name].lower() or "true")
     if flag is None:
         raise InvalidArgument(f"non-bool value specified for {name}: {attributes[name][:64]!r}")
     return flag

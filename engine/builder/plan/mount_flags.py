@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from api.errors import InvalidArgument
-from api.go_text import read_bool, read_size
+from api.go_text import parse_bool, parse_size
 from engine.builder.dockerfile.suggest import suggest
 from engine.builder.plan.steps import Mount
 
@@ -175,7 +175,7 @@ def _parse_sharing(values: Mapping[str, str]) -> str:
 
 def _parse_bool(values: Mapping[str, str], name: str) -> bool:
     text = values.get(name, "false")
-    value = read_bool(text)
+    value = parse_bool(text)
     if value is None:
         raise InvalidArgument(f"invalid value for {name}: {text[:64]}")
     return value
@@ -194,7 +194,7 @@ def _parse_number(
 
 def _parse_size(values: Mapping[str, str]) -> int:
     text = values.get("size", "0")
-    value = read_size(text)
+    value = parse_size(text)
     if value is None:
         raise InvalidArgument(f"invalid value for size: {text[:64]}")
     return value

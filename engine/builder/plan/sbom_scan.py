@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from api.errors import InvalidArgument
-from api.go_text import read_bool
+from api.go_text import parse_bool
 from api.references import parse_normalized
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.image_config import variables_of
@@ -111,11 +111,11 @@ def _extra_scan_sources(planned: PlannedStages) -> dict[str, Source]:
     sources: dict[str, Source] = {}
     for state in planned.stages:
         name = state.resolved.stage.alias or str(state.resolved.number)
-        if read_bool(_get_build_arg(state, _SCAN_CONTEXT)):
+        if parse_bool(_get_build_arg(state, _SCAN_CONTEXT)):
             sources[CONTEXT] = LocalFiles(CONTEXT)
         if state is not planned.target and state.rootfs_step:
             stage_filter = _get_build_arg(state, _SCAN_STAGE)
-            if read_bool(stage_filter) or name in stage_filter.split(","):
+            if parse_bool(stage_filter) or name in stage_filter.split(","):
                 sources[name] = StepFiles(state.rootfs_step)
     return sources
 

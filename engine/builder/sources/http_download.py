@@ -20,7 +20,7 @@ from yarl import URL
 from api.errors import InvalidArgument, NotFound, SkepError, Unavailable
 from api.exact_url import exact_url
 from api.references import is_digest
-from api.trust import trust_as_named
+from api.trust import allow_partial_chain
 from api.url_credentials import redact_credentials
 from engine.adapters.registry.registry_download import BlobFile
 from engine.adapters.registry.registry_session import translate_errors
@@ -134,7 +134,7 @@ class HttpDownloader:
     async def _tls_context(self) -> ssl.SSLContext:
         if self._tls is None:
             self._tls = await asyncio.to_thread(ssl.create_default_context)
-            trust_as_named(self._tls)
+            allow_partial_chain(self._tls)
         return self._tls
 
     async def _receive(

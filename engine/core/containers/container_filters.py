@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from api.errors import InvalidArgument
 from api.filters import Filters, InvalidFilter, has_labels
-from api.name_patterns import fits_any
+from api.name_patterns import matches_any
 from engine.core.containers.container_state import Status
 
 ContainerFilters = Mapping[str, Collection[str]]
@@ -113,13 +113,13 @@ def _check_keys(filters: ContainerFilters, allowed: Collection[str]) -> None:
 
 def _matches_name(container: FilterAttributes, patterns: Collection[str]) -> bool:
     """Match the name with and without its leading slash."""
-    return fits_any(container.name, patterns) or fits_any(f"/{container.name}", patterns)
+    return matches_any(container.name, patterns) or matches_any(f"/{container.name}", patterns)
 
 
 def _matches_id(container_id: str, values: Collection[str]) -> bool:
     """Match a prefix or a pattern; plain digits must not select an id by its middle."""
     patterns = [value for value in values if value and not value.isalnum()]
-    return _has_prefix([container_id], values) or fits_any(container_id, patterns)
+    return _has_prefix([container_id], values) or matches_any(container_id, patterns)
 
 
 def _has_prefix(ids: Collection[str], prefixes: Collection[str]) -> bool:

@@ -12,7 +12,7 @@ from api.errors import InvalidArgument
 from api.newer_fields import without_newer_fields
 from api.types.containers import ContainerCreateRequest, HostConfig, Mount
 from api.types.networks import PortBinding
-from api.versions import Version, spell
+from api.versions import Version, format_version
 from engine.core.containers.create_checks import joined_container, network_mode
 
 PLATFORM_SINCE = (1, 41)
@@ -91,7 +91,7 @@ def _check_mount(mount: Mount, version: Version) -> None:
         (mount.Type == "image", 'Mount type "Image"', _IMAGE_MOUNTS_SINCE),
     ):
         if is_used and version < since:
-            raise InvalidArgument(f"{feature} needs API v{spell(since)} or newer")
+            raise InvalidArgument(f"{feature} needs API v{format_version(since)} or newer")
 
 
 def _deprecation_warnings(

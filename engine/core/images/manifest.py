@@ -13,7 +13,7 @@ from msgspec import Struct, field
 
 from api.errors import InvalidArgument
 from api.go_json import Clean, go_cleaner
-from api.json_keys import folded
+from api.json_keys import fold_key
 from api.references import is_digest
 
 OCI_INDEX = "application/vnd.oci.image.index.v1+json"
@@ -81,7 +81,7 @@ def read_manifest(document: bytes) -> Manifest | ImageIndex:
     Errors:  InvalidArgument.
     """
     raw = {key: value for key, value in _decode(document).items() if value is not None}
-    keys = set(map(folded, raw))
+    keys = set(map(fold_key, raw))
     is_index = "manifests" in keys
     if is_index and ("layers" in keys or "config" in keys):
         raise InvalidArgument("ambiguous manifest: it has both layers and manifests")

@@ -12,7 +12,7 @@ from dataclasses import replace
 from msgspec import msgpack
 
 from api.errors import InvalidArgument
-from api.go_text import read_bool, read_size
+from api.go_text import parse_bool, parse_size
 from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer, TlsOptions, parse_address
 from engine.core.logs.log_source import LogSource, line_id
@@ -54,7 +54,7 @@ def check(options: Mapping[str, str]) -> None:
         if options.get(key) and duration_ns(options[key]) is None:
             raise InvalidArgument(f'{key}: time: invalid duration "{options[key]}"')
     limit = options.get("fluentd-buffer-limit")
-    if limit and read_size(limit) is None:
+    if limit and parse_size(limit) is None:
         raise InvalidArgument(f"fluentd-buffer-limit: invalid size: '{limit}'")
     retries = options.get("fluentd-max-retries")
     if retries and not retries.isdecimal():
@@ -123,7 +123,7 @@ def _partial_fields(source: LogSource, line: LogLine) -> dict[str, str]:
 
 def _parse_bool(options: Mapping[str, str], key: str) -> bool:
     text = options.get(key)
-    value = read_bool(text) if text else False
+    value = parse_bool(text) if text else False
     if value is None:
         raise InvalidArgument(f'{key}: strconv.ParseBool: parsing "{text}": invalid syntax')
     return value

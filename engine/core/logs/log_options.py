@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from api.errors import InvalidArgument
-from api.go_text import read_bool, read_size
+from api.go_text import parse_bool, parse_size
 from api.types.containers import LogConfig
 from engine.core.logs.log_details import compile_pattern
 from engine.core.logs.log_drivers import REMOTE_DRIVERS
@@ -98,7 +98,7 @@ def is_readable(config: LogConfig) -> bool:
     if config.Type not in REMOTE_DRIVERS:
         return config.Type != "none"
     text = (config.Config or {}).get("cache-disabled", "")
-    is_disabled = read_bool(text or "false")
+    is_disabled = parse_bool(text or "false")
     if is_disabled is None:
         raise InvalidArgument(f"invalid value for option cache-disabled: {text}")
     return not is_disabled
@@ -145,7 +145,7 @@ def _local_rotation(options: Mapping[str, str]) -> Rotation | None:
 
 def parse_decimal_size(text: str) -> int:
     """Parse a size such as "10m" into bytes, with k = 1000. Errors: InvalidLogOption."""
-    value = read_size(text, 1000)
+    value = parse_size(text, 1000)
     if value is None:
         raise InvalidLogOption(f"invalid size: '{text}'")
     return value
@@ -162,7 +162,7 @@ def _check_delivery(options: Mapping[str, str]) -> None:
         raise InvalidArgument(
             "logger: max-buffer-size option is only supported with 'mode=non-blocking'"
         )
-    if read_size(buffer) is None:
+    if parse_size(buffer) is None:
         raise InvalidArgument(f"error parsing option max-buffer-size: invalid size: '{buffer}'")
 
 
@@ -188,7 +188,7 @@ def _parse_count(text: str) -> int:
 
 
 def _parse_bool(text: str) -> bool:
-    value = read_bool(text)
+    value = parse_bool(text)
     if value is None:
         raise InvalidLogOption(f'strconv.ParseBool: parsing "{text}": invalid syntax')
     return value

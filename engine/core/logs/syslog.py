@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from api.errors import InvalidArgument
-from api.go_text import read_bool
+from api.go_text import parse_bool
 from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer, TlsOptions, parse_address
 from engine.core.logs.log_source import LogSource
@@ -140,7 +140,7 @@ def _has_tls(options: Mapping[str, str]) -> bool:
 
 def _skips_verification(options: Mapping[str, str]) -> bool:
     text = options.get("syslog-tls-skip-verify")
-    skips = read_bool(text or "true")  # Docker only checks that the option is set.
+    skips = parse_bool(text or "true")  # Docker only checks that the option is set.
     if skips is None:
         raise InvalidArgument(f"invalid value for syslog-tls-skip-verify: {text}")
     return skips and text is not None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from api.filters import Filters, has_labels
-from api.name_patterns import fits_any
+from api.name_patterns import matches_any
 from api.types.networks import Network
 
 KEYS = frozenset({"dangling", "driver", "id", "label", "name", "scope", "type"})
@@ -23,7 +23,7 @@ def matches(network: Network, filters: Filters) -> bool:
 
 
 def _matches_patterns(text: str, patterns: Collection[str]) -> bool:
-    return not patterns or fits_any(text, patterns)
+    return not patterns or matches_any(text, patterns)
 
 
 def _any_or_empty(results: Iterable[bool]) -> bool:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from api.types.nodes import ManagerStatus, Node, NodeDescription, Reachability
 from api.types.objects import ObjectVersion
-from api.wire_version import VERSION, version_read
+from api.wire_version import VERSION, supported_version
 from manager.core.member import RaftMember
 from manager.core.objects.node import Node as StoredNode
 from process.times import to_api_time
@@ -39,7 +39,7 @@ def _with_version_hint(description: NodeDescription) -> NodeDescription:
 
     `docker node ls` shows no other text from a node.
     """
-    if version_read(description) >= VERSION:
+    if supported_version(description) >= VERSION:
         return description
     engine = description.Engine
     annotated = replace(engine, EngineVersion=f"{engine.EngineVersion} (too old for some tasks)")

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from api.cluster_errors import LastManager, NodeWithoutEngine, QuorumLoss
 from api.engineless import has_engine
 from api.label_log import check_and_log_labels
-from api.labels import Place
+from api.labels import LabelScope
 from api.types.nodes import NodeAvailability, NodeRole, NodeSpec
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
@@ -31,7 +31,7 @@ async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -
     spec = replace(spec, Role=spec.Role.lower(), Availability=spec.Availability.lower())
     check_node_spec(spec)
     stored = [node.spec.Labels for node in env.store.view().nodes.lookup(ref)]
-    check_and_log_labels(spec.Labels, Place.NODE, stored)
+    check_and_log_labels(spec.Labels, LabelScope.NODE, stored)
     members = await env.members.list_from_leader()
 
     def change(tx: Transaction) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from msgspec.structs import replace
 
 from api.label_log import check_and_log_labels
-from api.labels import Place
+from api.labels import LabelScope
 from api.types.nodes import (
     NodeAvailability,
     NodeDescription,
@@ -49,7 +49,7 @@ def new_cluster(cluster_id: str, request: SwarmInitRequest, issuer: Issuer) -> C
         spec, EncryptionConfig=replace(spec.EncryptionConfig, AutoLockManagers=is_autolocked)
     )
     check_swarm_spec(spec)
-    check_and_log_labels(spec.Labels, Place.SWARM)
+    check_and_log_labels(spec.Labels, LabelScope.SWARM)
     check_notify_labels(spec.Labels)
     check_address_pools(request.DefaultAddrPool, request.SubnetSize)
     check_data_path_port(request.DataPathPort)

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from api.cluster_errors import StaleVersion
 from api.label_log import check_and_log_labels
-from api.labels import Place
+from api.labels import LabelScope
 from api.types.swarm import SwarmSpec
 from manager.cluster.ca.change import (
     apply_ca_config,
@@ -48,7 +48,7 @@ async def update_swarm(
         raise StaleVersion
     new_spec = merge_spec(spec, cluster.spec)
     check_swarm_spec(new_spec)
-    check_and_log_labels(new_spec.Labels, Place.SWARM, [cluster.spec.Labels])
+    check_and_log_labels(new_spec.Labels, LabelScope.SWARM, [cluster.spec.Labels])
     check_acme_labels(env.store.view(), new_spec.Labels)
     config = normalise_ca_config(env.issuer, new_spec.CAConfig)
     root = await apply_ca_config(env.issuer, env.external_issuer, cluster.root, config)

@@ -7,7 +7,7 @@ from ipaddress import ip_network
 
 from msgspec.structs import replace
 
-from api.addresses import first_address, free_subnet, overlaps, version_of
+from api.addresses import find_free_subnet, first_address, overlaps, version_of
 from api.cluster_errors import FailedPrecondition
 from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from api.types.objects import Driver
@@ -157,7 +157,7 @@ def _ipv4_pools(network: Network, cluster: Cluster, used: Sequence[str]) -> list
 def _choose_subnet(
     pools: Sequence[tuple[str, int]], used: list[str], after: str
 ) -> ClusterIPAMConfig:
-    subnet = free_subnet(pools, used, after)
+    subnet = find_free_subnet(pools, used, after)
     used.append(subnet)
     return _with_gateway(ClusterIPAMConfig(Subnet=subnet))
 

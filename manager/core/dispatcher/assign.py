@@ -16,7 +16,7 @@ from msgspec import Struct
 from api.types.assignments import AssignedConfig, AssignedNetwork, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork, PortConfig
 from api.types.tasks import TaskSpec, TaskState
-from api.wire_version import VERSION, version_of
+from api.wire_version import VERSION, required_version
 from manager.core.cluster_network import find_network, network_to_api
 from manager.core.objects.task import Task, TaskNetwork
 from manager.core.rollout.changes import active_rollout, stable_service
@@ -89,7 +89,7 @@ class NodeAssignments:
         """Return the task if it must be sent to the node."""
         if task is None or task.node_id != self._node_id or not task.service_id:
             return None  # a task without a service represents an existing container
-        if version_of(task.spec) > self._wire_version:
+        if required_version(task.spec) > self._wire_version:
             return None  # withdrawn: an agent that cannot decode it would stop at it
         return task if task.status.State >= TaskState.ASSIGNED else None
 

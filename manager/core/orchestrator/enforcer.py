@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from api.types.tasks import Placement, TaskState
-from api.wire_version import version_of, version_read
+from api.wire_version import required_version, supported_version
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -35,7 +35,7 @@ def enforce(
     for task in sorted(tasks, key=lambda task: (task.meta.created_ns, task.id)):
         if not _is_active(task):
             continue
-        if version_of(task.spec) > version_read(node.description):
+        if required_version(task.spec) > supported_version(node.description):
             rejected.append(RejectTask(task.id, UNREADABLE))
             continue
         service = service_of(task.service_id)

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import ClassVar
 
 from api.types.nodes import NodeAvailability, NodeState, Platform
-from api.wire_version import version_read
+from api.wire_version import supported_version
 from manager.core.scheduler.constraint import is_met
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.requirements import Requirements
@@ -57,7 +57,7 @@ class VersionFilter(Filter):
     def __init__(self, requirements: Requirements) -> None:
         version = requirements.wire_version
         super().__init__(
-            lambda info: version_read(info.node.description) >= version, is_enabled=version > 1
+            lambda info: supported_version(info.node.description) >= version, is_enabled=version > 1
         )
 
 

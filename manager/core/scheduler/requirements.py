@@ -10,7 +10,7 @@ from api.types.cluster_networks import PortConfig, PublishMode
 from api.types.containers import Mount
 from api.types.nodes import Platform
 from api.types.tasks import Placement
-from api.wire_version import version_of
+from api.wire_version import required_version
 from manager.core.objects.task import Task
 from manager.core.scheduler.constraint import Constraint, parse_constraints
 from manager.core.scheduler.resources import Reservation, reservation_of
@@ -76,7 +76,7 @@ def requirements_of(task: Task) -> Requirements:
         plugins=tuple(_plugins(task, mounts)),
         needs_cluster_volume=any(mount.Type == "cluster" for mount in mounts),
         preferences=preferences_of(placement),
-        wire_version=version_of(spec),
+        wire_version=required_version(spec),
     )
 
 

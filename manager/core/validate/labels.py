@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 
 from api.cluster_errors import InvalidSpec
-from api.labels import Place, check_labels
+from api.labels import LabelScope, check_labels
 from api.types.services import ServiceSpec
 from manager.core import cron_schedule, dependencies
 from manager.core.ingress_labels import check_ingress_labels
@@ -37,10 +37,10 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
 
     Errors:  MistypedLabel, InvalidSpec.
     """
-    warnings = check_labels(spec.Labels, Place.SERVICE, [old.Labels for old in stored])
+    warnings = check_labels(spec.Labels, LabelScope.SERVICE, [old.Labels for old in stored])
     # A label that is on the service too has its effect there.
     harmless = [spec.Labels, *map(_container_labels, stored)]
-    warnings += check_labels(_container_labels(spec), Place.CONTAINER, harmless)
+    warnings += check_labels(_container_labels(spec), LabelScope.CONTAINER, harmless)
     check_ingress_labels(spec)
     validate_labels(spec.Labels, *(old.Labels for old in stored))
     policy_of(spec)

@@ -6,7 +6,8 @@ import json
 import socket
 from pathlib import Path
 
-from api.frames import FrameDecoder, Stream
+from api.frames import Stream
+from tests.frame_decoder import FrameDecoder
 
 
 class Hijacked:

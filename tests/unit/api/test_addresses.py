@@ -14,8 +14,8 @@ from api.addresses import (
     PoolsExhausted,
     Subnet,
     SubnetFull,
+    find_free_subnet,
     first_address,
-    free_subnet,
     overlaps,
 )
 from api.errors import InvalidArgument
@@ -112,13 +112,15 @@ def test_the_first_pool_that_overlaps_nothing_is_chosen() -> None:
     """A bridge of another engine at 172.17 moves ours to 172.18."""
     pools = [("172.17.0.0/16", 16), ("172.18.0.0/16", 16), ("192.168.0.0/16", 20)]
 
-    assert free_subnet(pools, ["172.17.0.0/16", "10.0.0.0/8"]) == "172.18.0.0/16"
-    assert free_subnet(pools, ["172.16.0.0/12", "192.168.1.0/24"]) == "192.168.16.0/20"
-    assert free_subnet(pools, [], after="172.18.0.0/16") == "192.168.0.0/20"
-    assert free_subnet(pools, ["192.168.240.0/20"], after="192.168.224.0/20") == "172.17.0.0/16"
-    assert free_subnet(pools, [], after="10.0.0.0/24") == "172.17.0.0/16"
+    assert find_free_subnet(pools, ["172.17.0.0/16", "10.0.0.0/8"]) == "172.18.0.0/16"
+    assert find_free_subnet(pools, ["172.16.0.0/12", "192.168.1.0/24"]) == "192.168.16.0/20"
+    assert find_free_subnet(pools, [], after="172.18.0.0/16") == "192.168.0.0/20"
+    assert (
+        find_free_subnet(pools, ["192.168.240.0/20"], after="192.168.224.0/20") == "172.17.0.0/16"
+    )
+    assert find_free_subnet(pools, [], after="10.0.0.0/24") == "172.17.0.0/16"
     with pytest.raises(PoolsExhausted):
-        free_subnet(pools, ["0.0.0.0/1", "128.0.0.0/1"])
+        find_free_subnet(pools, ["0.0.0.0/1", "128.0.0.0/1"])
 
 
 def test_overlap_needs_the_same_family() -> None:

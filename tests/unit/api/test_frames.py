@@ -9,7 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from api.errors import InvalidArgument
-from api.frames import FrameDecoder, Stream, pack_frame
+from api.frames import Stream, pack_frame
+from tests.frame_decoder import FrameDecoder
 
 FRAMES = st.lists(st.tuples(st.sampled_from(Stream), st.binary(max_size=200)), max_size=8)
 

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 import manager
 from api.errors import InvalidArgument
-from api.labels import LABELS, MistypedLabel, Place, check_labels
+from api.labels import LABELS, LabelScope, MistypedLabel, check_labels
 from manager.core.rollout import policy
 from tests.allocations import allocates_at_most
 
@@ -20,32 +20,32 @@ from tests.allocations import allocates_at_most
 @pytest.mark.parametrize(
     ("key", "value", "place", "advice"),
     [
-        ("skep.rollouts.strategy", "canary", Place.SERVICE, "write skep.rollout.strategy"),
-        ("skep.Rollout.strategy", "canary", Place.SERVICE, "write skep.rollout.strategy"),
-        ("SKEP_ROLLOUT_STRATEGY", "canary", Place.SERVICE, "write skep.rollout.strategy"),
-        (" skep.schedule", "@daily", Place.SERVICE, "write skep.schedule"),
-        ("skep.rollout.step", "1", Place.SERVICE, "write skep.rollout.steps"),
-        ("skep.shedule", "@daily", Place.SERVICE, "write skep.schedule"),
-        ("skep.depends-on", "db", Place.SERVICE, "write skep.depends_on"),
-        ("skep.dependsOn", "db", Place.SERVICE, "write skep.depends_on"),
-        ("skep.ingress.health_port", "80", Place.SERVICE, "write skep.ingress.health-port"),
-        ("skep.rollout.checks.errors", "x", Place.SERVICE, "write skep.rollout.check.NAME"),
-        ("skep.rollout.colour", "x", Place.SERVICE, "skep.rollout.bake, "),
-        ("skep.schedule.tz", "UTC", Place.SERVICE, "skep.schedule"),
-        ("skep.rebalance", "true", Place.SERVICE, "auto or off"),
-        ("skep.rebalance", "Auto", Place.SWARM, "auto or off"),
-        ("skep.rotate", "yes", Place.SECRET, "auto or off"),
-        ("skep.rotation", "auto", Place.SECRET, "did you mean skep.rotate"),
-        ("skep.rotate", "auto", Place.SERVICE, "only on a secret or config"),
-        ("skep.rollout.strategy", "canary", Place.CONTAINER, "deploy.labels"),
-        ("skep.rollout.check.errors", "x", Place.CONTAINER, "deploy.labels"),
-        ("skep.overlay.port", "4790", Place.NETWORK, "driver_opts"),
-        ("skep.overlay.key-rotation", "1h", Place.NETWORK_OPTIONS, "skep cluster label"),
-        ("skep.rebalance", "auto", Place.NODE, "only on a service"),
+        ("skep.rollouts.strategy", "canary", LabelScope.SERVICE, "write skep.rollout.strategy"),
+        ("skep.Rollout.strategy", "canary", LabelScope.SERVICE, "write skep.rollout.strategy"),
+        ("SKEP_ROLLOUT_STRATEGY", "canary", LabelScope.SERVICE, "write skep.rollout.strategy"),
+        (" skep.schedule", "@daily", LabelScope.SERVICE, "write skep.schedule"),
+        ("skep.rollout.step", "1", LabelScope.SERVICE, "write skep.rollout.steps"),
+        ("skep.shedule", "@daily", LabelScope.SERVICE, "write skep.schedule"),
+        ("skep.depends-on", "db", LabelScope.SERVICE, "write skep.depends_on"),
+        ("skep.dependsOn", "db", LabelScope.SERVICE, "write skep.depends_on"),
+        ("skep.ingress.health_port", "80", LabelScope.SERVICE, "write skep.ingress.health-port"),
+        ("skep.rollout.checks.errors", "x", LabelScope.SERVICE, "write skep.rollout.check.NAME"),
+        ("skep.rollout.colour", "x", LabelScope.SERVICE, "skep.rollout.bake, "),
+        ("skep.schedule.tz", "UTC", LabelScope.SERVICE, "skep.schedule"),
+        ("skep.rebalance", "true", LabelScope.SERVICE, "auto or off"),
+        ("skep.rebalance", "Auto", LabelScope.SWARM, "auto or off"),
+        ("skep.rotate", "yes", LabelScope.SECRET, "auto or off"),
+        ("skep.rotation", "auto", LabelScope.SECRET, "did you mean skep.rotate"),
+        ("skep.rotate", "auto", LabelScope.SERVICE, "only on a secret or config"),
+        ("skep.rollout.strategy", "canary", LabelScope.CONTAINER, "deploy.labels"),
+        ("skep.rollout.check.errors", "x", LabelScope.CONTAINER, "deploy.labels"),
+        ("skep.overlay.port", "4790", LabelScope.NETWORK, "driver_opts"),
+        ("skep.overlay.key-rotation", "1h", LabelScope.NETWORK_OPTIONS, "skep cluster label"),
+        ("skep.rebalance", "auto", LabelScope.NODE, "only on a service"),
     ],
 )
 def test_evident_mistake_is_refused_when_new_and_warned_of_when_stored(
-    key: str, value: str, place: Place, advice: str
+    key: str, value: str, place: LabelScope, advice: str
 ) -> None:
     with pytest.raises(MistypedLabel) as refused:
         check_labels({key: value}, place)
@@ -57,7 +57,7 @@ def test_evident_mistake_is_refused_when_new_and_warned_of_when_stored(
 
 @pytest.mark.parametrize("key", ["skep.team", "Skep.version", "skep.scheduled-by", "skep."])
 def test_unknown_label_is_named_in_a_warning(key: str) -> None:
-    (warning,) = check_labels({key: "x"}, Place.SERVICE)
+    (warning,) = check_labels({key: "x"}, LabelScope.SERVICE)
 
     assert warning.startswith(f'label "{key}" has no effect: Skep has no such label')
 
@@ -70,13 +70,13 @@ def test_known_and_foreign_labels_pass_without_a_word() -> None:
         "skep-demo": "",
     }
 
-    assert check_labels(labels, Place.SERVICE) == []
+    assert check_labels(labels, LabelScope.SERVICE) == []
 
 
 def test_warnings_about_many_labels_are_few() -> None:
     labels = {f"skep.team{number}": "" for number in range(5000)}
 
-    warnings = check_labels(labels, Place.SERVICE)
+    warnings = check_labels(labels, LabelScope.SERVICE)
 
     assert warnings[20:] == ["4980 more labels of this kind have no effect"]
 
@@ -85,9 +85,9 @@ def test_too_many_labels_are_refused_unless_the_object_has_them() -> None:
     labels = dict.fromkeys(map(str, range(5001)), "")
 
     with pytest.raises(InvalidArgument, match="the limit is 5000"):
-        check_labels(labels, Place.SERVICE)
+        check_labels(labels, LabelScope.SERVICE)
 
-    assert check_labels(labels, Place.SERVICE, [labels]) == []
+    assert check_labels(labels, LabelScope.SERVICE, [labels]) == []
 
 
 def test_table_has_every_label_that_the_managers_read() -> None:
@@ -111,8 +111,10 @@ def test_table_has_every_label_that_the_managers_read() -> None:
         st.text(max_size=4),
         max_size=2,
     ),
-    st.sampled_from(Place),
+    st.sampled_from(LabelScope),
 )
-def test_any_labels_get_short_warnings_or_a_refusal(labels: dict[str, str], place: Place) -> None:
+def test_any_labels_get_short_warnings_or_a_refusal(
+    labels: dict[str, str], place: LabelScope
+) -> None:
     with allocates_at_most(), suppress(MistypedLabel):
         assert all(len(warning) < 2000 for warning in check_labels(labels, place))

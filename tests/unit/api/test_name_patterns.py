@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from api.name_patterns import fits_any
+from api.name_patterns import matches_any
 
 
 @pytest.mark.parametrize(
@@ -17,7 +17,7 @@ from api.name_patterns import fits_any
     ],
 )  # fmt: skip
 def test_patterns_mean_what_they_mean_in_go(pattern: str, fits: bool) -> None:
-    assert fits == fits_any("web_12", [pattern])
+    assert fits == matches_any("web_12", [pattern])
 
 
 @pytest.mark.parametrize(
@@ -25,12 +25,12 @@ def test_patterns_mean_what_they_mean_in_go(pattern: str, fits: bool) -> None:
 )
 def test_what_is_no_pattern_matches_only_itself(pattern: str) -> None:
     """Source: Docker's filters, whose `Match` passes over what does not compile."""
-    assert not fits_any("xa1001aab", [pattern])
-    assert fits_any(pattern, [pattern])
-    assert fits_any("b", [pattern, "b"])
+    assert not matches_any("xa1001aab", [pattern])
+    assert matches_any(pattern, [pattern])
+    assert matches_any("b", [pattern, "b"])
 
 
 @pytest.mark.parametrize("pattern", ["(a+)+$", "(a|a)*b", "(a*)*b", "(.*a){20}$"])
 def test_patterns_that_explode_elsewhere_are_answered(pattern: str) -> None:
     """With a matcher that tracks back each of these would never come to its end."""
-    assert not fits_any("a" * 200 + "!", [pattern])
+    assert not matches_any("a" * 200 + "!", [pattern])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from api.versions import CURRENT, VersionTooNew, VersionTooOld, split_version, understood
+from api.versions import CURRENT, VersionTooNew, VersionTooOld, effective_version, split_version
 
 
 @pytest.mark.parametrize(
@@ -39,6 +39,6 @@ def test_docker_compose_1_gets_what_it_can_read() -> None:
     """It says the newest version and means 1.44 at most; nobody else is held back."""
     compose = "docker-compose/1.29.2 docker-py/5.0.3 Linux/6.1"
 
-    assert (1, 44) == understood(CURRENT, compose)
-    assert (1, 30) == understood((1, 30), compose)
-    assert CURRENT == understood(CURRENT, "Docker-Client/28.0 (linux)")
+    assert (1, 44) == effective_version(CURRENT, compose)
+    assert (1, 30) == effective_version((1, 30), compose)
+    assert CURRENT == effective_version(CURRENT, "Docker-Client/28.0 (linux)")

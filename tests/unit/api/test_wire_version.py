@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from api import wire_version
 from api.types.tasks import TaskSpec, TaskState
-from api.wire_version import as_plugins, version_of, version_read
+from api.wire_version import required_version, supported_version, version_plugins
 from manager.cluster.nodes import render
 from manager.core.dispatcher.assign import NodeAssignments
 from manager.core.orchestrator.enforcer import UNREADABLE, enforce
@@ -26,7 +26,7 @@ from tests.unit.manager.core.scheduler.samples import (
 )
 
 OLD = node("old")
-NEW = node("new", plugins=as_plugins(2))
+NEW = node("new", plugins=version_plugins(2))
 PLAIN, NEWER = TaskSpec(), TaskSpec(ForceUpdate=1)
 
 
@@ -37,11 +37,11 @@ def second_version(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_node_names_what_it_reads_in_its_description() -> None:
-    assert (1, 2) == (version_read(OLD.description), version_read(NEW.description))
+    assert (1, 2) == (supported_version(OLD.description), supported_version(NEW.description))
 
 
 def test_what_uses_nothing_new_goes_out_in_the_first_version() -> None:
-    assert (1, 2) == (version_of(PLAIN), version_of(NEWER))
+    assert (1, 2) == (required_version(PLAIN), required_version(NEWER))
 
 
 def test_tasks_go_where_they_are_read() -> None:

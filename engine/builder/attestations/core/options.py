@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from api.errors import InvalidArgument
-from api.go_text import read_bool
+from api.go_text import parse_bool
 
 DEFAULT_GENERATOR = "docker/buildkit-syft-scanner:stable-1"
 
@@ -103,7 +103,7 @@ def _parse_provenance(options: Mapping[str, str]) -> ProvenanceOptions:
 
 def _parse_bool(options: Mapping[str, str], name: str) -> bool:
     text = options.get(name, "false")
-    value = read_bool(text)
+    value = parse_bool(text)
     if value is None:
         raise InvalidArgument(f'invalid value for {name}: "{text[:64]}" is neither true nor false')
     return value

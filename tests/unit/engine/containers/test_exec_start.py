@@ -7,13 +7,14 @@ import asyncio
 import pytest
 
 from api.errors import Conflict, NoSuchExec
-from api.frames import FrameDecoder, Stream
+from api.frames import Stream
 from api.types.exec import ExecCreateRequest, ExecStartRequest
 from engine.containers.exec_create import exec_create
 from engine.containers.exec_start import exec_start
 from engine.core.errors import RuntimeFailed
 from tests.fakes.client import FakeClient
 from tests.fakes.container_io import ContainerHarness
+from tests.frame_decoder import FrameDecoder
 from tests.unit.engine.containers.execs import (
     DETACHED,
     LIST,

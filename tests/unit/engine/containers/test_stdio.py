@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 
-from api.frames import FrameDecoder, Stream
+from api.frames import Stream
 from engine.containers.stdio import StreamConfig, StreamEnd, copy_streams, read_output
 from tests.fakes.client import FakeClient
 from tests.fakes.monitor_stream import FakeMonitorStream
+from tests.frame_decoder import FrameDecoder
 
 ALL_STREAMS = StreamConfig(stdin=True, stdout=True, stderr=True, raw=False)
 TERMINAL = StreamConfig(stdin=True, stdout=True, stderr=True, raw=True, detach_keys=b"\x10\x11")

@@ -10,7 +10,7 @@ from fastapi import APIRouter, Request
 from starlette.responses import Response
 from starlette.types import Message, Scope
 
-from api.http.bodies import Answer
+from api.http.bodies import JsonResponse
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.ports.outcomes import NotDone, NotLeader
 from manager.routes import leader_proxy
@@ -28,19 +28,19 @@ def _app(
     router = APIRouter()
 
     @router.get("/things")
-    async def get_things() -> Answer:
-        return Answer(["here"])
+    async def get_things() -> JsonResponse:
+        return JsonResponse(["here"])
 
     @router.post("/things/create")
     async def make_thing(request: Request) -> Response:
         text = (await request.body()).decode()
         if failures:
             raise failures.pop(0)
-        return Answer({"made": text}, status=201)
+        return JsonResponse({"made": text}, status=201)
 
     @router.get("/health/live")
-    async def live() -> Answer:
-        return Answer("alive")
+    async def live() -> JsonResponse:
+        return JsonResponse("alive")
 
     app = ManagerHttpApi(leadership, leader, SmallCluster().store)
     app.include_router(router)

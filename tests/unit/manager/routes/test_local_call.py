@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from fastapi import APIRouter, Request
 
-from api.http.bodies import Answer, Empty
+from api.http.bodies import EmptyResponse, JsonResponse
 from manager.ports.leadership import ApiRequest
 from manager.ports.outcomes import NotLeader
 from manager.routes.app import ManagerHttpApi
@@ -18,13 +18,13 @@ def _app(leadership: FakeLeadership) -> ManagerHttpApi:
     router = APIRouter()
 
     @router.post("/echo")
-    async def echo(request: Request) -> Answer:
+    async def echo(request: Request) -> JsonResponse:
         content = (await request.body()).decode()
-        return Answer([request.url.query, content, request.headers["x-from"]], status=201)
+        return JsonResponse([request.url.query, content, request.headers["x-from"]], status=201)
 
     @router.post("/nothing")
-    async def nothing() -> Empty:
-        return Empty()
+    async def nothing() -> EmptyResponse:
+        return EmptyResponse()
 
     app = ManagerHttpApi(leadership, FakeLeader(), SmallCluster().store)
     app.include_router(router)
