@@ -16,7 +16,7 @@ from pathlib import Path
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
-from tests.integration.cluster.releases import UpgradedHost, unpack
+from tests.integration.cluster.releases import UpgradableHost, unpack_release
 from tests.integration.cluster.services import load_busybox
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 
@@ -53,9 +53,9 @@ _CASES: dict[str, Callable[[Host], float]] = {
 
 def main() -> None:
     """Print the median times of both daemons, and their ratio."""
-    with tempfile.TemporaryDirectory() as folder, hosts_on_a_lan(2, UpgradedHost) as hosts:
-        assert isinstance(hosts[1], UpgradedHost)
-        hosts[1].program = unpack(*_UNSYNCED, Path(folder))
+    with tempfile.TemporaryDirectory() as folder, hosts_on_a_lan(2, UpgradableHost) as hosts:
+        assert isinstance(hosts[1], UpgradableHost)
+        hosts[1].program = unpack_release(*_UNSYNCED, Path(folder))
         start_all(hosts)
         load_busybox(hosts)
         for name, case in _CASES.items():

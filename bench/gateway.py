@@ -27,12 +27,12 @@ from tests.integration.cluster.gateway import (
     Connection,
     load_web,
     steady_requests,
-    until_routed,
     virtual_address,
+    wait_until_routed,
 )
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.proxies import TRAEFIK
-from tests.integration.cluster.swarm import swarm_of
+from tests.integration.cluster.swarm import create_swarm
 from tests.integration.node.node import wait_until
 
 CASES = ("share", "judge", "force", "steady")
@@ -73,7 +73,7 @@ def share(bed: Bed, report: Report, requests: int) -> None:
         }
         kept = {}
         for name, target in targets.items():
-            until_routed(space, *target, "1")
+            wait_until_routed(space, *target, "1")
             kept[name] = stack.enter_context(closing(Connection(space, *target)))
             kept[name].get()
         for wanted, begin in (5, partial(_update, bed, "2")), (50, partial(_steer, bed)):
@@ -158,9 +158,9 @@ def _service(bed: Bed, *labels: str) -> Iterator[tuple[Path, str]]:
     bed.running("web", _REPLICAS)
     space = bed.sandbox(bed.running("client", 1)[0])
     address = virtual_address(bed.manager, "web", "shop")
-    until_routed(space, address, 80, "1")
+    wait_until_routed(space, address, 80, "1")
     for host in bed.hosts:
-        until_routed(bed.space_outside(), host.address, _PORT, "1")
+        wait_until_routed(bed.space_outside(), host.address, _PORT, "1")
     yield space, address
     bed.remove("web", "client")
     bed.manager.docker("network", "rm", "shop")
@@ -281,7 +281,7 @@ def main() -> int:
     report = Report()
     with hosts_on_a_lan(4) as hosts:
         *nodes, outside = hosts
-        swarm_of(nodes, 1, "5s")
+        create_swarm(nodes, 1, "5s")
         load_web(nodes)
         bed = Bed(nodes, outside)
         cases = {

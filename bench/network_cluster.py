@@ -15,8 +15,8 @@ from typing import Any
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
-from tests.integration.cluster.services import running, until_running
-from tests.integration.cluster.swarm import swarm_of
+from tests.integration.cluster.services import running_tasks, wait_for_tasks
+from tests.integration.cluster.swarm import create_swarm
 from tests.integration.node.images import (
     ImageFile,
     ImageSpec,
@@ -83,8 +83,8 @@ class Bed:
     def running(self, name: str, count: int, limit_s: float = 180) -> list[dict[str, Any]]:
         """Return a service's running tasks once there are so many."""
         what = f"{count} tasks of {name}"
-        wait_until(lambda: len(running(self.manager, name)) == count, what, limit_s)
-        return until_running(self.manager, name, count)
+        wait_until(lambda: len(running_tasks(self.manager, name)) == count, what, limit_s)
+        return wait_for_tasks(self.manager, name, count)
 
     def remove(self, *names: str) -> None:
         """Remove services, and see their containers go."""
@@ -104,7 +104,7 @@ def swarm_bed(size: int) -> Iterator[Bed]:
     archive = docker_archive([ImageSpec([WEB], [busybox_layer(), web_layer()], {"Cmd": ["nginx"]})])
     with hosts_on_a_lan(size + 1) as hosts:
         *nodes, outside = hosts
-        swarm_of(nodes, 1, "5s")
+        create_swarm(nodes, 1, "5s")
         with ThreadPoolExecutor(size) as pool:
             list(pool.map(lambda host: host.docker("load", stdin=archive), nodes))
         yield Bed(nodes, outside)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from bench.network_cluster import CLIENT, HEALTH, SERVER, Bed
 from bench.store import Report
-from tests.integration.cluster.steady_client import Account, asking
+from tests.integration.cluster.steady_client import RequestStats, steady_load
 from tests.integration.node.dns_client import addresses_inside
 from tests.integration.node.node import wait_until
 
@@ -38,8 +38,8 @@ def steady(bed: Bed, report: Report, rate: float = _RATE, most: int = 30) -> Non
         print(f"  {name}: {time.monotonic() - phases[-1][0]:.1f} s", flush=True)
 
     with (
-        asking(place, virtual, 80, rate) as inside,
-        asking(bed.space_outside(), mesh, _PORT, rate) as outside,
+        steady_load(place, virtual, 80, rate) as inside,
+        steady_load(bed.space_outside(), mesh, _PORT, rate) as outside,
     ):
         phase(f"3 to {most}", lambda: _scale(bed, most))
         phase(f"{most} to 3", lambda: _scale(bed, 3))
@@ -69,7 +69,9 @@ def _containers(bed: Bed) -> int:
     return sum(len(each.docker(*words).stdout.split()) for each in bed.hosts)
 
 
-def _tell(report: Report, name: str, account: Account, phases: list[tuple[float, str]]) -> None:
+def _tell(
+    report: Report, name: str, account: RequestStats, phases: list[tuple[float, str]]
+) -> None:
     report.add(f"requests lost, {name}", len(account.lost), "", 0, least=False)
     print(f"  of {account.sent}, {account.late} took over 1 s, the longest "
           f"{account.worst_s:.2f} s; load {os.getloadavg()[0]:.1f}")  # fmt: skip

@@ -20,7 +20,7 @@ import msgspec
 from agent.adapters.unix_http import send_request
 from bench.network_cluster import CLIENT, HEALTH, SERVER, WEB, Bed, swarm_bed
 from bench.store import Report
-from tests.integration.cluster.steady_client import Account, asking
+from tests.integration.cluster.steady_client import RequestStats, steady_load
 from tests.integration.node.dns_client import addresses_inside
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
@@ -97,8 +97,8 @@ def steady(bed: Bed, report: Report, rate: float) -> None:
         phases.append((time.monotonic(), name))
 
     with (
-        asking(place, virtual, 80, rate) as inside,
-        asking(outside_it, mesh, _PORT, rate) as outside,
+        steady_load(place, virtual, 80, rate) as inside,
+        steady_load(outside_it, mesh, _PORT, rate) as outside,
     ):
         phase("canary")
         _update(bed, "two")
@@ -234,7 +234,9 @@ def _looking(
             thread.join(60)
 
 
-def _tell(report: Report, name: str, account: Account, phases: list[tuple[float, str]]) -> None:
+def _tell(
+    report: Report, name: str, account: RequestStats, phases: list[tuple[float, str]]
+) -> None:
     report.add(f"requests lost, {name}", len(account.lost), "", 0, least=False)
     print(
         f"  of {account.sent}, the longest {account.worst_s:.2f} s, load {os.getloadavg()[0]:.1f}"

@@ -13,7 +13,7 @@ from bench.servers import Reference
 from tests.integration.cluster.docker_host import DockerHost
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan, start_all
-from tests.integration.cluster.swarm import found, join
+from tests.integration.cluster.swarm import init_swarm, join
 from tests.integration.node.images import busybox_archive
 from tests.integration.node.node import wait_until
 
@@ -77,7 +77,7 @@ def _form(swarm: Swarm) -> None:
     """Start all hosts, join them by default settings, and load the image on each."""
     first, *others = swarm.hosts
     start_all(swarm.hosts)
-    found(first, "--advertise-addr", first.address)
+    init_swarm(first, "--advertise-addr", first.address)
     for other in others:
         join(other, first, "worker", "--advertise-addr", other.address)
     swarm.until_ready()

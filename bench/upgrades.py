@@ -23,10 +23,10 @@ from api.errors import SkepError
 from bench.store import Report
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
-from tests.integration.cluster.releases import FIRST_RELEASE, UpgradedHost, unpack
-from tests.integration.cluster.services import load_busybox, serve, until_running
-from tests.integration.cluster.steady_client import asking
-from tests.integration.cluster.swarm import configs, leader_of, swarm_of, until_managers
+from tests.integration.cluster.releases import FIRST_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
+from tests.integration.cluster.steady_client import steady_load
+from tests.integration.cluster.swarm import configs, create_swarm, leader_of, wait_for_managers
 
 _ANSWER = (
     "busybox", "sh", "-c", "mkdir /w; echo hello > /w/index.html; exec httpd -f -p 80 -h /w",
@@ -85,31 +85,31 @@ def main() -> int:
         sys.exit("bench needs root")
     report = Report()
     with tempfile.TemporaryDirectory(prefix="skep-release-") as folder:
-        program = unpack(FIRST_RELEASE, "0.1.0", Path(folder))
-        with hosts_on_a_lan(4, partial(UpgradedHost, program=program)) as hosts:
+        program = unpack_release(FIRST_RELEASE, "0.1.0", Path(folder))
+        with hosts_on_a_lan(4, partial(UpgradableHost, program=program)) as hosts:
             _measure(hosts, report)
     return int(report.missed > 0)
 
 
 def _measure(hosts: Sequence[Host], report: Report) -> None:
     *managers, client = hosts
-    swarm_of([*hosts], managers=3, heartbeat="5s")
+    create_swarm([*hosts], managers=3, heartbeat="5s")
     load_busybox([*hosts])
-    serve(managers[0], "web", "--replicas", "2", "-p", f"{_PORT}:80", *_ANSWER)
-    until_running(managers[0], "web", 2)
+    create_service(managers[0], "web", "--replicas", "2", "-p", f"{_PORT}:80", *_ANSWER)
+    wait_for_tasks(managers[0], "web", 2)
     before = [host.docker("ps", "-q").stdout for host in hosts]
     leader = leader_of(managers)
     writer = Writer(managers)
     space = Path("/run/netns", client.network.namespace(client.number))
-    with asking(space, managers[0].address, _PORT, 50) as account, writer.writing():
+    with steady_load(space, managers[0].address, _PORT, 50) as account, writer.writing():
         for host in [*(each for each in managers if each is not leader), leader]:
-            assert isinstance(host, UpgradedHost)
+            assert isinstance(host, UpgradableHost)
             writer.managers = [each for each in managers if each is not host]
             writer.begin()
             began_s = time.monotonic()
             host.change_release(None)
             restart_s = time.monotonic() - began_s
-            until_managers(writer.managers[0], 3)
+            wait_for_managers(writer.managers[0], 3)
             which = "the leader" if host is leader else host.hostname
             report.add(
                 f"longest pause of writes, {which}", writer.longest_s, "s", _PAUSE_S, least=False

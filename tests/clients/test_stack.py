@@ -8,8 +8,8 @@ from pathlib import Path
 from tests.clients.machine import PROGRAMS
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.lan import run
-from tests.integration.cluster.services import running
-from tests.integration.cluster.swarm import swarm_of
+from tests.integration.cluster.services import running_tasks
+from tests.integration.cluster.swarm import create_swarm
 from tests.integration.node.images import (
     ImageFile,
     ImageSpec,
@@ -67,7 +67,7 @@ def load_images(hosts: Cluster) -> None:
 
 def test_stack_is_deployed_and_its_secret_rotated_rolled_back_and_rotated_again() -> None:
     with hosts_on_a_lan(3) as hosts:
-        swarm_of(hosts, managers=1, heartbeat="5s")
+        create_swarm(hosts, managers=1, heartbeat="5s")
         load_images(hosts)
         manager, key_file = hosts[0], shell.home(hosts[0]) / "api-key.txt"
 
@@ -88,7 +88,7 @@ def test_stack_is_deployed_and_its_secret_rotated_rolled_back_and_rotated_again(
         (shell.home(manager) / "shop.yml").write_text(example("stacks.md", "shop.yml"))
         shell.run(manager, example("stacks.md", "deploy", {"node2": "host2"}), timeout_s=200)
         wait_until(lambda: served_keys() == {"first"}, "Traefik to find the shop", 60)
-        assert len({task["NodeID"] for task in running(manager, "shop_web")}) == 3
+        assert len({task["NodeID"] for task in running_tasks(manager, "shop_web")}) == 3
 
         rotate("second", exit_code=0)
         assert served_keys() == {"second"}

@@ -56,7 +56,7 @@ class Misfortune:
         others = [each for each in range(3) if each != one]
         match self._chance.randrange(3):
             case 0:
-                self._lan.part(one)
+                self._lan.partition(one)
             case 1:
                 self._lan.cut(one, to=others)
             case _:

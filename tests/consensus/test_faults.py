@@ -180,7 +180,7 @@ async def test_history_is_linearizable_under_partitions(tmp_path: Path, lan: Lan
             number = cluster.nodes.index(leader)
             others = [each for each in range(3) if each != number]
             if direction == "both":
-                lan.part(number)
+                lan.partition(number)
             elif direction == "out":
                 lan.cut(number, to=others)
             else:

@@ -17,9 +17,9 @@ from typing import Any
 
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.lan import kill_all
-from tests.integration.cluster.releases import FIRST_RELEASE, UpgradedHost, unpack
-from tests.integration.cluster.services import load_busybox, until_running
-from tests.integration.cluster.swarm import swarm_of
+from tests.integration.cluster.releases import FIRST_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.services import load_busybox, wait_for_tasks
+from tests.integration.cluster.swarm import create_swarm
 from tests.integration.node.node import wait_until
 
 ARCHIVE = Path(__file__).parents[1] / "data" / "formats" / "0.1.0.tar.xz"
@@ -27,9 +27,9 @@ HOSTS = 3
 # Certificates that are as old as the archive must still open doors.
 TEN_YEARS = "87600h"
 SLEEP = ("busybox", "sleep", "1000000")
-HERE = ("--constraint", "node.hostname==host0", "--detach")
+ON_FIRST_HOST = ("--constraint", "node.hostname==host0", "--detach")
 
-KEPT = {
+STABLE_FIELDS = {
     "container": ("Id", "Name", "Created", "Config", "Image", "Mounts"),
     "image": ("Id", "RepoTags", "Config", "RootFS", "Created"),
     "volume": ("Name", "Labels", "CreatedAt", "Mountpoint", "Options"),
@@ -42,20 +42,22 @@ KEPT = {
 
 
 @contextmanager
-def hosts_of_the_archive(
-    kind: partial[UpgradedHost] | type[UpgradedHost], name: str = "f010"
+def archive_hosts(
+    kind: partial[UpgradableHost] | type[UpgradableHost], name: str = "f010"
 ) -> Iterator[Cluster]:
     """Lend the three hosts, under the names, addresses and directories that the archive has."""
     with hosts_on_a_lan(HOSTS, kind, name=name) as hosts:
         yield hosts
 
 
-def seen(host: UpgradedHost) -> dict[str, dict[str, dict[str, Any]]]:
+def inspect_all(host: UpgradableHost) -> dict[str, dict[str, dict[str, Any]]]:
     """Return what a host says of all its objects, by kind and name."""
-    return {kind: _seen(host, kind, fields) for kind, fields in KEPT.items()}
+    return {kind: _inspect_kind(host, kind, fields) for kind, fields in STABLE_FIELDS.items()}
 
 
-def _seen(host: UpgradedHost, kind: str, fields: tuple[str, ...]) -> dict[str, dict[str, Any]]:
+def _inspect_kind(
+    host: UpgradableHost, kind: str, fields: tuple[str, ...]
+) -> dict[str, dict[str, Any]]:
     listed = {"container": ("ps", "-aq", "--no-trunc"), "image": ("image", "ls", "-q")}
     refs = host.docker(*listed.get(kind, (kind, "ls", "-q"))).stdout.split()
     found = json.loads(host.docker(kind, "inspect", *refs).stdout) if refs else []
@@ -65,35 +67,44 @@ def _seen(host: UpgradedHost, kind: str, fields: tuple[str, ...]) -> dict[str, d
     }
 
 
-def fill(hosts: Cluster) -> None:
+def populate(hosts: Cluster) -> None:
     """Make objects of each kind on the first host, and a swarm of all."""
     first = hosts[0]
     docker = first.docker
-    swarm_of(hosts, managers=3, heartbeat="5s")
+    create_swarm(hosts, managers=3, heartbeat="5s")
     docker("swarm", "update", "--cert-expiry", TEN_YEARS, "--snapshot-interval", "30")
     load_busybox([first])
-    _fill_engine(first)
+    _populate_engine(first)
     docker("secret", "create", "--label", "a=b", "password", "-", stdin=b"hush\n")
     docker("config", "create", "settings", "-", stdin=b"colour = blue\n")
     docker(
         "network", "create", "-d", "overlay", "--attachable", "--subnet", "10.77.0.0/24", "inner"
     )
     docker(
-        "service", "create", *HERE, "--name", "web", "--replicas", "2", "--network", "inner",
+        "service", "create", *ON_FIRST_HOST, "--name", "web", "--replicas", "2",
+        "--network", "inner",
         "--secret", "password", "--config", "settings", "-p", "8080:80", "--label", "tier=front",
         "--update-order", "start-first", "--rollback-parallelism", "2", *SLEEP,
     )  # fmt: skip
-    docker("service", "create", *HERE, "--name", "everywhere", "--mode", "global", *SLEEP)
+    docker("service", "create", *ON_FIRST_HOST, "--name", "everywhere", "--mode", "global", *SLEEP)
     docker(
-        "service", "create", *HERE, "--name", "job", "--mode", "replicated-job", "busybox", "true"
+        "service",
+        "create",
+        *ON_FIRST_HOST,
+        "--name",
+        "job",
+        "--mode",
+        "replicated-job",
+        "busybox",
+        "true",
     )
     for number in range(60):  # entries for a dump, and for a log behind it
         docker("config", "create", f"filler{number}", "-", stdin=b"x")
-    until_running(first, "web", 2)
-    until_running(first, "everywhere", 1)
+    wait_for_tasks(first, "web", 2)
+    wait_for_tasks(first, "everywhere", 1)
 
 
-def _fill_engine(host: UpgradedHost) -> None:
+def _populate_engine(host: UpgradableHost) -> None:
     docker = host.docker
     docker("volume", "create", "--label", "kind=rows", "rows")
     docker("network", "create", "--subnet", "10.88.0.0/24", "--label", "a=b", "back")
@@ -115,7 +126,7 @@ def _fill_engine(host: UpgradedHost) -> None:
 
 def write_archive(hosts: Cluster, archive: Path) -> None:
     """Record the first host's objects, kill all processes, and pack the hosts' directories."""
-    (hosts[0].root / "seen.json").write_text(json.dumps(seen(hosts[0]), indent=1))
+    (hosts[0].root / "seen.json").write_text(json.dumps(inspect_all(hosts[0]), indent=1))
     for host in hosts:
         kill_all(host.network.processes(host.number))
     roots = [host.root.name for host in hosts]
@@ -130,9 +141,9 @@ def write_archive(hosts: Cluster, archive: Path) -> None:
 def main() -> None:
     """Make the archive."""
     with tempfile.TemporaryDirectory(prefix="skep-release-") as folder:
-        program = unpack(FIRST_RELEASE, "0.1.0", Path(folder))
-        with hosts_of_the_archive(partial(UpgradedHost, program=program)) as hosts:
-            fill(hosts)
+        program = unpack_release(FIRST_RELEASE, "0.1.0", Path(folder))
+        with archive_hosts(partial(UpgradableHost, program=program)) as hosts:
+            populate(hosts)
             write_archive(hosts, ARCHIVE)
 
 

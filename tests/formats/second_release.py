@@ -16,11 +16,11 @@ from pathlib import Path
 from typing import Any
 
 from tests.docker_plugins import CONFIGS
-from tests.formats.first_release import HERE, SLEEP, fill, hosts_of_the_archive, write_archive
+from tests.formats.first_release import ON_FIRST_HOST, SLEEP, archive_hosts, populate, write_archive
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
-from tests.integration.cluster.releases import SECOND_RELEASE, UpgradedHost, unpack
-from tests.integration.cluster.services import until_running
+from tests.integration.cluster.releases import SECOND_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.services import wait_for_tasks
 from tests.integration.node.node import wait_until
 
 ARCHIVE = Path(__file__).parents[1] / "data" / "formats" / "0.2.0.tar.xz"
@@ -63,9 +63,16 @@ def _fill_rollouts(host: Host) -> None:
         labels = ("strategy=canary", f"steps={steps}", "bake=1s")
         flags = [f"--label=skep.rollout.{label}" for label in labels]
         host.docker(
-            "service", "create", *HERE, "--name", name, "--stop-grace-period=0s", *flags, *SLEEP
+            "service",
+            "create",
+            *ON_FIRST_HOST,
+            "--name",
+            name,
+            "--stop-grace-period=0s",
+            *flags,
+            *SLEEP,
         )
-        until_running(host, name, 1)
+        wait_for_tasks(host, name, 1)
         host.docker("service", "update", "-d", "--env-add", "ROUND=2", name)
     _until_rollout(host, "aborted", "paused")
     host.skep("rollout", "abort", "aborted")
@@ -78,10 +85,10 @@ def _until_rollout(host: Host, name: str, state: str) -> None:
 
 
 def _fill_labelled_services(host: Host) -> None:
-    create = ("service", "create", *HERE, "--stop-grace-period=0s")
+    create = ("service", "create", *ON_FIRST_HOST, "--stop-grace-period=0s")
     host.docker("secret", "create", "--label", "skep.rotate=auto", "token", "-", stdin=b"first")
     host.docker(*create, "--name=rotated", "--secret=token", *SLEEP)
-    until_running(host, "rotated", 1)
+    wait_for_tasks(host, "rotated", 1)
     (host.root / "token").write_text("second")
     host.skep("secret", "rotate", "token", str(host.root / "token"))
     wait_until(lambda: _update_state(host, "rotated") == "completed", "the rotation", 90)
@@ -91,7 +98,7 @@ def _fill_labelled_services(host: Host) -> None:
         "busybox", "true",
     )  # fmt: skip
     host.docker(*create, "--name=dependent", "--label=skep.depends_on=job:complete", *SLEEP)
-    until_running(host, "dependent", 1)
+    wait_for_tasks(host, "dependent", 1)
 
 
 def _update_state(host: Host, name: str) -> str:
@@ -107,10 +114,10 @@ def _fill_journal(hosts: Cluster, program: Path) -> None:
 def main() -> None:
     """Make the archive."""
     with tempfile.TemporaryDirectory(prefix="skep-release-") as folder:
-        program = unpack(SECOND_RELEASE, "0.2.0", Path(folder))
-        with hosts_of_the_archive(partial(UpgradedHost, program=program), NAME) as hosts:
+        program = unpack_release(SECOND_RELEASE, "0.2.0", Path(folder))
+        with archive_hosts(partial(UpgradableHost, program=program), NAME) as hosts:
             first = hosts[0]
-            fill(hosts)
+            populate(hosts)
             buildx(first, "build", "--network=none", "-t", "built:1", "-", stdin=DOCKERFILE)
             _fill_journal(hosts, program)
             _fill_labelled_services(first)

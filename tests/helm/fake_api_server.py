@@ -52,7 +52,7 @@ def _discovery() -> dict[str, object]:
 
 
 @contextmanager
-def kubernetes_with(
+def fake_api_server(
     name: str, namespace: str, replicas: int, secrets: Sequence[dict[str, Any]] = ()
 ) -> Iterator[str]:
     """Lend a server that knows only a StatefulSet and these Secrets; yield its URL."""

@@ -14,7 +14,7 @@ import pytest
 import yaml
 from cryptography import x509
 
-from tests.helm.fake_api_server import kubernetes_with
+from tests.helm.fake_api_server import fake_api_server
 
 _CHART = Path(__file__).parents[2] / "helm" / "skep"
 _VERSIONS = ("1.27", "1.37")  # the oldest that the chart takes, and the newest known
@@ -112,7 +112,7 @@ def test_all_managers_are_told_of_all(replicas: int) -> None:
 def test_managers_that_are_to_go_are_retired_first(before: int, retired: list[int]) -> None:
     import kubernetes_validate  # noqa: PLC0415 - only `make helm-lint` has it
 
-    with kubernetes_with("hive-skep", "apps", before) as server:
+    with fake_api_server("hive-skep", "apps", before) as server:
         looking_up = ("--is-upgrade", "--dry-run=server", "--kube-apiserver", server)
         made = _render({}, *looking_up, "--disable-openapi-validation")
 
@@ -200,7 +200,7 @@ def test_upgrade_refuses_a_name_that_the_certificate_lacks(name: str, code: int)
     secrets = _render({"api": {"names": ["old.example"]}})
     kept = [secrets["Secret", f"hive-skep-{side}"] for side in ("server", "client")]
 
-    with kubernetes_with("hive-skep", "apps", 3, kept) as server:
+    with fake_api_server("hive-skep", "apps", 3, kept) as server:
         looking_up = ("--is-upgrade", "--dry-run=server", "--kube-apiserver", server)
         done = _helm({"api": {"names": [name]}}, *looking_up, "--disable-openapi-validation")
 

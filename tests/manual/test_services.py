@@ -8,7 +8,13 @@ import pytest
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
-from tests.integration.cluster.services import remove_services, running, serve, tasks, until_running
+from tests.integration.cluster.services import (
+    create_service,
+    remove_services,
+    running_tasks,
+    tasks,
+    wait_for_tasks,
+)
 from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
@@ -33,7 +39,7 @@ def make_image(swarm: Cluster, name: str, command: str) -> None:
 
 
 def test_service_returns_to_a_revision(manager: Host) -> None:
-    serve(manager, "web", "--env", "V=1", *SLEEP)
+    create_service(manager, "web", "--env", "V=1", *SLEEP)
     for version in "234":
         manager.docker("service", "update", "-d", "--env-add", f"V={version}", "web")
 
@@ -41,7 +47,8 @@ def test_service_returns_to_a_revision(manager: Host) -> None:
 
     wait_until(
         lambda: (
-            [task["Spec"]["ContainerSpec"]["Env"] for task in running(manager, "web")] == [["V=3"]]
+            [task["Spec"]["ContainerSpec"]["Env"] for task in running_tasks(manager, "web")]
+            == [["V=3"]]
         ),
         "revision 3",
         60,
@@ -50,8 +57,8 @@ def test_service_returns_to_a_revision(manager: Host) -> None:
 
 def test_tasks_move_to_a_node_that_returns(swarm: Cluster, manager: Host) -> None:
     manager.docker("node", "update", "--availability", "drain", "host2")
-    serve(manager, "web", "--replicas", "3", *SLEEP)
-    until_running(manager, "web", 3)
+    create_service(manager, "web", "--replicas", "3", *SLEEP)
+    wait_for_tasks(manager, "web", 3)
     manager.docker("node", "update", "--availability", "active", "host2")
 
     shell.run(manager, example("services.md", "rebalance"))
@@ -78,18 +85,20 @@ def test_service_starts_after_its_dependencies(swarm: Cluster, manager: Host) ->
 
     shell.run(manager, example("services.md", "depends-on"))
 
-    serve(manager, "db", *SLEEP)
-    until_running(manager, "db", 1)
-    assert running(manager, "web") == []
-    serve(manager, "migrate", "--mode", "replicated-job", "busybox", "true")
-    until_running(manager, "web", 1)
+    create_service(manager, "db", *SLEEP)
+    wait_for_tasks(manager, "db", 1)
+    assert running_tasks(manager, "web") == []
+    create_service(manager, "migrate", "--mode", "replicated-job", "busybox", "true")
+    wait_for_tasks(manager, "web", 1)
 
 
 def test_rotated_secret_and_config_reach_the_task(manager: Host) -> None:
     manager.docker("secret", "create", "password", "-", stdin=b"old")
     manager.docker("config", "create", "settings", "-", stdin=b"old")
     script = "echo $(cat /run/secrets/password /settings); sleep 1000"
-    serve(manager, "web", "--secret=password", "--config=settings", "busybox", "sh", "-c", script)
+    create_service(
+        manager, "web", "--secret=password", "--config=settings", "busybox", "sh", "-c", script
+    )
     (shell.home(manager) / "new-password.txt").write_text("new password\n")
     (shell.home(manager) / "settings.conf").write_text("new settings\n")
 

@@ -16,8 +16,8 @@ from tests.integration.cluster.swarm import (
     configs,
     is_leaderless,
     nodes,
-    until_managers,
-    until_state,
+    wait_for_managers,
+    wait_for_node_state,
 )
 from tests.integration.node.node import wait_until
 from tests.manual import shell
@@ -37,7 +37,7 @@ def hosts() -> Iterator[Cluster]:
         worker_token, manager_token = re.findall(r"SWMTKN-\S+", printed)
         for host, token in ((hosts[1], manager_token), (hosts[2], worker_token)):
             shell.run(host, example("cluster-setup.md", "join", {**address, "SWMTKN-1-...": token}))
-        until_managers(hosts[0], 2)
+        wait_for_managers(hosts[0], 2)
         hosts[0].docker("config", "create", "kept", "/etc/hosts")
         yield hosts
 
@@ -76,7 +76,7 @@ def test_worker_leaves_and_joins_again(hosts: Cluster) -> None:
 
     assert worker.info()["LocalNodeState"] == "active"
     manager.docker("node", "rm", "--force", before)
-    until_state(manager, worker, "Ready")
+    wait_for_node_state(manager, worker, "Ready")
 
 
 def test_remaining_manager_forces_a_new_cluster(hosts: Cluster) -> None:
@@ -87,7 +87,7 @@ def test_remaining_manager_forces_a_new_cluster(hosts: Cluster) -> None:
     shell.run(manager, example("operations.md", "force-new-cluster"))
 
     assert configs(manager) == {"kept"}
-    until_state(manager, worker, "Ready")
+    wait_for_node_state(manager, worker, "Ready")
     assert example("swarm.md", "force-new-cluster") in example("operations.md", "force-new-cluster")
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan, start_all
 from tests.integration.cluster.services import load_busybox
-from tests.integration.cluster.swarm import swarm_of
+from tests.integration.cluster.swarm import create_swarm
 from tests.integration.node.images import BUSYBOX
 
 
@@ -55,6 +55,6 @@ def swarm(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     module = request.module
     with hosts_on_a_lan(getattr(module, "HOSTS", 3)) as hosts:
         managers = getattr(module, "MANAGERS", 1)
-        swarm_of(hosts, managers, heartbeat=getattr(module, "HEARTBEAT", "5s"))
+        create_swarm(hosts, managers, heartbeat=getattr(module, "HEARTBEAT", "5s"))
         load_busybox(hosts)
         yield hosts

@@ -20,17 +20,17 @@ from typing import Any
 
 from tests.integration.cluster.host import Host
 
-_FILE = "SKEP_TEST_STEPS_LEFT"
+_COUNTER_VARIABLE = "SKEP_TEST_STEPS_LEFT"
 _COUNT = struct.Struct("=i")
-_AUDITED = {
+_AUDIT_EVENTS = {
     "os.rename", "os.remove", "os.mkdir", "os.rmdir", "os.link", "os.symlink",
     "os.fork", "os.posix_spawn", "subprocess.Popen",
 }  # fmt: skip
 
 
 @dataclass
-class MortalHost(Host):
-    """A host whose daemon is killed at the n-th step from when it `is_to_die_at`."""
+class CrashingHost(Host):
+    """A host whose daemon is killed at the n-th step from when it `crash_at_step`."""
 
     @property
     def daemon(self) -> list[str]:
@@ -40,23 +40,23 @@ class MortalHost(Host):
         self._steps_left.write_bytes(_COUNT.pack(0))
         return [
             "env",
-            f"{_FILE}={self._steps_left}",
+            f"{_COUNTER_VARIABLE}={self._steps_left}",
             program,
             flag,
             "tests.integration.cluster.crashing_daemon",
             *words,
         ]
 
-    def is_to_die_at(self, step: int) -> None:
+    def crash_at_step(self, step: int) -> None:
         """Let it die at this of the steps to come; 0 for at none."""
         with self._steps_left.open("r+b") as file:
             file.write(_COUNT.pack(step))
 
-    def has_died(self) -> bool:
+    def has_crashed(self) -> bool:
         """Tell whether it took all its steps, and is gone then; it lives on if it did not."""
         (left,) = _COUNT.unpack(self._steps_left.read_bytes())
         if left:
-            self.is_to_die_at(0)
+            self.crash_at_step(0)
             return False
         assert self.process is not None
         self.process.wait(10)
@@ -67,7 +67,7 @@ class MortalHost(Host):
         return self.root / "steps-left"
 
 
-def _arm(path: str) -> None:
+def _install_hooks(path: str) -> None:
     with Path(path).open("r+b") as file:
         left = mmap.mmap(file.fileno(), _COUNT.size)
     lock = threading.Lock()
@@ -81,7 +81,7 @@ def _arm(path: str) -> None:
                 os.kill(os.getpid(), signal.SIGKILL)
 
     _count_calls(take)
-    sys.addaudithook(lambda event, _: take() if event in _AUDITED else None)
+    sys.addaudithook(lambda event, _: take() if event in _AUDIT_EVENTS else None)
 
 
 def _count_calls(take: Callable[..., None]) -> None:
@@ -97,7 +97,7 @@ def _count_calls(take: Callable[..., None]) -> None:
         (NetlinkSocket, "send"), (NftContext, "run"),
         (netns, "mount"), (netns, "detach"),
     ):  # fmt: skip
-        setattr(owner, name, _counted(getattr(owner, name), take))
+        setattr(owner, name, _with_step(getattr(owner, name), take))
     attach = OverlaySync.attach
 
     async def counted_attach(*arguments: Any) -> Any:
@@ -109,7 +109,7 @@ def _count_calls(take: Callable[..., None]) -> None:
     setattr(OverlaySync, "attach", counted_attach)  # noqa: B010  (mypy knows it as a method)
 
 
-def _counted(call: Callable[..., Any], take: Callable[..., None]) -> Callable[..., Any]:
+def _with_step(call: Callable[..., Any], take: Callable[..., None]) -> Callable[..., Any]:
     def counted(*arguments: Any, **named: Any) -> Any:
         take()
         return call(*arguments, **named)
@@ -120,5 +120,5 @@ def _counted(call: Callable[..., Any], take: Callable[..., None]) -> Callable[..
 if __name__ == "__main__":
     from agent.cli.main import main
 
-    _arm(os.environ[_FILE])
+    _install_hooks(os.environ[_COUNTER_VARIABLE])
     sys.exit(main())

@@ -9,7 +9,7 @@ from functools import cache
 import pytest
 
 
-def needs_docker_command(major: int) -> pytest.MarkDecorator:
+def needs_docker_cli(major: int) -> pytest.MarkDecorator:
     """Skip where the docker command is older than this version."""
     reason = f"needs a docker command of version {major} or newer"
     return pytest.mark.skipif(0 < _version() < major, reason=reason)

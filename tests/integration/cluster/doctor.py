@@ -7,17 +7,17 @@ from collections.abc import Sequence
 from tests.integration.cluster.host import Host
 from tests.integration.node.node import wait_until
 
-_SOUND = "The networks match the managers' state.\n"
+_NO_PROBLEMS = "The networks match the managers' state.\n"
 
 
-def until_sound(hosts: Sequence[Host]) -> None:
+def wait_until_doctor_passes(hosts: Sequence[Host]) -> None:
     """Wait until the doctor finds nothing anywhere; fail with what it found last."""
     for host in hosts:
         said: list[str] = []
 
         def is_sound(host: Host = host, said: list[str] = said) -> bool:
             said.append(host.skep("network", "doctor", check=False))
-            return said[-1] == _SOUND
+            return said[-1] == _NO_PROBLEMS
 
         try:
             wait_until(is_sound, f"{host.hostname} to be sound", 30)

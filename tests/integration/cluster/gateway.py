@@ -9,7 +9,7 @@ it is stopped. It is this machine's HAProxy with a Lua script. Its environment:
     PORT       80. The server also answers at port 81
 
 The body is JSON: `version`, `task` (the host name), `client`, `path`, and the request's `headers`.
-Clients take the path of a network namespace: see `host_space` and `container_space`.
+Clients take the path of a network namespace: see `host_netns` and `container_netns`.
 """
 
 from __future__ import annotations
@@ -134,12 +134,12 @@ def cut_power(host: Host) -> None:
     host.run("nft", "flush", "ruleset")
 
 
-def host_space(host: Host) -> Path:
+def host_netns(host: Host) -> Path:
     """Return the path of a host's network namespace."""
     return Path("/run/netns", host.network.namespace(host.number))
 
 
-def container_space(host: Host, container: str) -> Path:
+def container_netns(host: Host, container: str) -> Path:
     """Return the path of a running container's network namespace."""
     return Path(f"/proc/{host.get(f'/containers/{container}/json')['State']['Pid']}/ns/net")
 
@@ -152,7 +152,7 @@ def virtual_address(manager: Host, service: str, network: str) -> str:
 
 
 @dataclass(frozen=True)
-class Answer:
+class GatewayResponse:
     """An HTTP answer; header names are in lower case."""
 
     status: int
@@ -171,7 +171,7 @@ class Answer:
 
 
 @dataclass
-class Tally:
+class ResponseCounts:
     """Answers by version, whatever their status, and a line for each failed request."""
 
     versions: Counter[str] = field(default_factory=Counter)
@@ -201,13 +201,13 @@ class Connection(http.client.HTTPConnection):
             self.sock = pool.submit(connect_inside).result()
         self.opened += 1
 
-    def get(self, path: str = "/", headers: Mapping[str, str] | None = None) -> Answer:
+    def get(self, path: str = "/", headers: Mapping[str, str] | None = None) -> GatewayResponse:
         """Send a request, without retries. Errors: OSError, HTTPException."""
         try:
             self.request("GET", path, headers=dict(headers or {}))
             response = self.getresponse()
             names = {name.lower(): value for name, value in response.getheaders()}
-            return Answer(response.status, names, response.read())
+            return GatewayResponse(response.status, names, response.read())
         except BaseException:
             self.close()
             raise
@@ -217,10 +217,10 @@ class Connection(http.client.HTTPConnection):
         requests: int,
         path: str = "/",
         headers: Mapping[str, str] | None = None,
-        tally: Tally | None = None,
-    ) -> Tally:
+        tally: ResponseCounts | None = None,
+    ) -> ResponseCounts:
         """Send requests one after another; each one without status 200 is a failure."""
-        tally = tally or Tally()
+        tally = tally or ResponseCounts()
         for _ in range(requests):
             try:
                 answer = self.get(path, headers)
@@ -236,13 +236,13 @@ class Connection(http.client.HTTPConnection):
 
 def get(
     space: Path, address: str, port: int, path: str = "/", headers: Mapping[str, str] | None = None
-) -> Answer:
+) -> GatewayResponse:
     """Send one request on a new connection. Errors: OSError, HTTPException."""
     with closing(Connection(space, address, port)) as connection:
         return connection.get(path, headers)
 
 
-def until_routed(
+def wait_until_routed(
     space: Path, address: str, port: int, version: str, headers: Mapping[str, str] | None = None
 ) -> None:
     """Wait until a version answers a new connection through a gateway."""
@@ -264,9 +264,9 @@ def steady_requests(
     path: str = "/",
     headers: Mapping[str, str] | None = None,
     pause_s: float = 0.01,
-) -> Iterator[Tally]:
+) -> Iterator[ResponseCounts]:
     """Send requests on a connection in the background until the block ends; then close it."""
-    tally, is_over = Tally(), threading.Event()
+    tally, is_over = ResponseCounts(), threading.Event()
 
     def send() -> None:
         while True:

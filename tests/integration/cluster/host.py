@@ -103,17 +103,17 @@ class Host(Node):
     def crash(self) -> None:
         """End daemon and manager at one blow, as a machine that freezes up for ever would."""
         assert self.process is not None
-        kill_all(self.ours())
+        kill_all(self.daemon_pids())
         self.process.wait()
 
     def freeze(self) -> None:
         """SIGSTOP daemon and manager: alive, but silent."""
-        for pid in self.ours():
+        for pid in self.daemon_pids():
             os.kill(pid, signal.SIGSTOP)
 
     def thaw(self) -> None:
         """SIGCONT them."""
-        for pid in self.ours():
+        for pid in self.daemon_pids():
             os.kill(pid, signal.SIGCONT)
 
     def limit_disk(self, size_mib: int) -> None:
@@ -150,7 +150,7 @@ class Host(Node):
         run("rm", "-rf", "--one-file-system", str(self.root), check=False)
         assert not data.exists(), f"{data} is still there"
 
-    def ours(self) -> list[int]:
+    def daemon_pids(self) -> list[int]:
         """Return the daemon's and the manager's processes, without monitors and containers."""
         if self.process is None or self.process.poll() is not None:
             return []

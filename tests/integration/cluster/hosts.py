@@ -13,7 +13,7 @@ from pathlib import Path
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan import Lan
-from tests.integration.cluster.leftovers import traces
+from tests.integration.cluster.leftovers import find_leftovers
 from tests.integration.node.node import wait_until
 
 Cluster = list[Host]
@@ -47,7 +47,7 @@ def hosts_on_a_lan(size: int, kind: type[Host] = Host, name: str = "") -> Iterat
             stack.callback(host.destroy)
         lan.build()
         yield hosts
-    assert {} == traces(name)
+    assert {} == find_leftovers(name)
 
 
 def start_all(hosts: Cluster) -> None:

@@ -90,7 +90,7 @@ class Lan:
         """Drop what these hosts send to those; the other way stays open."""
         self._change("add", {(a, b) for a in senders for b in to if a != b} - self._cuts)
 
-    def part(self, *one_side: int) -> None:
+    def partition(self, *one_side: int) -> None:
         """Drop everything, both ways, between these hosts and the others."""
         others = [each for each in range(self.size) if each not in one_side]
         self.cut(*one_side, to=others)

@@ -9,7 +9,7 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan import run
 
 
-def traces(name: str) -> dict[str, list[str]]:
+def find_leftovers(name: str) -> dict[str, list[str]]:
     """Return all that bears this name: namespaces, links, tables, mounts, processes, groups."""
     found = {
         "namespaces": run("ip", "netns").splitlines(),
@@ -31,7 +31,7 @@ def _command(pid: str) -> str:
         return ""
 
 
-def swarms_traces(host: Host) -> list[str]:
+def find_swarm_leftovers(host: Host) -> list[str]:
     """Return what is on a host of a swarm that it is not in: networks, links, files, mounts."""
     scopes = host.docker("network", "ls", "--format", "{{.Name}} {{.Scope}}").stdout.splitlines()
     links = host.run("ip", "-o", "link", "show", "type", "vxlan").splitlines()

@@ -16,7 +16,7 @@ from tests.integration.cluster.host import Host
 from tests.integration.node.node import PATIENCE
 
 # Numbers its lines, ten a second, and ends when it is asked to.
-COUNT = (
+PRINT_COUNTER = (
     "busybox", "sh", "-c",
     "trap exit TERM; i=0; while i=$((i+1)); do echo line $i; usleep 100000; done",
 )  # fmt: skip
@@ -24,20 +24,20 @@ _LINE = re.compile(r"(\S+)@\S+ +\| line (\d+)")
 
 
 @dataclass
-class Followed:
+class LogFollower:
     """What was shown so far; a task is called as the command calls it: service.slot.id."""
 
-    out: Path
+    output_file: Path
     process: subprocess.Popen[bytes]
 
-    def numbers(self) -> dict[str, list[int]]:
+    def line_numbers(self) -> dict[str, list[int]]:
         """Return the numbers of the lines, by task, in the order that they came."""
         found: dict[str, list[int]] = defaultdict(list)
-        for name, number in _LINE.findall(self.out.read_text(errors="replace")):
+        for name, number in _LINE.findall(self.output_file.read_text(errors="replace")):
             found[name].append(int(number))
         return found
 
-    def end(self) -> str:
+    def interrupt(self) -> str:
         """End the command as a user does, by ^C; return what it complained of."""
         self.process.send_signal(signal.SIGINT)
         self.process.wait(10 * PATIENCE)
@@ -45,13 +45,13 @@ class Followed:
         return self.process.stderr.read().decode()
 
 
-def name_of(task: dict[str, Any], service: str) -> str:
+def task_name(task: dict[str, Any], service: str) -> str:
     """Return what the command calls a task of a service."""
     return f"{service}.{task['Slot']}.{task['ID']}"
 
 
 @contextmanager
-def following(manager: Host, service: str) -> Iterator[Followed]:
+def follow_logs(manager: Host, service: str) -> Iterator[LogFollower]:
     """Follow a service's logs at a manager until the end of the block."""
     out = manager.root / f"followed-{service}"
     with out.open("wb") as file:
@@ -60,7 +60,7 @@ def following(manager: Host, service: str) -> Iterator[Followed]:
             stdout=file, stderr=subprocess.PIPE,
         )  # fmt: skip
     try:
-        yield Followed(out, process)
+        yield LogFollower(out, process)
     finally:
         process.kill()
         process.wait()

@@ -15,7 +15,7 @@ from tests.integration.node.overlay_harness import in_namespace
 _PAUSE_S = 0.02
 
 
-class Held:
+class EchoConnection:
     """`echoes` counts what came back; `failure` is why there will be no more."""
 
     def __init__(self, connection: socket.socket) -> None:
@@ -26,12 +26,12 @@ class Held:
         self._is_over = False
         self._thread.start()
 
-    def go_on(self) -> None:
+    def wait_for_echo(self) -> None:
         """Return when more came back."""
         before = self.echoes
         wait_until(lambda: self.echoes > before + 1, f"an echo ({self.failure})", 60)
 
-    def end(self) -> None:
+    def close(self) -> None:
         """Say no more."""
         self._is_over = True
         self._connection.close()
@@ -50,7 +50,9 @@ class Held:
 
 
 @contextmanager
-def held(source: Path, target: Path, address: str, port: int = 7777) -> Iterator[Held]:
+def echo_connection(
+    source: Path, target: Path, address: str, port: int = 7777
+) -> Iterator[EchoConnection]:
     """Hold a connection from a namespace to an address in another."""
     with in_namespace(target, lambda: socket.create_server((address, port))) as listener:
         client = in_namespace(source, lambda: socket.create_connection((address, port), 5))
@@ -58,11 +60,11 @@ def held(source: Path, target: Path, address: str, port: int = 7777) -> Iterator
         client.settimeout(None)
         server, _ = listener.accept()
         threading.Thread(target=_echo, args=(server,), daemon=True).start()
-        connection = Held(client)
+        connection = EchoConnection(client)
         try:
             yield connection
         finally:
-            connection.end()
+            connection.close()
             server.close()
 
 

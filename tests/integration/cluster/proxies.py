@@ -14,16 +14,16 @@ import pytest
 
 from tests.integration.cluster.gateway import (
     VERSIONS,
-    Answer,
     Connection,
-    host_space,
+    GatewayResponse,
+    host_netns,
     load_web,
     steady_requests,
 )
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
-from tests.integration.cluster.services import load_busybox, running, tasks
-from tests.integration.cluster.swarm import swarm_of
+from tests.integration.cluster.services import load_busybox, running_tasks, tasks
+from tests.integration.cluster.swarm import create_swarm
 from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import ROOT, example
@@ -45,9 +45,9 @@ TRAEFIK_COMMAND = shlex.join([
     "--entrypoint=/traefik --global.checkNewVersion=false --global.sendAnonymousUsage=false",
     "busybox",
 ])  # fmt: skip
-_WAIT_S = 120
+_TIMEOUT_S = 120
 # Listens only a second after its start.
-_LATE = "--entrypoint=sh -c 'sleep 1; exec /serve -db -f /serve.cfg'"
+_LISTEN_LATE = "--entrypoint=sh -c 'sleep 1; exec /serve -db -f /serve.cfg'"
 
 
 @contextmanager
@@ -56,7 +56,7 @@ def swarm_with_traefik(flags: str = "") -> Iterator[Cluster]:
     with hosts_on_a_lan(2) as hosts:
         manager = hosts[0]
         manager.flags = (*manager.flags, "--metrics-addr", f"{manager.address}:9323")
-        swarm_of(hosts, managers=1, heartbeat="5s")
+        create_swarm(hosts, managers=1, heartbeat="5s")
         load_busybox(hosts)
         load_web(hosts, {tag: VERSIONS[tag] for tag in ("1", "2")})
         image = {"traefik:v3": f"{TRAEFIK_COMMAND} {flags}"}
@@ -69,14 +69,14 @@ def label_flags(labels: Mapping[str, str], flag: str = "--label") -> list[str]:
     return [f"{flag}={key}={value}" for key, value in labels.items()]
 
 
-def until_rollout(manager: Host, service: str, state: str, share: int) -> None:
+def wait_for_rollout(manager: Host, service: str, state: str, share: int) -> None:
     """Wait until a service's rollout has a state and a share."""
 
     def has_arrived() -> bool:
         status = manager.get(f"/services/{service}/rollout")
         return (status["State"], status["Share"]) == (state, share)
 
-    wait_until(has_arrived, f"{service} to be {state} at {share} %", _WAIT_S)
+    wait_until(has_arrived, f"{service} to be {state} at {share} %", _TIMEOUT_S)
 
 
 @dataclass(frozen=True)
@@ -89,11 +89,13 @@ class Site:
 
     def connect(self, timeout_s: float = 20) -> Connection:
         """Return a connection to the proxy."""
-        return Connection(host_space(self.host), self.host.address, self.port, timeout_s)
+        return Connection(host_netns(self.host), self.host.address, self.port, timeout_s)
 
-    def until(self, is_wanted: Callable[[list[Answer]], bool], what: str, **headers: str) -> Answer:
+    def wait_for(
+        self, is_wanted: Callable[[list[GatewayResponse]], bool], what: str, **headers: str
+    ) -> GatewayResponse:
         """Wait until a dozen answers in a row are as wanted; return the last one."""
-        answers: list[Answer] = []
+        answers: list[GatewayResponse] = []
 
         def is_served() -> bool:
             try:
@@ -104,12 +106,12 @@ class Site:
                 return False
             return is_wanted(answers)
 
-        wait_until(is_served, f"{what} at {self.name}:{self.port}", _WAIT_S)
+        wait_until(is_served, f"{what} at {self.name}:{self.port}", _TIMEOUT_S)
         return answers[-1]
 
-    def until_versions(self, *versions: str, **headers: str) -> Answer:
+    def wait_for_versions(self, *versions: str, **headers: str) -> GatewayResponse:
         """Wait until exactly these versions answer."""
-        return self.until(
+        return self.wait_for(
             lambda answers: {answer.version for answer in answers} == set(versions),
             f"versions {versions}",
             **headers,
@@ -125,7 +127,7 @@ class RoutedService:
         self._sticky = Site(manager, TRAEFIK_PORT, f"{name}-sticky")
 
     @contextmanager
-    def under_requests(self, *flags: str) -> Iterator[None]:
+    def under_load(self, *flags: str) -> Iterator[None]:
         """Create the service, and assert that no request fails until its old tasks have stopped."""
         labels = {"traefik.enable": "true", **self._labels}
         for site in (self.plain, self._sticky):
@@ -137,8 +139,10 @@ class RoutedService:
             "service", "create", "-d", "--name", self.name, "--replicas=2", "--network=edge",
             "--update-monitor=1ms", "--stop-grace-period=1s", *label_flags(labels), *flags, "web:1",
         )  # fmt: skip
-        self.plain.until(lambda got: len({a.version and a.echo["task"] for a in got}) == 2, "both")
-        cookie = self._sticky.until_versions("1").headers["set-cookie"].partition(";")[0]
+        self.plain.wait_for(
+            lambda got: len({a.version and a.echo["task"] for a in got}) == 2, "both"
+        )
+        cookie = self._sticky.wait_for_versions("1").headers["set-cookie"].partition(";")[0]
         clients = [{"Host": self.plain.name}, {"Host": self._sticky.name, "Cookie": cookie}]
         with ExitStack() as stack:
             tallies = [
@@ -146,7 +150,7 @@ class RoutedService:
                 for headers in clients
             ]
             yield
-            wait_until(self._is_settled, f"the old tasks of {self.name} to stop", _WAIT_S)
+            wait_until(self._is_settled, f"the old tasks of {self.name} to stop", _TIMEOUT_S)
             # A request that Traefik sends to a stopped task now would fail.
             with closing(self.plain.connect()) as connection:
                 tallies += [connection.count(12, "/", headers) for headers in clients]
@@ -167,26 +171,26 @@ class RoutedService:
 
 def roll_stop_first(service: RoutedService) -> None:
     """Update to a version that listens late."""
-    with service.under_requests():
-        service.update(_LATE)
-        service.plain.until_versions("2")
+    with service.under_load():
+        service.update(_LISTEN_LATE)
+        service.plain.wait_for_versions("2")
 
 
 def roll_start_first_and_scale_down(service: RoutedService) -> None:
     """Update to a version that listens late, then remove one of its tasks."""
-    with service.under_requests("--update-order=start-first"):
-        service.update(_LATE)
-        service.plain.until_versions("2")
+    with service.under_load("--update-order=start-first"):
+        service.update(_LISTEN_LATE)
+        service.plain.wait_for_versions("2")
         service.manager.docker("service", "scale", "-d", f"{service.name}=1")
-        wait_until(lambda: len(running(service.manager, service.name)) == 1, "one task")
+        wait_until(lambda: len(running_tasks(service.manager, service.name)) == 1, "one task")
 
 
 def abort_canary(service: RoutedService) -> None:
     """Abort a canary that has traffic."""
     labels = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "50:pause,100"}
-    with service.under_requests(*label_flags(labels)):
+    with service.under_load(*label_flags(labels)):
         service.update()
-        service.plain.until_versions("1", "2")
+        service.plain.wait_for_versions("1", "2")
         service.manager.skep("rollout", "abort", service.name)
 
 
@@ -194,20 +198,20 @@ def switch_blue_green(service: RoutedService) -> None:
     """Switch and complete; assert that only the side with the share answers."""
     manager, name = service.manager, service.name
     labels = {"skep.rollout.strategy": "blue-green", "skep.rollout.steps": "0:pause,100"}
-    with service.under_requests(*label_flags(labels)):
+    with service.under_load(*label_flags(labels)):
         service.update()
-        until_rollout(manager, name, "paused", 0)
+        wait_for_rollout(manager, name, "paused", 0)
         # Traefik shows a new router only after a poll, which has seen the preview's tasks too.
         marker = {f"traefik.http.routers.{name}.rule": f"Host(`{name}`) || Host(`polled`)"}
         manager.docker("service", "update", "-d", *label_flags(marker, "--label-add"), name)
-        Site(manager, TRAEFIK_PORT, "polled").until(lambda got: got[0].status == 200, "a poll")
+        Site(manager, TRAEFIK_PORT, "polled").wait_for(lambda got: got[0].status == 200, "a poll")
         with closing(service.plain.connect()) as connection:
             versions = connection.count(40, headers={"Host": name}).versions
         assert versions == {"1": 40}, versions
 
         manager.skep("rollout", "promote", name)
-        service.plain.until_versions("2")
-        assert len(running(manager, name)) == 4
+        service.plain.wait_for_versions("2")
+        assert len(running_tasks(manager, name)) == 4
         manager.skep("rollout", "complete", name)
 
 

@@ -16,7 +16,7 @@ SECOND_RELEASE = "8131e9b"
 _REPOSITORY = Path(__file__).parents[3]
 
 
-def unpack(commit: str, version: str, folder: Path) -> Path:
+def unpack_release(commit: str, version: str, folder: Path) -> Path:
     """Lay a release into a folder, as if installed; skip where history lacks it."""
     archive = subprocess.run(
         ["git", "-C", str(_REPOSITORY), "archive", commit], capture_output=True, check=False
@@ -32,7 +32,7 @@ def unpack(commit: str, version: str, folder: Path) -> Path:
 
 
 @dataclass
-class UpgradedHost(Host):
+class UpgradableHost(Host):
     """A host whose daemon runs from `program`, a folder; from this checkout without one."""
 
     program: Path | None = None

@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
-from tests.integration.cluster.swarm import until_state
+from tests.integration.cluster.swarm import wait_for_node_state
 from tests.integration.node.images import busybox_archive
 from tests.integration.node.node import wait_until
 
@@ -26,12 +26,12 @@ def remove_services(swarm: Cluster) -> None:
     manager = swarm[0]
     if services := manager.docker("service", "ls", "-q").stdout.split():
         manager.docker("service", "rm", *services)
-    until_empty(swarm)
+    wait_until_empty(swarm)
     for host in swarm:
-        until_state(manager, host, "Ready")
+        wait_for_node_state(manager, host, "Ready")
 
 
-def until_empty(hosts: Cluster) -> None:
+def wait_until_empty(hosts: Cluster) -> None:
     """Wait until no host has a container."""
     for host in hosts:
         wait_until(
@@ -40,7 +40,7 @@ def until_empty(hosts: Cluster) -> None:
         )
 
 
-def serve(manager: Host, name: str, *words: str) -> None:
+def create_service(manager: Host, name: str, *words: str) -> None:
     """Create a service, not waited for."""
     manager.docker("service", "create", "-d", "--name", name, "--stop-grace-period", "0s", *words)
 
@@ -52,7 +52,7 @@ def tasks(manager: Host, name: str) -> list[dict[str, Any]]:
     return sorted(found, key=lambda each: str(each["CreatedAt"]), reverse=True)
 
 
-def running(manager: Host, name: str) -> list[dict[str, Any]]:
+def running_tasks(manager: Host, name: str) -> list[dict[str, Any]]:
     """Return those that run and should."""
     return [
         each
@@ -61,12 +61,12 @@ def running(manager: Host, name: str) -> list[dict[str, Any]]:
     ]
 
 
-def until_running(manager: Host, name: str, count: int) -> list[dict[str, Any]]:
+def wait_for_tasks(manager: Host, name: str, count: int) -> list[dict[str, Any]]:
     """Return the running tasks once there are so many."""
     found: list[dict[str, Any]] = []
 
     def are_so_many() -> bool:
-        found[:] = running(manager, name)
+        found[:] = running_tasks(manager, name)
         return len(found) == count
 
     wait_until(are_so_many, f"{count} tasks of {name}", 40)

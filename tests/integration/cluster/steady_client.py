@@ -22,15 +22,15 @@ import msgspec
 import uvloop
 from msgspec import Struct, field
 
-_LIMIT_S = 10.0
-_PRECEDENCE = -15
+_TIMEOUT_S = 10.0
+_NICENESS = -15
 _REQUEST = b"GET / HTTP/1.0\r\n\r\n"
-_GOOD = b"HTTP/1.1 200 ", b"HTTP/1.0 200 "
-_LOOK_S = 0.005
-_BEGUN = b"\n"
+_OK_STATUS_LINES = b"HTTP/1.1 200 ", b"HTTP/1.0 200 "
+_TICK_S = 0.005
+_STARTED = b"\n"
 
 
-class Loss(Struct, frozen=True):
+class LostRequest(Struct, frozen=True):
     """A request that had no good answer: when it was sent, seconds of the monotonic clock."""
 
     at_s: float
@@ -38,13 +38,13 @@ class Loss(Struct, frozen=True):
     why: str
 
 
-class Account(Struct):
+class RequestStats(Struct):
     """What became of all requests; `late` counts the answers that took more than a second."""
 
     sent: int = 0
     late: int = 0
     worst_s: float = 0.0
-    lost: list[Loss] = field(default_factory=list)
+    lost: list[LostRequest] = field(default_factory=list)
 
 
 class _Request(asyncio.Protocol):
@@ -63,7 +63,7 @@ class _Request(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         if self._done.done():
             return
-        if exc is None and not self._heard.startswith(_GOOD):
+        if exc is None and not self._heard.startswith(_OK_STATUS_LINES):
             exc = ConnectionError(f"answered {self._heard[:40]!r}")
         if exc is None:
             self._done.set_result(None)
@@ -71,14 +71,14 @@ class _Request(asyncio.Protocol):
             self._done.set_exception(exc)
 
 
-async def _ask(address: str, port: int, account: Account) -> None:
+async def _send_request(address: str, port: int, account: RequestStats) -> None:
     loop = asyncio.get_running_loop()
     began_s = time.monotonic()
     done: asyncio.Future[None] = loop.create_future()
     transport: asyncio.BaseTransport | None = None
     why = ""
     try:
-        async with asyncio.timeout(_LIMIT_S):
+        async with asyncio.timeout(_TIMEOUT_S):
             transport, _ = await loop.create_connection(lambda: _Request(done), address, port)
             await done
     except OSError as error:
@@ -90,18 +90,18 @@ async def _ask(address: str, port: int, account: Account) -> None:
     account.worst_s = max(account.worst_s, took_s)
     account.late += took_s > 1
     if why:
-        account.lost.append(Loss(began_s, took_s, why))
+        account.lost.append(LostRequest(began_s, took_s, why))
 
 
-async def _steadily(address: str, port: int, rate: float) -> Account:
+async def _send_at_rate(address: str, port: int, rate: float) -> RequestStats:
     """Ask until standard input ends.
 
     What a busy machine kept it from asking it does not make up for: many at once would be no steady
     rate, and more than the nine that the kernel holds for busybox's server.
     """
-    account = Account()
+    account = RequestStats()
     loop = asyncio.get_running_loop()
-    sys.stdout.buffer.write(_BEGUN)
+    sys.stdout.buffer.write(_STARTED)
     sys.stdout.buffer.flush()
     over = asyncio.Event()
     loop.add_reader(sys.stdin.fileno(), over.set)
@@ -109,20 +109,20 @@ async def _steadily(address: str, port: int, rate: float) -> Account:
     under_way: set[asyncio.Task[None]] = set()
     while not over.is_set():
         now_s = time.monotonic()
-        due_s = max(due_s, now_s - 2 * _LOOK_S)
+        due_s = max(due_s, now_s - 2 * _TICK_S)
         while due_s <= now_s:
             due_s += 1 / rate
             account.sent += 1
-            task = loop.create_task(_ask(address, port, account))
+            task = loop.create_task(_send_request(address, port, account))
             under_way.add(task)
             task.add_done_callback(under_way.discard)
-        await asyncio.sleep(_LOOK_S)
+        await asyncio.sleep(_TICK_S)
     await asyncio.gather(*under_way)
     return account
 
 
 @contextmanager
-def asking(space: Path, address: str, port: int, rate: float) -> Iterator[Account]:
+def steady_load(space: Path, address: str, port: int, rate: float) -> Iterator[RequestStats]:
     """Ask from a network namespace; when it is over, the account tells what became of it."""
     command = [
         "nsenter",
@@ -131,27 +131,27 @@ def asking(space: Path, address: str, port: int, rate: float) -> Iterator[Accoun
         "-m",
         "tests.integration.cluster.steady_client",
     ]
-    account = Account()
+    account = RequestStats()
     with subprocess.Popen(
         [*command, address, str(port), str(rate)], stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as client:
         assert client.stdout is not None
         try:
-            client.stdout.read(len(_BEGUN))
+            client.stdout.read(len(_STARTED))
             yield account
         finally:
             told, _ = client.communicate(timeout=60)
         assert client.returncode == 0, f"the client ended with {client.returncode}"
-        heard = msgspec.json.decode(told, type=Account)
-    for name in Account.__struct_fields__:
+        heard = msgspec.json.decode(told, type=RequestStats)
+    for name in RequestStats.__struct_fields__:
         setattr(account, name, getattr(heard, name))
 
 
 def main() -> None:
     """Ask, then tell."""
     address, port, rate = sys.argv[1:]
-    os.nice(_PRECEDENCE)
-    account = uvloop.run(_steadily(address, int(port), float(rate)))
+    os.nice(_NICENESS)
+    account = uvloop.run(_send_at_rate(address, int(port), float(rate)))
     sys.stdout.buffer.write(msgspec.json.encode(account))
 
 

@@ -14,15 +14,15 @@ from tests.integration.cluster.hosts import Cluster, start_all
 from tests.integration.node.node import wait_until
 
 # Long enough for an election among managers that share two processors.
-SOON_S = 60.0
+ELECTION_TIMEOUT_S = 60.0
 
 
-def found(first: Host, *flags: str) -> str:
+def init_swarm(first: Host, *flags: str) -> str:
     """Make a swarm with this host as its only manager; return what the CLI says."""
     return first.docker("swarm", "init", *flags).stdout
 
 
-def token(manager: Host, role: str) -> str:
+def join_token(manager: Host, role: str) -> str:
     """Return the join token of a role."""
     return manager.docker("swarm", "join-token", "-q", role).stdout.strip()
 
@@ -30,18 +30,18 @@ def token(manager: Host, role: str) -> str:
 def join(host: Host, via: Host, role: str, *flags: str) -> str:
     """Let a host join in a role; return what the CLI says."""
     address = f"{via.address}:2377"
-    return host.docker("swarm", "join", "--token", token(via, role), *flags, address).stdout
+    return host.docker("swarm", "join", "--token", join_token(via, role), *flags, address).stdout
 
 
-def swarm_of(hosts: Cluster, managers: int, heartbeat: str = "1s") -> None:
+def create_swarm(hosts: Cluster, managers: int, heartbeat: str = "1s") -> None:
     """Start all hosts and make them a swarm with so many managers, the first ones."""
     start_all(hosts)
     first, *others = hosts
-    found(first, "--dispatcher-heartbeat", heartbeat)
+    init_swarm(first, "--dispatcher-heartbeat", heartbeat)
     with ThreadPoolExecutor(len(hosts)) as pool:
         roles = ["manager"] * (managers - 1) + ["worker"] * (len(hosts) - managers)
         list(pool.map(lambda pair: join(pair[0], first, pair[1]), zip(others, roles, strict=True)))
-    until_managers(first, managers)
+    wait_for_managers(first, managers)
 
 
 def nodes(manager: Host) -> dict[str, dict[str, Any]]:
@@ -50,23 +50,23 @@ def nodes(manager: Host) -> dict[str, dict[str, Any]]:
     return {row["Hostname"]: row for row in map(json.loads, lines)}
 
 
-def asked(manager: Host, *command: str) -> str:
+def output_or_error(manager: Host, *command: str) -> str:
     """Return what a manager prints, or its error, without failing."""
     done = manager.docker(*command, check=False)
     return done.stdout.strip() or done.stderr.strip()
 
 
-def give_role(manager: Host, verb: str, name: str) -> None:
+def change_role(manager: Host, verb: str, name: str) -> None:
     """Promote or demote a node at once, whatever the leader does with it at the moment."""
     manager.docker("node", verb, name)
 
 
 def is_leaderless(manager: Host) -> bool:
     """Tell whether a manager says that it knows no leader."""
-    return "The swarm does not have a leader" in asked(manager, "node", "ls")
+    return "The swarm does not have a leader" in output_or_error(manager, "node", "ls")
 
 
-def until_managers(manager: Host, count: int) -> None:
+def wait_for_managers(manager: Host, count: int) -> None:
     """Wait until so many managers are reachable and vote, by the word of this one.
 
     A manager that has just joined catches up before it has a vote; until then it helps nobody.
@@ -80,10 +80,10 @@ def until_managers(manager: Host, count: int) -> None:
         voters = [each for each in found_["Members"] if each["IsVoter"] and each["IsReachable"]]
         return bool(found_["HasQuorum"]) and len(voters) == len(found_["Members"]) == count
 
-    wait_until(is_so, f"{count} managers at {manager.hostname}", SOON_S)
+    wait_until(is_so, f"{count} managers at {manager.hostname}", ELECTION_TIMEOUT_S)
 
 
-def until_state(manager: Host, host: Host, state: str) -> None:
+def wait_for_node_state(manager: Host, host: Host, state: str) -> None:
     """Wait until a host has this state, by the word of a manager."""
     wait_until(
         lambda: nodes(manager)[host.hostname]["Status"] == state,
@@ -92,7 +92,7 @@ def until_state(manager: Host, host: Host, state: str) -> None:
     )
 
 
-def until_written(manager: Host, timeout_s: float = 10) -> str:
+def write_with_retry(manager: Host, timeout_s: float = 10) -> str:
     """Write something; return its name once a write was acknowledged.
 
     Each try has a name of its own: what became of one that failed may be unknown.
@@ -126,5 +126,5 @@ def leader_of(hosts: Sequence[Host]) -> Host:
                     return bool(found_)
         return False
 
-    wait_until(is_known, "a leader", SOON_S)
+    wait_until(is_known, "a leader", ELECTION_TIMEOUT_S)
     return found_[0]

@@ -8,12 +8,12 @@ from typing import Any
 
 from tests.docker_plugins import needs_plugins
 from tests.formats import second_release
-from tests.formats.first_release import ARCHIVE, KEPT, hosts_of_the_archive, seen
+from tests.formats.first_release import ARCHIVE, STABLE_FIELDS, archive_hosts, inspect_all
 from tests.integration.cluster.hosts import Cluster, start_all
 from tests.integration.cluster.lan import run
-from tests.integration.cluster.releases import UpgradedHost
-from tests.integration.cluster.services import until_running
-from tests.integration.cluster.swarm import until_managers, until_state
+from tests.integration.cluster.releases import UpgradableHost
+from tests.integration.cluster.services import wait_for_tasks
+from tests.integration.cluster.swarm import wait_for_managers, wait_for_node_state
 from tests.integration.node.node import wait_until
 
 
@@ -32,12 +32,12 @@ def open_archive(hosts: Cluster, archive: Path) -> None:
         # A reboot empties /run. The archived process id may now belong to another test's daemon.
         (host.root / "skep.pid").unlink(missing_ok=True)
     start_all(hosts)
-    until_managers(first, 3)
+    wait_for_managers(first, 3)
     for host in hosts:
-        until_state(first, host, "Ready")
+        wait_for_node_state(first, host, "Ready")
 
 
-def read_in_task(host: UpgradedHost, service: str, *paths: str) -> str:
+def read_in_task(host: UpgradableHost, service: str, *paths: str) -> str:
     """Return files of a task once one runs on the host.
 
     Ask the engine: managers show the tasks of before the power cut as running until agents report.
@@ -47,11 +47,11 @@ def read_in_task(host: UpgradedHost, service: str, *paths: str) -> str:
     return host.docker("exec", host.docker(*listing).stdout.split()[0], "cat", *paths).stdout
 
 
-def check_objects(first: UpgradedHost, except_service: str = "") -> None:
+def check_objects(first: UpgradableHost, except_service: str = "") -> None:
     """Compare all objects with the archive's list, and use some of them."""
     expected = json.loads((first.root / "seen.json").read_text())
-    found = seen(first)
-    for kind, fields in KEPT.items():
+    found = inspect_all(first)
+    for kind, fields in STABLE_FIELDS.items():
         before = {
             name: {key: each[key] for key in fields}
             for name, each in expected[kind].items()
@@ -66,7 +66,7 @@ def check_objects(first: UpgradedHost, except_service: str = "") -> None:
     assert "kept\n" == docker("exec", "running", "cat", "/rows/file").stdout
     docker("run", "--rm", "committed:1", "ls", "/own")
     for service, count in (("web", 2), ("everywhere", 1)):
-        until_running(first, service, count)
+        wait_for_tasks(first, service, count)
     files = read_in_task(first, "web", "/run/secrets/password", "/settings")
     assert "hush\ncolour = blue\n" == files
 
@@ -79,7 +79,7 @@ def is_part(before: Any, now: Any) -> bool:
 
 
 def test_what_the_first_release_stored_opens_whole() -> None:
-    with hosts_of_the_archive(UpgradedHost) as hosts:
+    with archive_hosts(UpgradableHost) as hosts:
         open_archive(hosts, ARCHIVE)
 
         check_objects(hosts[0])
@@ -88,7 +88,7 @@ def test_what_the_first_release_stored_opens_whole() -> None:
 
 @needs_plugins
 def test_data_of_the_second_release_opens_with_histories_caches_and_journal() -> None:
-    with hosts_of_the_archive(UpgradedHost, second_release.NAME) as hosts:
+    with archive_hosts(UpgradableHost, second_release.NAME) as hosts:
         first = hosts[0]
         open_archive(hosts, second_release.ARCHIVE)
 
@@ -108,7 +108,7 @@ def test_data_of_the_second_release_opens_with_histories_caches_and_journal() ->
             assert [now[route][key] for key in keys] == [before[route][key] for key in keys]
 
         assert read_in_task(first, "rotated", "/run/secrets/token") == "second"
-        until_running(first, "dependent", 1)
+        wait_for_tasks(first, "dependent", 1)
 
         assert "Completed" in second_release.buildx(first, "history", "ls")
         build = ("build", "--network=none", "-t", "built:2", "-")

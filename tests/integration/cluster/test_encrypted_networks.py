@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 from agent.adapters.unix_http import send_request
-from tests.integration.cluster.doctor import until_sound
+from tests.integration.cluster.doctor import wait_until_doctor_passes
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
-from tests.integration.cluster.services import serve, until_empty, until_running
-from tests.integration.cluster.steady_client import asking
+from tests.integration.cluster.services import create_service, wait_for_tasks, wait_until_empty
+from tests.integration.cluster.steady_client import steady_load
 from tests.integration.cluster.test_overlay import (
-    ANSWER,
-    addresses,
-    answered,
-    host_space,
-    network,
+    HOSTNAME_SERVER,
+    create_network,
+    host_netns,
+    resolve,
     sandbox,
     short_ids,
+    try_http_get,
 )
 from tests.integration.node.node import wait_until
 from tests.integration.node.packet_capture import needs_esp, seen_on_cable
@@ -43,21 +43,23 @@ def rotate_every(manager: Host, time: str) -> None:
 def test_tasks_speak_encrypted_while_keys_change_and_leave_nothing(swarm: Cluster) -> None:
     """From the first task to the last one, with nobody having to look after anything."""
     manager, worker = swarm
-    made = network(manager, "vault_net", "--opt", "encrypted")
+    made = create_network(manager, "vault_net", "--opt", "encrypted")
     vni = made["Options"]["com.docker.network.driver.overlay.vxlanid_list"]
-    with seen_on_cable(host_space(worker)) as seen:
-        serve(manager, "api", "--mode", "global", "--network", "vault_net", *ANSWER)
-        tasks = until_running(manager, "api", 2)
+    with seen_on_cable(host_netns(worker)) as seen:
+        create_service(
+            manager, "api", "--mode", "global", "--network", "vault_net", *HOSTNAME_SERVER
+        )
+        tasks = wait_for_tasks(manager, "api", 2)
         place = sandbox(swarm, tasks[0])
-        wait_until(lambda: len(addresses(place, "tasks.api")) == 2, "both to be found")
-        virtual = addresses(place, "api")[0]
+        wait_until(lambda: len(resolve(place, "tasks.api")) == 2, "both to be found")
+        virtual = resolve(place, "api")[0]
         wait_until(
-            lambda: {answered(place, virtual, 80) for _ in range(8)} == short_ids(tasks),
+            lambda: {try_http_get(place, virtual, 80) for _ in range(8)} == short_ids(tasks),
             "both to answer",
         )
 
         before = [states(host) for host in swarm]
-        with asking(place, virtual, 80, rate=20) as account:
+        with steady_load(place, virtual, 80, rate=20) as account:
             rotate_every(manager, "5s")
             for host, old in zip(swarm, before, strict=True):
                 wait_until(lambda at=host, was=old: not was & states(at), "all new keys", 60)  # type: ignore[misc] # bound
@@ -67,9 +69,9 @@ def test_tasks_speak_encrypted_while_keys_change_and_leave_nothing(swarm: Cluste
     assert "esp" in seen
     assert f"vxlan {vni}" not in seen
     assert [len(each) for each in before] == [4, 4]
-    until_sound(swarm)
+    wait_until_doctor_passes(swarm)
     manager.docker("service", "rm", "api")
-    until_empty(swarm)
+    wait_until_empty(swarm)
     for host in swarm:
         wait_until(lambda at=host: not states(at), "the associations to go")  # type: ignore[misc] # bound
         assert host.run("ip", "xfrm", "policy") == ""

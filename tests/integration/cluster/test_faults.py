@@ -14,10 +14,27 @@ import pytest
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
-from tests.integration.cluster.leftovers import swarms_traces
-from tests.integration.cluster.log_follower import COUNT, Followed, following, name_of
-from tests.integration.cluster.services import remove_services, running, serve, tasks, until_running
-from tests.integration.cluster.swarm import join, leader_of, nodes, until_managers, until_state
+from tests.integration.cluster.leftovers import find_swarm_leftovers
+from tests.integration.cluster.log_follower import (
+    PRINT_COUNTER,
+    LogFollower,
+    follow_logs,
+    task_name,
+)
+from tests.integration.cluster.services import (
+    create_service,
+    remove_services,
+    running_tasks,
+    tasks,
+    wait_for_tasks,
+)
+from tests.integration.cluster.swarm import (
+    join,
+    leader_of,
+    nodes,
+    wait_for_managers,
+    wait_for_node_state,
+)
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
 
@@ -34,7 +51,7 @@ def _empty_again(swarm: Cluster) -> Iterator[None]:
     """Make the network whole, and remove what a test made."""
     yield
     swarm[0].network.heal()
-    until_managers(swarm[0], MANAGERS)
+    wait_for_managers(swarm[0], MANAGERS)
     remove_services(swarm)
 
 
@@ -56,38 +73,42 @@ def until_whole(hosts: list[Host], service: str, slots: int) -> None:
 def test_a_worker_that_is_cut_off_is_replaced_and_one_that_is_slow_is_not(swarm: Cluster) -> None:
     """The log goes on all along, without a line lost or doubled of those that stay."""
     first, *_, slow, lost = swarm
-    serve(first, "count", "--replicas", "5", "--restart-delay", "0s", *NO_NETWORK, *COUNT)
-    before = until_running(first, "count", 5)
+    create_service(
+        first, "count", "--replicas", "5", "--restart-delay", "0s", *NO_NETWORK, *PRINT_COUNTER
+    )
+    before = wait_for_tasks(first, "count", 5)
     lost_id, slow_id = lost.info()["NodeID"], slow.info()["NodeID"]
-    with following(first, "count") as followed:
-        wait_until(lambda: len(followed.numbers()) == 5, "lines of all", 30)
+    with follow_logs(first, "count") as logs:
+        wait_until(lambda: len(logs.line_numbers()) == 5, "lines of all", 30)
 
         slow.freeze()
         time.sleep(STALL_S)
         slow.thaw()
-        lost.network.part(lost.number)
+        lost.network.partition(lost.number)
 
-        until_state(first, lost, "Down")
-        until_running(first, "count", 5)
+        wait_for_node_state(first, lost, "Down")
+        wait_for_tasks(first, "count", 5)
         assert "Ready" == nodes(first)[slow.hostname]["Status"]
         stayed = [task for task in before if task["NodeID"] != lost_id]
-        assert {task["ID"] for task in stayed} <= {each["ID"] for each in running(first, "count")}
+        assert {task["ID"] for task in stayed} <= {
+            each["ID"] for each in running_tasks(first, "count")
+        }
         assert sum(containers(swarm, "count").values()) == 6, "nobody has told the lost one yet"
         lost.network.heal()
-        until_state(first, lost, "Ready")
+        wait_for_node_state(first, lost, "Ready")
         until_whole(swarm, "count", 5)
-        after = running(first, "count")
-        until_shown(followed, [name_of(task, "count") for task in after])
-        assert followed.end() == ""
+        after = running_tasks(first, "count")
+        until_shown(logs, [task_name(task, "count") for task in after])
+        assert logs.interrupt() == ""
     assert slow_id in {task["NodeID"] for task in after}
-    assert_whole(followed)
+    assert_whole(logs)
 
 
-def until_shown(followed: Followed, names: list[str]) -> None:
+def until_shown(logs: LogFollower, names: list[str]) -> None:
     """Wait until the log has a further line of each of these tasks."""
-    seen = {name: len(lines) for name, lines in followed.numbers().items()}
+    seen = {name: len(lines) for name, lines in logs.line_numbers().items()}
     wait_until(
-        lambda: all(len(followed.numbers()[name]) > seen.get(name, 0) for name in names),
+        lambda: all(len(logs.line_numbers()[name]) > seen.get(name, 0) for name in names),
         "further lines of all",
         30,
     )
@@ -99,38 +120,42 @@ def test_an_update_goes_on_under_the_next_leader_when_the_first_is_cut_off(swarm
     others = [host for host in swarm if host is not leader]
     followers = [host for host in swarm[:MANAGERS] if host is not leader]
     manager = followers[0]
-    serve(manager, "web", "--replicas", "6", "--restart-delay", "0s", "--update-delay", "200ms",
-          "--update-monitor", "200ms", *NO_NETWORK, *COUNT)  # fmt: skip
-    until_running(manager, "web", 6)
-    with following(manager, "web") as followed:
-        wait_until(lambda: len(followed.numbers()) == 6, "lines of all", 30)
+    create_service(
+        manager, "web", "--replicas", "6", "--restart-delay", "0s", "--update-delay", "200ms",
+        "--update-monitor", "200ms", *NO_NETWORK, *PRINT_COUNTER,
+    )  # fmt: skip
+    wait_for_tasks(manager, "web", 6)
+    with follow_logs(manager, "web") as logs:
+        wait_until(lambda: len(logs.line_numbers()) == 6, "lines of all", 30)
         manager.docker("service", "update", "-d", "--env-add", "A=1", "web")
         wait_until(lambda: updated(manager) >= 1, "the update to begin", 30)
 
-        leader.network.part(leader.number)
+        leader.network.partition(leader.number)
 
         leader_of(followers)
         wait_until(lambda: update_state(manager) == "completed", "the update to end", 60)
         assert 6 == updated(manager)
         leader.network.heal()
-        until_state(manager, leader, "Ready")
-        until_managers(manager, MANAGERS)
+        wait_for_node_state(manager, leader, "Ready")
+        wait_for_managers(manager, MANAGERS)
         until_whole([*others, leader], "web", 6)
         assert 6 == updated(leader)
-        until_shown(followed, [name_of(task, "web") for task in running(manager, "web")])
-        assert followed.end() == ""
-    assert_whole(followed)
+        until_shown(logs, [task_name(task, "web") for task in running_tasks(manager, "web")])
+        assert logs.interrupt() == ""
+    assert_whole(logs)
 
 
-def assert_whole(followed: Followed) -> None:
+def assert_whole(logs: LogFollower) -> None:
     """See that no line of any task was lost, nor shown twice."""
-    for name, numbers in followed.numbers().items():
+    for name, numbers in logs.line_numbers().items():
         assert numbers == list(range(1, numbers[-1] + 1)), name
 
 
 def updated(host: Host) -> int:
     """Return how many tasks run that are as the update wants them."""
-    return sum(task["Spec"]["ContainerSpec"].get("Env") == ["A=1"] for task in running(host, "web"))
+    return sum(
+        task["Spec"]["ContainerSpec"].get("Env") == ["A=1"] for task in running_tasks(host, "web")
+    )
 
 
 def update_state(host: Host) -> str:
@@ -145,8 +170,10 @@ def test_a_node_leaves_with_all_that_was_the_swarms_and_comes_back(swarm: Cluste
     sleep = ("busybox", "sleep", "1000")
     manager.docker("network", "create", "-d", "overlay", "--attachable", "net")
     manager.docker("secret", "create", "word", "-", stdin=b"correct horse")
-    serve(manager, "all", "--mode", "global", "--network", "net", "--secret", "word", *sleep)
-    until_running(manager, "all", HOSTS)
+    create_service(
+        manager, "all", "--mode", "global", "--network", "net", "--secret", "word", *sleep
+    )
+    wait_for_tasks(manager, "all", HOSTS)
     for name, words in (("mine", ()), ("guest", ("--network", "net"))):
         leaving.docker("run", "-d", "--name", name, "--stop-timeout", "0", *words, *sleep)
     node_id = leaving.info()["NodeID"]
@@ -154,27 +181,27 @@ def test_a_node_leaves_with_all_that_was_the_swarms_and_comes_back(swarm: Cluste
     leaving.docker("swarm", "leave")
 
     assert {"mine", "guest"} == {*leaving.docker("ps", "--format", "{{.Names}}").stdout.split()}
-    assert not swarms_traces(leaving)
-    until_state(manager, leaving, "Down")
+    assert not find_swarm_leftovers(leaving)
+    wait_for_node_state(manager, leaving, "Down")
     manager.docker("node", "rm", node_id)
     manager.docker("service", "create", "-d", "--name", "job", "--mode", "global-job",
                    *NO_NETWORK, "busybox", "true")  # fmt: skip
     until_complete(manager, HOSTS - 1)
     join(leaving, manager, "worker")
     until_complete(manager, HOSTS)
-    until_running(manager, "all", HOSTS)
+    wait_for_tasks(manager, "all", HOSTS)
 
     removed_id = removed.info()["NodeID"]
     manager.docker("node", "rm", "--force", removed_id)
 
     wait_until(lambda: "was removed" in str(removed.info()["Error"]), "the removed one to know", 30)
     assert removed.docker("ps", "-q").stdout, "what runs goes on until the node leaves"
-    until_running(manager, "all", HOSTS - 1)
+    wait_for_tasks(manager, "all", HOSTS - 1)
     removed.docker("swarm", "leave", "--force")
     assert not removed.docker("ps", "-aq").stdout
-    assert not swarms_traces(removed)
+    assert not find_swarm_leftovers(removed)
     join(removed, manager, "worker")
-    until_running(manager, "all", HOSTS)
+    wait_for_tasks(manager, "all", HOSTS)
     leaving.docker("rm", "-f", "mine", "guest")
     remove_services(swarm)
     manager.docker("secret", "rm", "word")
@@ -194,12 +221,12 @@ def test_readers_and_registries_that_do_nothing_hold_nobody_up(swarm: Cluster) -
     """Clients that stop reading a long log, and an image whose registry never answers."""
     manager, *_, loud, other = swarm
     on = "--constraint=node.hostname=={}".format
-    serve(manager, "loud", on(loud.hostname), *NO_NETWORK,
+    create_service(manager, "loud", on(loud.hostname), *NO_NETWORK,
           "busybox", "sh", "-c", "yes $(seq 30) | head -c 40000000; sleep 1000")  # fmt: skip
-    (task,) = until_running(manager, "loud", 1)
+    (task,) = wait_for_tasks(manager, "loud", 1)
     log = Path(str(loud.inspect(task["Status"]["ContainerStatus"]["ContainerID"])["LogPath"]))
     wait_until(lambda: log.stat().st_size > 40_000_000, "the long log", 60)
-    before = {pid: peak_kib(pid) for host in (manager, loud) for pid in host.ours()}
+    before = {pid: peak_kib(pid) for host in (manager, loud) for pid in host.daemon_pids()}
     with ExitStack() as stack:
         for _ in range(4):
             client = stack.enter_context(socket.socket(socket.AF_UNIX))
@@ -209,13 +236,13 @@ def test_readers_and_registries_that_do_nothing_hold_nobody_up(swarm: Cluster) -
         silent = stack.enter_context(listening(other))
         port = silent.getsockname()[1]
 
-        serve(manager, "hung", on(other.hostname), *NO_NETWORK, "--no-resolve-image",
+        create_service(manager, "hung", on(other.hostname), *NO_NETWORK, "--no-resolve-image",
               f"127.0.0.1:{port}/x:1")  # fmt: skip
-        serve(manager, "count", on(other.hostname), *NO_NETWORK, *COUNT)
+        create_service(manager, "count", on(other.hostname), *NO_NETWORK, *PRINT_COUNTER)
         wait_until(lambda: "preparing" in states(manager, "/x:1"), "the pull to hang")
-        until_running(manager, "count", 1)
-        with following(manager, "count") as followed:
-            wait_until(lambda: len(followed.numbers()) == 1, "lines beside the long log", 30)
+        wait_for_tasks(manager, "count", 1)
+        with follow_logs(manager, "count") as logs:
+            wait_until(lambda: len(logs.line_numbers()) == 1, "lines beside the long log", 30)
         manager.docker("service", "rm", "hung", "count")
 
         wait_until(lambda: not states(manager, "/x:1"), "the hung task to be gone", 30)

@@ -18,24 +18,24 @@ import pytest
 
 from engine.adapters.network.netns import enter_network
 from engine.gateway.core.haproxy.slots import FIRST_PORT
-from tests.integration.cluster.doctor import until_sound
+from tests.integration.cluster.doctor import wait_until_doctor_passes
 from tests.integration.cluster.gateway import (
     Connection,
-    Tally,
-    container_space,
+    ResponseCounts,
+    container_netns,
     cut_power,
     get,
-    host_space,
+    host_netns,
     load_web,
     needs_haproxy,
     steady_requests,
-    until_routed,
     virtual_address,
+    wait_until_routed,
 )
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, start_all
-from tests.integration.cluster.leftovers import swarms_traces
-from tests.integration.cluster.services import running, tasks, until_running
+from tests.integration.cluster.leftovers import find_swarm_leftovers
+from tests.integration.cluster.services import running_tasks, tasks, wait_for_tasks
 from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
@@ -67,17 +67,17 @@ def _services(swarm: Cluster) -> None:
         "--label", "skep.http.port=80", "web:3",
     )  # fmt: skip
     swarm[1].docker("run", "-d", "--name", "client", "--network", "front", "busybox", "sleep", "1d")
-    until_running(manager, "web", 2)
-    until_running(manager, "hidden", 1)
+    wait_for_tasks(manager, "web", 2)
+    wait_for_tasks(manager, "hidden", 1)
     for host in swarm:
-        until_routed(host_space(manager), host.address, 8080, "1")
-        until_routed(host_space(manager), host.address, 80, "1", SHOP)
-    until_routed(*inside(swarm), "1")
+        wait_until_routed(host_netns(manager), host.address, 8080, "1")
+        wait_until_routed(host_netns(manager), host.address, 80, "1", SHOP)
+    wait_until_routed(*inside(swarm), "1")
 
 
 def inside(swarm: Cluster) -> tuple[Path, str, int]:
     """Return the way from a container to the virtual address of `web`."""
-    return container_space(swarm[1], "client"), virtual_address(swarm[0], "web", "front"), 80
+    return container_netns(swarm[1], "client"), virtual_address(swarm[0], "web", "front"), 80
 
 
 def gateway_space(host: Host) -> Path:
@@ -102,7 +102,7 @@ def gateway_addresses(host: Host) -> list[str]:
 @contextmanager
 def no_failed_request(swarm: Cluster) -> Iterator[None]:
     """Send slow requests by host name, published port and virtual address while the block runs."""
-    outside = host_space(swarm[0])
+    outside = host_netns(swarm[0])
     connections = [
         Connection(outside, swarm[2].address, 80),
         Connection(outside, swarm[1].address, 8080),
@@ -137,7 +137,7 @@ def until_only(manager: Host, version: str) -> None:
         return [task["Spec"]["ContainerSpec"]["Image"] for task in live]
 
     wait_until(lambda: versions() == [f"web:{version}"] * 2, f"only version {version}", 60)
-    until_running(manager, "web", 2)
+    wait_for_tasks(manager, "web", 2)
 
 
 def until_answers(connection: Connection, versions: set[str]) -> None:
@@ -149,7 +149,7 @@ def test_task_sees_the_address_of_the_client_on_every_node(swarm: Cluster) -> No
     for host in swarm[1:]:
         for address, own in (host.address, client.address), (host.address6, client.address6):
             for port in 80, 8080:
-                echo = get(host_space(client), address, port, headers=SHOP).echo
+                echo = get(host_netns(client), address, port, headers=SHOP).echo
                 assert echo["headers"]["x-forwarded-for"] == own
 
 
@@ -157,16 +157,16 @@ def test_host_and_containers_reach_the_gateway_by_addresses_of_their_own_node(
     swarm: Cluster,
 ) -> None:
     host = swarm[1]
-    ways = [(host_space(host), address) for address in ("127.0.0.1", "::1", host.address)]
-    for space, address in [*ways, (container_space(host, "client"), host.address)]:
+    ways = [(host_netns(host), address) for address in ("127.0.0.1", "::1", host.address)]
+    for space, address in [*ways, (container_netns(host, "client"), host.address)]:
         for port in 80, 8080:
             assert "x-forwarded-for" in get(space, address, port, headers=SHOP).echo["headers"]
 
 
 def test_requests_of_one_connection_reach_all_tasks(swarm: Cluster) -> None:
     shell.run(swarm[0], example("gateway.md", "by-request"))
-    way = host_space(swarm[0]), swarm[2].address, 8090
-    until_routed(*way, "1")
+    way = host_netns(swarm[0]), swarm[2].address, 8090
+    wait_until_routed(*way, "1")
 
     with closing(Connection(*way)) as connection:
         wait_until(
@@ -181,7 +181,7 @@ def test_virtual_address_of_ipv6_leads_to_the_gateway(swarm: Cluster) -> None:
     endpoint = swarm[0].get("/services/web")["Endpoint"]
     (address,) = (ip["Addr"] for ip in endpoint["VirtualIPs"] if ip["Addr"].startswith("fd77:"))
 
-    answer = get(container_space(swarm[1], "client"), address.partition("/")[0], 80)
+    answer = get(container_netns(swarm[1], "client"), address.partition("/")[0], 80)
 
     assert answer.echo["headers"]["x-forwarded-for"].startswith("fd77:")
 
@@ -189,7 +189,7 @@ def test_virtual_address_of_ipv6_leads_to_the_gateway(swarm: Cluster) -> None:
 def test_other_ports_of_the_service_bypass_the_gateway(swarm: Cluster) -> None:
     space, address, _ = inside(swarm)
 
-    answers = get(space, address, 81), get(host_space(swarm[0]), swarm[2].address, 8081)
+    answers = get(space, address, 81), get(host_netns(swarm[0]), swarm[2].address, 8081)
 
     assert ["x-forwarded-for" in answer.echo["headers"] for answer in answers] == [False, False]
 
@@ -202,7 +202,7 @@ def test_client_in_the_subnet_of_an_overlay_network_keeps_its_address(swarm: Clu
     client.run("ip", "rule", "add", "dport", "80", "lookup", "7")
     client.run("ip", "route", "add", *route, "table", "7")
     try:
-        echo = get(host_space(client), host.address, 80, headers=SHOP).echo
+        echo = get(host_netns(client), host.address, 80, headers=SHOP).echo
     finally:
         client.run("ip", "rule", "delete", "lookup", "7")
 
@@ -221,12 +221,12 @@ def test_gateway_keeps_networks_apart(swarm: Cluster) -> None:
     host = swarm[1]
     host.docker("run", "-d", "--name", "insider", "--network", "back", "busybox", "sleep", "1d")
     hidden = virtual_address(swarm[0], "hidden", "back")
-    until_routed(container_space(host, "insider"), hidden, 80, "3")
+    wait_until_routed(container_netns(host, "insider"), hidden, 80, "3")
     addresses = gateway_addresses(host)
     (front,) = (address for address in addresses if address.startswith("10.77."))
-    (hidden_task,) = running(swarm[0], "hidden")
+    (hidden_task,) = running_tasks(swarm[0], "hidden")
     task_address = hidden_task["NetworksAttachments"][0]["Addresses"][0].partition("/")[0]
-    client = container_space(host, "client")
+    client = container_netns(host, "client")
     others = [address for address in [*addresses, task_address] if ":" not in address]
     for address in set(others) - {front}:
         host.run("nsenter", f"--net={client}", "ip", "route", "add", address, "via", front)
@@ -246,18 +246,18 @@ def test_gateway_keeps_networks_apart(swarm: Cluster) -> None:
     (ingress,) = (address for address in addresses if address.startswith("10.0.0."))
     assert reachable(client, others) == [(front, "1")]
     assert reachable(host.root / "exec/netns/ingress-sbox", [ingress]) == []
-    assert {version for _, version in reachable(host_space(host), addresses[:1])} == {"1"}
+    assert {version for _, version in reachable(host_netns(host), addresses[:1])} == {"1"}
     host.docker("rm", "-f", "insider")
 
 
 def test_gateway_is_no_container_and_no_fault(swarm: Cluster) -> None:
     assert swarm[2].get("/networks/front")["Containers"] == {}
-    until_sound(swarm)
+    wait_until_doctor_passes(swarm)
 
 
 def test_rollouts_divide_requests_of_old_connections_and_fail_none(swarm: Cluster) -> None:
     manager = swarm[0]
-    published = Connection(host_space(manager), swarm[2].address, 8080)
+    published = Connection(host_netns(manager), swarm[2].address, 8080)
     virtual = Connection(*inside(swarm))
     with closing(published), closing(virtual), no_failed_request(swarm):
         assert [each.count(1).versions for each in (published, virtual)] == [{"1": 1}] * 2
@@ -269,7 +269,7 @@ def test_rollouts_divide_requests_of_old_connections_and_fail_none(swarm: Cluste
             assert (tally.percent("2"), tally.failures) == (pytest.approx(20, abs=2), [])
         manager.skep("rollout", "abort", "web")
         until_only(manager, "1")
-        assert virtual.count(50) == Tally(versions={"1": 50})
+        assert virtual.count(50) == ResponseCounts(versions={"1": 50})
 
         update(manager, "2", "canary")
         until_answers(published, {"1", "2"})
@@ -293,19 +293,19 @@ def test_killed_proxy_comes_back_with_its_routes(swarm: Cluster) -> None:
             os.kill(pid, signal.SIGKILL)
 
     wait_until(lambda: not killed & gateway_processes(host).keys(), "the end of the proxy")
-    until_routed(host_space(swarm[0]), host.address, 80, "1", SHOP)
+    wait_until_routed(host_netns(swarm[0]), host.address, 80, "1", SHOP)
 
 
 def test_killed_and_stopped_daemons_lose_no_request(swarm: Cluster) -> None:
     proxies = [gateway_processes(host) for host in swarm[1:]]
-    fresh = Connection(host_space(swarm[0]), swarm[2].address, 80)
+    fresh = Connection(host_netns(swarm[0]), swarm[2].address, 80)
     closing_headers = {**SHOP, "Connection": "close"}
 
     with no_failed_request(swarm), steady_requests(fresh, headers=closing_headers) as tally:
         swarm[1].kill()
         swarm[2].stop()
         start_all(swarm[1:])
-        until_sound(swarm[1:])
+        wait_until_doctor_passes(swarm[1:])
 
     assert tally.failures == []
     assert [gateway_processes(host) for host in swarm[1:]] == proxies
@@ -316,15 +316,15 @@ def test_gateway_is_created_again_after_a_reboot_and_waits_for_a_used_port(swarm
     cut_power(host)
 
     def listen() -> socket.socket:
-        enter_network(host_space(host))
+        enter_network(host_netns(host))
         return socket.create_server(("", 80))
 
     with ThreadPoolExecutor(1) as pool, pool.submit(listen).result():
         host.start()
-        until_routed(host_space(swarm[0]), host.address, 8080, "1")
+        wait_until_routed(host_netns(swarm[0]), host.address, 8080, "1")
         assert "not served on port 80: another program" in host.skep("doctor", check=False)
 
-    until_routed(host_space(swarm[0]), host.address, 80, "1", SHOP)
+    wait_until_routed(host_netns(swarm[0]), host.address, 80, "1", SHOP)
 
 
 def test_nothing_is_left_after_leaving_the_swarm(swarm: Cluster) -> None:
@@ -332,13 +332,13 @@ def test_nothing_is_left_after_leaving_the_swarm(swarm: Cluster) -> None:
 
     host.docker("swarm", "leave")
 
-    assert (swarms_traces(host), gateway_processes(host)) == ([], {})
+    assert (find_swarm_leftovers(host), gateway_processes(host)) == ([], {})
     assert "gateway" not in host.run("nft", "list", "tables")
     swarm[0].docker("node", "rm", "-f", host.hostname)
 
 
 def test_nothing_is_left_after_the_last_route(swarm: Cluster) -> None:
-    client = container_space(swarm[1], "client")
+    client = container_netns(swarm[1], "client")
 
     swarm[0].docker("service", "rm", "web", "hidden")
 
@@ -348,5 +348,5 @@ def test_nothing_is_left_after_the_last_route(swarm: Cluster) -> None:
         assert "gateway" not in host.run("nft", "list", "tables")
         assert host.run("ss", "-Htan", "state", "all", "( sport = :443 )") == ""
     assert "gateway" not in swarm[1].run("nsenter", f"--net={client}", "nft", "list", "tables")
-    until_sound(swarm[:2])
+    wait_until_doctor_passes(swarm[:2])
     swarm[0].docker("network", "rm", "back")

@@ -12,19 +12,19 @@ import pytest
 from tests.fakes.web_certificates import make_certificate
 from tests.integration.cluster.gateway import (
     Connection,
-    Tally,
+    ResponseCounts,
     get,
-    host_space,
+    host_netns,
     load_web,
     needs_haproxy,
     steady_requests,
-    until_routed,
+    wait_until_routed,
 )
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.pebble import Pebble, needs_pebble, pebble_on, use_pebble
-from tests.integration.cluster.services import remove_services, running
-from tests.integration.cluster.swarm import leader_of, until_managers, until_state
+from tests.integration.cluster.services import remove_services, running_tasks
+from tests.integration.cluster.swarm import leader_of, wait_for_managers, wait_for_node_state
 from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
@@ -49,7 +49,7 @@ def manager(swarm: Cluster) -> Iterator[Host]:
     yield swarm[0]
     for host in swarm:
         host.revive()
-    until_managers(swarm[0], MANAGERS)
+    wait_for_managers(swarm[0], MANAGERS)
     remove_services(swarm)
 
 
@@ -95,8 +95,8 @@ def test_judge_aborts_a_bad_canary_and_a_follower_shows_its_numbers(swarm, manag
         *("--label", "skep.http.port=80", "--label", "skep.rollout.strategy=canary"),
         *("--label", "skep.rollout.steps=20:pause,100", "web:1"),
     )
-    entrance = host_space(manager), swarm[2].address, 8080
-    until_routed(*entrance, "1")
+    entrance = host_netns(manager), swarm[2].address, 8080
+    wait_until_routed(*entrance, "1")
     leader = leader_of(swarm)
     follower = next(host for host in swarm if host is not leader)
 
@@ -105,7 +105,7 @@ def test_judge_aborts_a_bad_canary_and_a_follower_shows_its_numbers(swarm, manag
 
     follower.docker("service", "update", "-d", "--image", "web:2", "web")
     with closing(Connection(*entrance)) as client:
-        tally = Tally()
+        tally = ResponseCounts()
         wait_until(lambda: client.count(50, tally=tally).versions["2"] >= 20, "the canary", 60)
         wait_until(
             lambda: [side["Requests"] for side in sides()[1:]] == [tally.versions["2"]],
@@ -155,7 +155,7 @@ def test_every_node_answers_challenges_and_a_new_leader_does_not_order_again(
     for name in names:
         until_verified(swarm, name, pebble.root)
     assert pebble.orders() == before + 3
-    plain = get(host_space(manager), swarm[1].address, 80, "/a?b", {"Host": names[0]})
+    plain = get(host_netns(manager), swarm[1].address, 80, "/a?b", {"Host": names[0]})
     assert plain.headers["location"] == f"https://{names[0]}/a?b"
 
     leader = leader_of(swarm)
@@ -163,9 +163,9 @@ def test_every_node_answers_challenges_and_a_new_leader_does_not_order_again(
     leader.crash()
     leader_of(others)
     leader.revive()
-    until_managers(others[0], MANAGERS)
+    wait_for_managers(others[0], MANAGERS)
     for host in swarm:
-        until_state(others[0], host, "Ready")
+        wait_for_node_state(others[0], host, "Ready")
     # The new name's certificate shows that the new leader has looked at all names.
     pebble.resolve("new.example.com", others[0].address)
     hosts = ",".join([*names, "new.example.com"])
@@ -185,7 +185,7 @@ def test_certificate_from_a_secret_is_rotated_without_touching_tasks(swarm, mana
     (home / "privkey.pem").write_bytes(first.key)
     shell.run(manager, example("gateway.md", "certificate-secret"))
     until_verified(swarm, HOST, home / "fullchain.pem")
-    tasks = [task["ID"] for task in running(manager, "web")]
+    tasks = [task["ID"] for task in running_tasks(manager, "web")]
 
     (home / "privkey.pem").write_bytes(second.key)
     refusal = shell.run(manager, example("gateway.md", "certificate-rotation"), 1)
@@ -195,7 +195,7 @@ def test_certificate_from_a_secret_is_rotated_without_touching_tasks(swarm, mana
 
     assert "it goes to web" in rotation
     until_verified(swarm, HOST, home / "fullchain.pem")
-    assert [task["ID"] for task in running(manager, "web")] == tasks
+    assert [task["ID"] for task in running_tasks(manager, "web")] == tasks
     assert "in use" in manager.docker("secret", "rm", "shop-tls", check=False).stderr
     shown = manager.skep("gateway", "status", check=False).splitlines()[1].split()
     assert shown[:5] == [HOST, "web", "80", "secret", "shop-tls"]

@@ -7,14 +7,14 @@ import pytest
 from tests.integration.cluster.gateway import (
     Connection,
     get,
-    host_space,
+    host_netns,
     load_web,
     needs_haproxy,
     steady_requests,
-    until_routed,
+    wait_until_routed,
 )
 from tests.integration.cluster.services import remove_services
-from tests.integration.cluster.swarm import leader_of, until_managers
+from tests.integration.cluster.swarm import leader_of, wait_for_managers
 from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
@@ -34,7 +34,7 @@ def _images(swarm):
 @pytest.fixture(autouse=True)
 def _no_services_afterwards(swarm):
     yield
-    until_managers(swarm[0], 3)
+    wait_for_managers(swarm[0], 3)
     remove_services(swarm)
 
 
@@ -42,7 +42,7 @@ def until_version(swarm, version, headers, port=8082, path="/"):
     """Wait until a version answers such requests on every node."""
     for host in swarm:
         wait_until(
-            lambda at=host: get(host_space(at), at.address, port, path, headers).version == version,
+            lambda at=host: get(host_netns(at), at.address, port, path, headers).version == version,
             f"version {version} for {headers} on {host.hostname}",
         )
 
@@ -52,7 +52,7 @@ def test_services_share_a_host_name_by_paths(swarm):
 
     assert '"version":"2"' in output
     for host in swarm:
-        until_routed(host_space(swarm[0]), host.address, 80, "1", {"Host": "www.example.com"})
+        wait_until_routed(host_netns(swarm[0]), host.address, 80, "1", {"Host": "www.example.com"})
     until_version(swarm, "2", {"Host": "example.com"}, 80, "/orders")
     until_version(swarm, "1", {"Host": "example.com"}, 80, "/orders.html")
     thief = "--label=skep.http.port=80", "--label=skep.http.host=example.com", "web:3"
@@ -64,7 +64,7 @@ def test_header_preview_and_sticky_users_meet_the_new_version_until_an_abort(swa
     shell.run(swarm[0], example("rollouts.md", "audience"))
     until_version(swarm, "2", CANARY)
     until_version(swarm, "2", PREVIEW, 80)
-    space = host_space(swarm[0])
+    space = host_netns(swarm[0])
     with closing(Connection(space, swarm[1].address, 8082)) as connection:
         assert connection.count(50).versions == {"1": 50}
 
@@ -98,9 +98,9 @@ def test_old_task_finishes_its_request_although_the_leader_is_killed(swarm):
         "docker service update -d --image web:2 web\n"
         "skep rollout status --until-paused web",
     )
-    space = host_space(other)
+    space = host_netns(other)
     for host in swarm:
-        until_routed(space, host.address, 8083, "1")
+        wait_until_routed(space, host.address, 8083, "1")
     with (
         closing(Connection(space, other.address, 8083, timeout_s=60)) as slow,
         steady_requests(Connection(space, leader.address, 8083)) as tally,

@@ -8,16 +8,16 @@ from tests.integration.cluster.gateway import (
     VERSIONS,
     Connection,
     get,
-    host_space,
+    host_netns,
     load_web,
     needs_haproxy,
     steady_requests,
-    until_routed,
+    wait_until_routed,
 )
 from tests.integration.cluster.hosts import hosts_on_a_lan
-from tests.integration.cluster.releases import SECOND_RELEASE, UpgradedHost, unpack
-from tests.integration.cluster.services import until_running
-from tests.integration.cluster.swarm import swarm_of, until_state
+from tests.integration.cluster.releases import SECOND_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.services import wait_for_tasks
+from tests.integration.cluster.swarm import create_swarm, wait_for_node_state
 from tests.integration.node.node import wait_until
 from tests.manual import shell
 
@@ -51,18 +51,18 @@ def state(manager):
 
 
 def test_old_worker_balances_by_connection_until_it_is_upgraded(tmp_path):
-    with hosts_on_a_lan(3, UpgradedHost) as hosts:
+    with hosts_on_a_lan(3, UpgradableHost) as hosts:
         manager, new, old = hosts
-        old.program = unpack(SECOND_RELEASE, "0.2.0", tmp_path)
-        swarm_of(hosts, managers=1, heartbeat="5s")
+        old.program = unpack_release(SECOND_RELEASE, "0.2.0", tmp_path)
+        create_swarm(hosts, managers=1, heartbeat="5s")
         load_web(hosts, {**VERSIONS, "hang": {"DELAY_MS": "600000"}})
         manager.docker("secret", "create", "token", "-", stdin=b"first")
         (shell.home(manager) / "stack.yml").write_text(STACK)
-        space = host_space(manager)
+        space = host_netns(manager)
         deploy(manager, "1")
-        until_running(manager, "shop_web", 3)
-        until_routed(space, new.address, 80, "1", SHOP)
-        until_routed(space, new.address, 8080, "1")
+        wait_for_tasks(manager, "shop_web", 3)
+        wait_until_routed(space, new.address, 80, "1", SHOP)
+        wait_until_routed(space, new.address, 8080, "1")
         assert "x-forwarded-for" not in get(space, old.address, 8080).echo["headers"]
 
         assert old.hostname in deploy(manager, "hang")
@@ -79,8 +79,8 @@ def test_old_worker_balances_by_connection_until_it_is_upgraded(tmp_path):
             wait_until(lambda: state(manager) == "paused", "the gate", 60)
             shell.run(manager, "echo second | skep secret rotate token -")
             old.change_release(None)
-            until_state(manager, old, "Ready")
-            until_routed(space, old.address, 80, "2", SHOP)
+            wait_for_node_state(manager, old, "Ready")
+            wait_until_routed(space, old.address, 80, "2", SHOP)
             with closing(Connection(space, old.address, 8080)) as kept:
                 wait_until(lambda: 23 <= kept.count(200).percent("2") <= 27, "the exact share", 60)
             shell.run(manager, "docker service rollback -q shop_web")

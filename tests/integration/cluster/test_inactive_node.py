@@ -10,8 +10,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
-from tests.integration.cluster.leftovers import swarms_traces
-from tests.integration.cluster.services import load_busybox, serve, until_running
+from tests.integration.cluster.leftovers import find_swarm_leftovers
+from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
 
 
 @pytest.fixture(scope="module")
@@ -99,8 +99,8 @@ def test_prometheus_finds_node_and_services_at_one_address(host: Host) -> None:
     alone = measured(host)
     host.docker("swarm", "init", "--advertise-addr", "10.231.0.11")
     load_busybox([host])
-    serve(host, "web", "--replicas", "2", "--network", "none", "busybox", "sleep", "1000")
-    until_running(host, "web", 2)
+    create_service(host, "web", "--replicas", "2", "--network", "none", "busybox", "sleep", "1000")
+    wait_for_tasks(host, "web", 2)
 
     found = measured(host)
 
@@ -127,9 +127,11 @@ def test_the_last_manager_takes_the_swarm_with_it_and_leaves_the_machine_as_it_w
     assert {"skep.rebalance": "auto"} == host.get("/swarm")["Spec"]["Labels"]
     host.docker("network", "create", "-d", "overlay", "--attachable", "net")
     host.docker("secret", "create", "word", "-", stdin=b"correct horse")
-    serve(host, "web", "--replicas", "2", "--network", "net", "--secret", "word", "-p", "80:80",
-          "--mount", "type=volume,target=/anonymous", *sleep)  # fmt: skip
-    until_running(host, "web", 2)
+    create_service(
+        host, "web", "--replicas", "2", "--network", "net", "--secret", "word", "-p", "80:80",
+        "--mount", "type=volume,target=/anonymous", *sleep,
+    )  # fmt: skip
+    wait_for_tasks(host, "web", 2)
     host.docker("run", "-d", "--name", "guest", "--network", "net", "--stop-timeout", "0", *sleep)
     refused = host.docker("swarm", "leave", check=False)
 
@@ -138,7 +140,7 @@ def test_the_last_manager_takes_the_swarm_with_it_and_leaves_the_machine_as_it_w
     assert "Removing the last manager erases all current state of the swarm" in refused.stderr
     assert {"mine", "guest"} == {*host.docker("ps", "-a", "--format", "{{.Names}}").stdout.split()}
     assert "" == host.docker("volume", "ls", "-q").stdout
-    assert not swarms_traces(host)
+    assert not find_swarm_leftovers(host)
     host.docker("rm", "-f", "guest")
     assert before == host.leftovers()
     host.docker("swarm", "init", "--advertise-addr", "10.231.0.11")

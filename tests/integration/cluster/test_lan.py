@@ -8,7 +8,7 @@ import pytest
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
-from tests.integration.cluster.leftovers import traces
+from tests.integration.cluster.leftovers import find_leftovers
 from tests.integration.node.images import busybox_archive
 from tests.integration.node.node import wait_until
 
@@ -30,7 +30,7 @@ def test_hosts_reach_one_another_until_they_are_parted() -> None:
         assert not reaches(one, two)
         wait_until(lambda: reaches(one, three), "the way to be open")
 
-        lan.part(2)
+        lan.partition(2)
         assert not reaches(three, one)
 
         lan.heal()
@@ -71,7 +71,7 @@ def test_nothing_is_left_of_hosts_that_crashed_with_containers() -> None:
         host.crash()
         raise ZeroDivisionError
 
-    assert {} == traces(host.name)
+    assert {} == find_leftovers(host.name)
 
 
 def test_a_full_disk_is_full_until_it_is_freed() -> None:

@@ -12,7 +12,7 @@ import pytest
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.services import load_busybox
-from tests.integration.managers.process import Answer, ManagerProcess, wait_until
+from tests.integration.managers.process import ManagerProcess, ManagerResponse, wait_until
 
 _SCRIPT = Path(__file__).parents[3] / "helm" / "skep" / "files" / "join_swarm.py"
 
@@ -85,7 +85,7 @@ def test_tasks_run_on_joined_nodes_alone(
     wait_until(lambda: states() == [(node.info()["NodeID"], "running")], 60)
 
 
-def _activate(manager: ManagerProcess) -> Answer:
+def _activate(manager: ManagerProcess) -> ManagerResponse:
     """Ask the manager to let its own node run tasks."""
     node = next(each for each in manager.get("/nodes") if each["Spec"]["Role"] == "manager")
     target = f"/nodes/{node['ID']}/update?version={node['Version']['Index']}"

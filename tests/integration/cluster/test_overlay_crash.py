@@ -14,13 +14,19 @@ from typing import Any
 
 import pytest
 
-from tests.integration.cluster.crashing_daemon import MortalHost
+from tests.integration.cluster.crashing_daemon import CrashingHost
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan import run
-from tests.integration.cluster.overlay_tables import until_right
+from tests.integration.cluster.overlay_tables import wait_for_correct_tables
 from tests.integration.cluster.services import load_busybox
-from tests.integration.cluster.swarm import swarm_of
-from tests.integration.cluster.test_overlay import ANSWER, SLEEP, asked, network, run_on
+from tests.integration.cluster.swarm import create_swarm
+from tests.integration.cluster.test_overlay import (
+    HOSTNAME_SERVER,
+    SLEEP,
+    create_network,
+    http_get,
+    run_container,
+)
 from tests.integration.node.node import wait_until
 
 SUBNET = "10.87.5.0/24"
@@ -40,20 +46,20 @@ if EVERY_STEP:
 
 
 @pytest.fixture(scope="module")
-def pair() -> Iterator[tuple[MortalHost, MortalHost]]:
+def pair() -> Iterator[tuple[CrashingHost, CrashingHost]]:
     """Lend a manager with the container peer on the network, and a worker with the container old.
 
     What the manager remembers of the network, it does not let that be removed.
     """
-    with hosts_on_a_lan(2, MortalHost) as hosts:
+    with hosts_on_a_lan(2, CrashingHost) as hosts:
         manager, worker = hosts
-        assert isinstance(manager, MortalHost)
-        assert isinstance(worker, MortalHost)
-        swarm_of(hosts, 1, heartbeat="5s")
+        assert isinstance(manager, CrashingHost)
+        assert isinstance(worker, CrashingHost)
+        create_swarm(hosts, 1, heartbeat="5s")
         load_busybox(hosts)
-        network(manager, "crash_net", "--attachable", "--subnet", SUBNET)
-        run_on(manager, "peer", "--network", "crash_net", *SLEEP)
-        run_on(worker, "old", "--network", "crash_net", *ANSWER)
+        create_network(manager, "crash_net", "--attachable", "--subnet", SUBNET)
+        run_container(manager, "peer", "--network", "crash_net", *SLEEP)
+        run_container(worker, "old", "--network", "crash_net", *HOSTNAME_SERVER)
         yield manager, worker
         worker.docker("rm", "-f", "old", "late", check=False)
         manager.docker("rm", "-f", "peer")
@@ -65,7 +71,7 @@ def pair() -> Iterator[tuple[MortalHost, MortalHost]]:
 
 @pytest.mark.parametrize("verb", list(VERBS if EVERY_STEP else MIDDLE))
 def test_a_daemon_killed_in_the_middle_leaves_all_or_nothing(
-    pair: tuple[MortalHost, MortalHost], verb: str
+    pair: tuple[CrashingHost, CrashingHost], verb: str
 ) -> None:
     """Kernels, engine and managers agree after it; who was there before is as it was."""
     for step in range(1, 500) if EVERY_STEP else (MIDDLE[verb],):
@@ -74,14 +80,14 @@ def test_a_daemon_killed_in_the_middle_leaves_all_or_nothing(
             break
 
 
-def killed_at(pair: tuple[MortalHost, MortalHost], verb: str, step: int) -> bool:
+def killed_at(pair: tuple[CrashingHost, CrashingHost], verb: str, step: int) -> bool:
     """Kill the worker's daemon at a step of a verb; see that all is well. False if it was over."""
     manager, worker = pair
     prepare(worker, verb)
     before = shown(worker, "old")
-    worker.is_to_die_at(step)
+    worker.crash_at_step(step)
     done = worker.docker(*VERBS[verb], check=False)
-    if not worker.has_died():
+    if not worker.has_crashed():
         assert done.returncode == 0, done.stderr
         return False
     worker.start()
@@ -98,10 +104,10 @@ def killed_at(pair: tuple[MortalHost, MortalHost], verb: str, step: int) -> bool
     return True
 
 
-def until_well(manager: MortalHost, worker: MortalHost) -> None:
+def until_well(manager: CrashingHost, worker: CrashingHost) -> None:
     """Wait until there is nothing on the worker that should not be, and the tables are right."""
     net_id = str(manager.get("/networks/crash_net")["Id"])
-    until_right([manager, worker], net_id)
+    wait_for_correct_tables([manager, worker], net_id)
     try:
         wait_until(lambda: odds(worker, net_id) == [], "what a crash left to go")
     except AssertionError as error:
@@ -110,10 +116,10 @@ def until_well(manager: MortalHost, worker: MortalHost) -> None:
     assert old is not None
     assert peer is not None
     place = Path(peer["NetworkSettings"]["SandboxKey"])
-    assert asked(place, addresses(old)["crash_net"]) == old["Id"][:12]
+    assert http_get(place, addresses(old)["crash_net"]) == old["Id"][:12]
 
 
-def prepare(worker: MortalHost, verb: str) -> None:
+def prepare(worker: CrashingHost, verb: str) -> None:
     """Bring the container late to where the verb begins.
 
     The address is free as soon as the manager has heard that who had it last is gone.
@@ -141,7 +147,7 @@ def prepare(worker: MortalHost, verb: str) -> None:
         )
 
 
-def is_done(worker: MortalHost, verb: str) -> bool:
+def is_done(worker: CrashingHost, verb: str) -> bool:
     """Tell whether what the verb is for is so."""
     late = shown(worker, "late")
     if late is None or verb == "rm":
@@ -151,7 +157,7 @@ def is_done(worker: MortalHost, verb: str) -> bool:
     )
 
 
-def shown(host: MortalHost, name: str) -> dict[str, Any] | None:
+def shown(host: CrashingHost, name: str) -> dict[str, Any] | None:
     """Return a container as it is shown, None for none."""
     done = host.docker("container", "inspect", name, check=False)
     found: list[dict[str, Any]] = json.loads(done.stdout or "[]")
@@ -164,7 +170,7 @@ def addresses(container: dict[str, Any]) -> dict[str, str]:
     return {name: each["IPAddress"] for name, each in found.items()}
 
 
-def odds(host: MortalHost, net_id: str) -> list[str]:
+def odds(host: CrashingHost, net_id: str) -> list[str]:
     """Return what there is and should not be on a host, or the other way round."""
     ids = host.docker("ps", "-q", "--no-trunc").stdout.split()
     boxes = [each for each in (shown(host, id_) for id_ in ids) if each is not None]
@@ -199,7 +205,7 @@ def odds(host: MortalHost, net_id: str) -> list[str]:
     return found
 
 
-def ports(host: MortalHost, net_id: str) -> list[str]:
+def ports(host: CrashingHost, net_id: str) -> list[str]:
     """Return the links of containers in the network's namespace."""
     space = host.root / "exec" / "overlay" / net_id
     if not space.exists():

@@ -11,27 +11,27 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from tests.integration.cluster.cpu_priority import let_containers_go_first
-from tests.integration.cluster.docker_cli import needs_docker_command
-from tests.integration.cluster.doctor import until_sound
+from tests.integration.cluster.cpu_priority import prioritize_containers
+from tests.integration.cluster.docker_cli import needs_docker_cli
+from tests.integration.cluster.doctor import wait_until_doctor_passes
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import kill_all, run
-from tests.integration.cluster.overlay_tables import entries, until_right
-from tests.integration.cluster.persistent_connection import held
-from tests.integration.cluster.services import serve, until_empty, until_running
-from tests.integration.cluster.steady_client import asking
-from tests.integration.cluster.swarm import leader_of, until_managers, until_state
+from tests.integration.cluster.overlay_tables import kernel_entries, wait_for_correct_tables
+from tests.integration.cluster.persistent_connection import echo_connection
+from tests.integration.cluster.services import create_service, wait_for_tasks, wait_until_empty
+from tests.integration.cluster.steady_client import steady_load
+from tests.integration.cluster.swarm import leader_of, wait_for_managers, wait_for_node_state
 from tests.integration.cluster.test_overlay import (
-    ANSWER,
+    HOSTNAME_SERVER,
     SLEEP,
-    addresses,
-    answered,
-    asked,
-    container,
-    host_space,
-    network,
-    run_on,
+    create_network,
+    host_netns,
+    http_get,
+    inspect_container,
+    resolve,
+    run_container,
+    try_http_get,
 )
 from tests.integration.cluster.test_tasks import container_of, host_of
 from tests.integration.node.node import wait_until
@@ -58,23 +58,25 @@ class Member(NamedTuple):
 def test_networks_are_whole_and_apart(swarm: Cluster) -> None:
     """From everywhere to everywhere, with both families; from one network nothing into another."""
     manager = swarm[0]
-    network(manager, "plain_net", "--attachable", "-o", "com.docker.network.driver.mtu=1300")
-    network(manager, "dual_net", "--ipv6", "--internal")
+    create_network(manager, "plain_net", "--attachable", "-o", "com.docker.network.driver.mtu=1300")
+    create_network(manager, "dual_net", "--ipv6", "--internal")
     for name in ("plain", "dual"):
-        serve(manager, name, "--mode", "global", "--network", f"{name}_net", *ANSWER)
+        create_service(
+            manager, name, "--mode", "global", "--network", f"{name}_net", *HOSTNAME_SERVER
+        )
     plain = tasks_of(swarm, "plain", HOSTS)
     dual = tasks_of(swarm, "dual", HOSTS)
     for host in swarm[2:]:
-        run_on(host, "alone", "--network", "plain_net", *ANSWER)
-        plain.append(member(container(host, "alone"), "plain_net"))
+        run_container(host, "alone", "--network", "plain_net", *HOSTNAME_SERVER)
+        plain.append(member(inspect_container(host, "alone"), "plain_net"))
 
     for members in (plain, dual):
         wait_until(lambda at=members: misses(at, at, 5) == [], "all to be reached")  # type: ignore[misc] # bound
     assert {1, 2} == {len(each.addresses) for each in (*plain, *dual)}
     assert [] == hits(plain, dual) + hits(dual, plain)
-    assert addresses(plain[0].place, "dual") == addresses(dual[0].place, "alone") == []
+    assert resolve(plain[0].place, "dual") == resolve(dual[0].place, "alone") == []
     assert "mtu 1300" in run("nsenter", f"--net={plain[0].place}", "ip", "link", "show", "eth0")
-    until_sound(swarm)
+    wait_until_doctor_passes(swarm)
     for host in swarm[2:]:
         host.docker("rm", "-f", "alone")
     clear(swarm, "plain", "dual")
@@ -82,7 +84,7 @@ def test_networks_are_whole_and_apart(swarm: Cluster) -> None:
 
 def tasks_of(swarm: Cluster, service: str, count: int) -> list[Member]:
     """Return the tasks of a service of a network of that name, once there are so many."""
-    tasks = until_running(swarm[0], service, count)
+    tasks = wait_for_tasks(swarm[0], service, count)
     return [member(container_of(swarm, each), f"{service}_net") for each in tasks]
 
 
@@ -141,7 +143,7 @@ def clear(swarm: Cluster, *names: str) -> None:
     """Remove services with networks of theirs, and see that nothing of these is left anywhere."""
     manager = swarm[0]
     manager.docker("service", "rm", *names)
-    until_empty(swarm)
+    wait_until_empty(swarm)
     manager.docker("network", "rm", *(f"{name}_net" for name in names))
     for host in swarm:
         wait_until(
@@ -158,55 +160,57 @@ def left(host: Host) -> list[int]:
     return [len(spaces), len(host.leftovers()["netns"]), len(outside)]
 
 
-@needs_docker_command(25)  # --health-start-interval
+@needs_docker_cli(25)  # --health-start-interval
 def test_tables_are_right_after_every_fault_and_what_works_goes_on(swarm: Cluster) -> None:
     """Nodes parted from one another, a leader killed, a node cut off: nothing stays of who went."""
     manager, far, cut = swarm[0], swarm[3], swarm[4]
-    net = str(network(manager, "api_net")["Id"])
+    net = str(create_network(manager, "api_net")["Id"])
     on_net = ("--network", "api_net")
-    serve(manager, "box", "--mode", "global", *on_net, *SLEEP)
-    serve(manager, "api", "--replicas", "4", *on_net, "-p", "8080:80", *PROBED, *ANSWER)
-    until_running(manager, "api", 4)
+    create_service(manager, "box", "--mode", "global", *on_net, *SLEEP)
+    create_service(
+        manager, "api", "--replicas", "4", *on_net, "-p", "8080:80", *PROBED, *HOSTNAME_SERVER
+    )
+    wait_for_tasks(manager, "api", 4)
     boxes = {
         host_of(swarm, each).number: member(container_of(swarm, each), "api_net")
-        for each in until_running(manager, "box", HOSTS)
+        for each in wait_for_tasks(manager, "box", HOSTS)
     }
-    until_right(swarm, net)
+    wait_for_correct_tables(swarm, net)
     lan = manager.network
 
-    with held(boxes[3].place, boxes[4].place, boxes[4].addresses[0]) as connection:
-        connection.go_on()
+    with echo_connection(boxes[3].place, boxes[4].place, boxes[4].addresses[0]) as connection:
+        connection.wait_for_echo()
         lan.cut(3, to=[4])
         lan.cut(4, to=[3])
         manager.docker("service", "scale", "-d", "api=2")
-        until_running(manager, "api", 2)
+        wait_for_tasks(manager, "api", 2)
         lan.heal()
-        connection.go_on()
-    until_right(swarm, net)
+        connection.wait_for_echo()
+    wait_for_correct_tables(swarm, net)
 
     leader = leader_of(swarm[:MANAGERS])
     other = next(each for each in swarm[:MANAGERS] if each is not leader)
-    (virtual,) = addresses(boxes[3].place, "api")
-    mesh = host_space(cut), far.address, 8080
-    let_containers_go_first(swarm)
-    with asking(boxes[3].place, virtual, 80, 30) as inside, asking(*mesh, 30) as outside:
+    (virtual,) = resolve(boxes[3].place, "api")
+    mesh = host_netns(cut), far.address, 8080
+    prioritize_containers(swarm)
+    with steady_load(boxes[3].place, virtual, 80, 30) as inside, steady_load(*mesh, 30) as outside:
         leader.kill_manager()
         wait_until(lambda: is_scaled(other, "api=5"), "the next leader", 30)
-        until_running(other, "api", 5)
+        wait_for_tasks(other, "api", 5)
     assert inside.lost == outside.lost == []
-    until_managers(other, MANAGERS)
-    until_right(swarm, net)
+    wait_for_managers(other, MANAGERS)
+    wait_for_correct_tables(swarm, net)
 
-    lan.part(4)
-    until_state(other, cut, "Down")
-    until_running(other, "api", 5)
+    lan.partition(4)
+    wait_for_node_state(other, cut, "Down")
+    wait_for_tasks(other, "api", 5)
     other.docker("service", "scale", "-d", "api=3")
-    until_running(other, "api", 3)
+    wait_for_tasks(other, "api", 3)
     lan.heal()
-    until_state(other, cut, "Ready")
-    until_running(other, "box", HOSTS)
-    until_right(swarm, net)
-    until_sound(swarm)
+    wait_for_node_state(other, cut, "Ready")
+    wait_for_tasks(other, "box", HOSTS)
+    wait_for_correct_tables(swarm, net)
+    wait_until_doctor_passes(swarm)
     manager.docker("service", "rm", "box")
     clear(swarm, "api")
 
@@ -219,7 +223,7 @@ def is_scaled(manager: Host, wanted: str) -> bool:
 def until_all(manager: Host, counts: dict[str, int]) -> None:
     """Wait until all services have so many tasks."""
     for name, count in counts.items():
-        until_running(manager, name, count)
+        wait_for_tasks(manager, name, count)
 
 
 # A page of web asks api, which asks db. The static wget of busybox finds no names.
@@ -284,7 +288,7 @@ class Reader(threading.Thread):
 def page(client: Path, host: Host) -> str:
     """Return the page of the stack by the port of a host, "" for none."""
     try:
-        return asked(client, host.address, 8080, "/cgi-bin/page")
+        return http_get(client, host.address, 8080, "/cgi-bin/page")
     except (OSError, IndexError):
         return ""
 
@@ -311,7 +315,7 @@ def test_a_stack_is_served_by_every_node_while_nodes_are_drained_and_die(
     manager.docker("stack", "deploy", "-c", str(tmp_path / "stack.yml"), "shop")
     counts = {"shop_web": 3, "shop_api": 5, "shop_db": 1}
     until_all(manager, counts)
-    client = host_space(manager)
+    client = host_netns(manager)
     for host in swarm:
         wait_until(lambda at=host: page(client, at) == GOOD, f"the page by {host.hostname}")  # type: ignore[misc] # bound
 
@@ -323,7 +327,7 @@ def test_a_stack_is_served_by_every_node_while_nodes_are_drained_and_die(
         dead.crash()
         kill_all(dead.network.processes(dead.number))
         dead.network.unplug(dead.number)
-        until_state(manager, dead, "Down")
+        wait_for_node_state(manager, dead, "Down")
         until_all(manager, counts)
         known_s = time.monotonic()
         before = {number: reader.asked for number, reader in readers.items()}
@@ -337,12 +341,12 @@ def test_a_stack_is_served_by_every_node_while_nodes_are_drained_and_die(
         unexcused = [(began, ended) for began, ended in lost if ended < died_s or began > known_s]
         assert unexcused == [], host.number
         assert page(client, host) == GOOD
-    until_sound(swarm[:4])
-    assert not answered(client, dead.address, 8080)
+    wait_until_doctor_passes(swarm[:4])
+    assert not try_http_get(client, dead.address, 8080)
     manager.docker("node", "rm", "-f", dead.hostname)
     ingress = str(manager.get("/networks/ingress")["Id"])
     wait_until(
-        lambda: dead.address not in (entries(manager, ingress) or {}).values(),
+        lambda: dead.address not in (kernel_entries(manager, ingress) or {}).values(),
         "the dead node to be forgotten",
     )
     drained.docker("swarm", "leave", "--force")

@@ -18,9 +18,9 @@ from tests.integration.cluster.proxies import (
     needs_traefik,
     run_updates,
     swarm_with_traefik,
-    until_rollout,
+    wait_for_rollout,
 )
-from tests.integration.cluster.services import serve, until_running
+from tests.integration.cluster.services import create_service, wait_for_tasks
 from tests.manual import shell
 from tests.manual.pages import example
 
@@ -41,17 +41,17 @@ def manager() -> Iterator[Host]:
 def canary(manager: Host) -> Site:
     """Run the manual's service with 7 % on one new task, beside three old ones."""
     shell.run(manager, example("proxies.md", "web"))
-    until_running(manager, "web", 3)
+    wait_for_tasks(manager, "web", 3)
     site = Site(manager, TRAEFIK_PORT, HOST["Host"])
-    site.until(lambda got: got[0].version == "1" and "forwarded" in got[0].echo["headers"], "it")
+    site.wait_for(lambda got: got[0].version == "1" and "forwarded" in got[0].echo["headers"], "it")
     manager.docker("service", "update", "-d", "--image=web:2", "web")
-    until_rollout(manager, "web", "paused", 7)
+    wait_for_rollout(manager, "web", "paused", 7)
     return site
 
 
 def start_proxy(manager: Host, name: str, port: int, config: str, *command: str) -> Site:
     manager.docker("config", "create", name, "-", stdin=config.encode())
-    serve(
+    create_service(
         manager, name, "--network=edge", f"-p{port}:80", f"--config=src={name},target=/conf",
         *SYSTEM_MOUNTS, "--mount=type=tmpfs,dst=/var/lib/nginx",
         "--mount=type=tmpfs,dst=/var/log/nginx", "busybox", *command,
@@ -61,7 +61,7 @@ def start_proxy(manager: Host, name: str, port: int, config: str, *command: str)
 
 def assert_share_on_one_connection(site: Site) -> None:
     """By tasks the share would be 25 %, and by connections 0 or 100 %."""
-    site.until_versions("1", "2")
+    site.wait_for_versions("1", "2")
     with closing(site.connect()) as connection:
         tally = connection.count(999, headers=HOST)  # nginx closes a connection after 1,000
 
@@ -102,10 +102,14 @@ def test_http_provider_gives_share_matches_and_sticky_sides(manager: Host, canar
     # Traefik must read the document in spite of this service's labels.
     odd = "traefik.http.services.odd.loadbalancer."
     labels = {f"{odd}server.port": "80", f"{odd}sticky.cookie.name": "a\x7f\x85: {", f"{odd}x": ""}
-    serve(manager, "odd", "--replicas=0", "--network=edge", *label_flags(labels), "busybox")
+    create_service(
+        manager, "odd", "--replicas=0", "--network=edge", *label_flags(labels), "busybox"
+    )
     flags = f"{manager.address}:9323/traefik --providers.http.pollInterval=500ms {SHORT_POLLS}"
     shell.run(manager, example("proxies.md", "provider", {"10.0.0.1:9323/traefik": flags}))
-    canary.until(lambda got: got[0].version and "forwarded" not in got[0].echo["headers"], "tasks")
+    canary.wait_for(
+        lambda got: got[0].version and "forwarded" not in got[0].echo["headers"], "tasks"
+    )
     with closing(canary.connect()) as connection:
         tally = connection.count(300, headers=HOST)
     assert tally.versions["2"] == pytest.approx(21, abs=1)
@@ -119,8 +123,8 @@ def test_http_provider_gives_share_matches_and_sticky_sides(manager: Host, canar
         "traefik.http.middlewares.mark.headers.customresponseheaders.x-mark": "yes",
     }
     manager.docker("service", "update", "-d", *label_flags(audience, "--label-add"), "web")
-    assert canary.until_versions("2", **{"X-Canary": value}).headers["x-mark"] == "yes"
-    canary.until_versions("2", Cookie="a=b; beta=a.b")
+    assert canary.wait_for_versions("2", **{"X-Canary": value}).headers["x-mark"] == "yes"
+    canary.wait_for_versions("2", Cookie="a=b; beta=a.b")
     with closing(canary.connect()) as connection:
         near_miss = {**HOST, "X-Canary": f"{value}x", "Cookie": "beta=axb; xbeta=a.b"}
         answers = [connection.get("/", near_miss) for _ in range(50)]
@@ -130,14 +134,14 @@ def test_http_provider_gives_share_matches_and_sticky_sides(manager: Host, canar
             assert connection.count(30, "/", {**HOST, "Cookie": cookie}).versions == {version: 30}
 
     manager.skep("rollout", "abort", "web")
-    canary.until_versions("1", **{"X-Canary": value, "Cookie": cookies["2"]})
+    canary.wait_for_versions("1", **{"X-Canary": value, "Cookie": cookies["2"]})
 
 
 def test_kept_connection_leaves_the_old_side_in_bake(manager: Host) -> None:
     blue_green = "--label=skep.rollout.strategy=blue-green"
-    serve(manager, "kept", "--publish=8003:80", blue_green, "web:1")
+    create_service(manager, "kept", "--publish=8003:80", blue_green, "web:1")
     site = Site(manager, 8003, "kept")
-    site.until_versions("1")
+    site.wait_for_versions("1")
     with closing(site.connect(timeout_s=120)) as connection:
         assert connection.get().version == "1"
 
@@ -146,7 +150,7 @@ def test_kept_connection_leaves_the_old_side_in_bake(manager: Host) -> None:
         with pytest.raises(ConnectionResetError):
             connection.sock.recv(1)
     assert manager.get("/services/kept/rollout")["State"] == "baking"
-    site.until_versions("2")
+    site.wait_for_versions("2")
 
 
 def test_metrics_address_serves_nothing_of_the_docker_api(manager: Host) -> None:

@@ -9,20 +9,20 @@ from contextlib import contextmanager
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan, start_all
-from tests.integration.cluster.services import load_busybox, serve, until_running
+from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
 from tests.integration.cluster.swarm import (
-    asked,
+    change_role,
     configs,
-    found,
-    give_role,
+    create_swarm,
+    init_swarm,
     is_leaderless,
     join,
     leader_of,
     nodes,
-    swarm_of,
-    until_managers,
-    until_state,
-    until_written,
+    output_or_error,
+    wait_for_managers,
+    wait_for_node_state,
+    write_with_retry,
 )
 from tests.integration.node.node import wait_until
 
@@ -33,7 +33,7 @@ SLEEP = ("busybox", "sleep", "1000")
 def swarm(size: int, managers: int) -> Iterator[Cluster]:
     """Lend a swarm of its own to a test."""
     with hosts_on_a_lan(size) as hosts:
-        swarm_of(hosts, managers)
+        create_swarm(hosts, managers)
         yield hosts
 
 
@@ -45,21 +45,21 @@ def test_a_new_cluster_is_forced_from_one_manager_that_is_left() -> None:
             each.crash()
         wait_until(lambda: is_leaderless(left), "the loss to be told", 30)
 
-        said = found(left, "--force-new-cluster")
+        said = init_swarm(left, "--force-new-cluster")
 
         assert "is now a manager" in said
         assert "kept" in configs(left)
         rows = nodes(left)
         assert ["Leader", "", ""] == [rows[f"host{each}"]["ManagerStatus"] for each in (0, 1, 2)]
-        until_state(left, worker, "Ready")
+        wait_for_node_state(left, worker, "Ready")
         start_all(lost)
         lost[0].docker("swarm", "leave", "--force")
         left.docker("node", "rm", "--force", "host1")
         join(lost[0], left, "manager")
-        until_state(left, lost[1], "Ready")
-        give_role(left, "demote", "host2")
-        give_role(left, "promote", "host2")
-        until_managers(left, 3)
+        wait_for_node_state(left, lost[1], "Ready")
+        change_role(left, "demote", "host2")
+        change_role(left, "promote", "host2")
+        wait_for_managers(left, 3)
 
 
 def test_locked_managers_start_with_their_key_alone() -> None:
@@ -67,10 +67,10 @@ def test_locked_managers_start_with_their_key_alone() -> None:
     with hosts_on_a_lan(2) as hosts:
         first, second = hosts
         start_all(hosts)
-        key = unlock_key_in(found(first, "--autolock", "--dispatcher-heartbeat", "1s"))
+        key = unlock_key_in(init_swarm(first, "--autolock", "--dispatcher-heartbeat", "1s"))
         first.docker("config", "create", "kept", "/etc/hosts")
         join(second, first, "manager")
-        until_managers(first, 2)
+        wait_for_managers(first, 2)
         assert key == first.docker("swarm", "unlock-key", "-q").stdout.strip()
         for each in hosts:
             each.crash()
@@ -80,11 +80,13 @@ def test_locked_managers_start_with_their_key_alone() -> None:
 
         for each in hosts:
             assert "locked" == each.info()["LocalNodeState"], "known as soon as a daemon answers"
-            assert "Swarm is encrypted and needs to be unlocked" in asked(each, "node", "ls")
+            assert "Swarm is encrypted and needs to be unlocked" in output_or_error(
+                each, "node", "ls"
+            )
         assert "invalid key" in unlock(first, f"SWMKEY-1-{'A' * 43}")
         assert "" == unlock(first, key)
         assert "" == unlock(second, key)
-        until_managers(first, 2)
+        wait_for_managers(first, 2)
         assert "kept" in configs(second)
         assert "swarm is not locked" in unlock(first, key)
 
@@ -96,13 +98,13 @@ def test_five_managers_stand_the_loss_of_two_and_say_when_it_is_three() -> None:
         leader.crash()
         others[0].crash()
 
-        written = until_written(others[1])
+        written = write_with_retry(others[1])
 
         assert written in configs(others[2])
         others[1].crash()
         wait_until(lambda: is_leaderless(others[2]), "the loss to be told", 30)
         start_all([leader, others[0], others[1]])
-        until_managers(others[2], 5)
+        wait_for_managers(others[2], 5)
         assert written in configs(leader)
 
 
@@ -111,7 +113,7 @@ def test_a_backup_brings_the_cluster_back_on_another_machine() -> None:
     with hosts_on_a_lan(2) as hosts:
         old, new = hosts
         start_all(hosts)
-        found(old)
+        init_swarm(old)
         join(new, old, "manager")
         old.docker("node", "update", "--label-add", "disk=ssd", "host1")
         old.docker("config", "create", "kept", "/etc/hosts")
@@ -144,14 +146,14 @@ def test_a_manager_on_a_full_disk_does_no_harm_and_comes_back() -> None:
     with hosts_on_a_lan(3) as hosts:
         full, *others = hosts
         full.limit_disk(48)
-        swarm_of(hosts, managers=3)
+        create_swarm(hosts, managers=3)
         full.fill_disk()
 
-        written = {until_written(others[0], 30) for _ in range(3)}
+        written = {write_with_retry(others[0], 30) for _ in range(3)}
         wait_until(lambda: "disk is full" in full.info()["Error"], "the reason to be told", 30)
 
         full.free_disk()
-        until_managers(full, 3)
+        wait_for_managers(full, 3)
         wait_until(lambda: written <= configs(full), "all that was written meanwhile")
 
 
@@ -160,23 +162,23 @@ def test_a_node_with_a_full_disk_gets_no_tasks_until_there_is_space() -> None:
     with hosts_on_a_lan(2) as hosts:
         manager, full = hosts
         full.limit_disk(48)
-        swarm_of(hosts, managers=1)
+        create_swarm(hosts, managers=1)
         load_busybox(hosts)
         full.fill_disk()
 
-        serve(manager, "web", "--replicas", "2", "--restart-delay", "100ms", *SLEEP)
+        create_service(manager, "web", "--replicas", "2", "--restart-delay", "100ms", *SLEEP)
 
         own = manager.info()["NodeID"]
-        assert [own, own] == [each["NodeID"] for each in until_running(manager, "web", 2)]
-        until_state(manager, full, "Disconnected")
+        assert [own, own] == [each["NodeID"] for each in wait_for_tasks(manager, "web", 2)]
+        wait_for_node_state(manager, full, "Disconnected")
         assert "takes no new tasks" in full.info()["Error"]
         assert str(full.root / "data") in full.info()["Error"]
 
         full.free_disk()
-        until_state(manager, full, "Ready")
+        wait_for_node_state(manager, full, "Ready")
         assert "" == full.info()["Error"]
-        serve(manager, "there", "--constraint", "node.hostname==host1", *SLEEP)
-        until_running(manager, "there", 1)
+        create_service(manager, "there", "--constraint", "node.hostname==host1", *SLEEP)
+        wait_for_tasks(manager, "there", 1)
 
 
 def unlock_key_in(said: str) -> str:

@@ -15,9 +15,9 @@ import pytest
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import kill_all
-from tests.integration.cluster.services import remove_services, running, until_running
-from tests.integration.cluster.steady_client import asking
-from tests.integration.cluster.test_overlay import answered, host_space
+from tests.integration.cluster.services import remove_services, running_tasks, wait_for_tasks
+from tests.integration.cluster.steady_client import steady_load
+from tests.integration.cluster.test_overlay import host_netns, try_http_get
 from tests.integration.node.images import (
     ImageFile,
     ImageSpec,
@@ -102,9 +102,9 @@ def status(manager: Host, service: str) -> dict[str, Any]:
 
 def until_served(swarm: Cluster, port: int, versions: set[str]) -> None:
     """Wait until exactly these versions answer at a published port."""
-    mesh = host_space(swarm[2]), swarm[1].address, port
+    mesh = host_netns(swarm[2]), swarm[1].address, port
     wait_until(
-        lambda: {answered(*mesh).strip() for _ in range(12)} == versions, f"versions {versions}"
+        lambda: {try_http_get(*mesh).strip() for _ in range(12)} == versions, f"versions {versions}"
     )
 
 
@@ -174,7 +174,7 @@ def test_task_without_health_check_is_ready_when_it_listens(swarm: Cluster, mana
 
     wait_until(lambda: bool(find_container()), "the new container")
     until_served(swarm, 8080, {"1"})
-    assert len(running(manager, "web")) == 1
+    assert len(running_tasks(manager, "web")) == 1
     manager.docker("exec", find_container(), "touch", "/go")
 
     until_served(swarm, 8080, {"slow"})
@@ -190,14 +190,14 @@ def test_restart_of_a_node_does_not_abort_a_rollout(swarm: Cluster, manager: Hos
     )  # fmt: skip
     manager.docker("service", "update", "-d", "--image", "web:2", "web")
     shell.run(manager, "skep rollout status --until-paused web")
-    lost = until_running(manager, "web", 2)
+    lost = wait_for_tasks(manager, "web", 2)
 
     worker.crash()
     kill_all([task["Status"]["ContainerStatus"]["PID"] for task in lost])
     worker.start()
 
     def are_replaced() -> bool:
-        ids = {task["ID"] for task in running(manager, "web")}
+        ids = {task["ID"] for task in running_tasks(manager, "web")}
         return len(ids - {task["ID"] for task in lost}) == 2
 
     wait_until(are_replaced, "new tasks on both sides", 60)
@@ -216,7 +216,7 @@ def test_ci_job_gets_the_verdict_of_prometheus(swarm: Cluster, manager: Host) ->
     shell.run(manager, example("rollouts.md", "prometheus"))
 
     assert "2 of 2 tasks are up to date" in shell.run(manager, "sh deploy.sh 1")
-    with asking(host_space(swarm[2]), swarm[1].address, 8081, 8):
+    with steady_load(host_netns(swarm[2]), swarm[1].address, 8081, 8):
         assert "check errors failed: 1 is not < 0.01" in deploy(manager, "sh deploy.sh bad", 1)
         until_served(swarm, 8081, {"1"})
         assert "no rollout" in deploy(manager, "sh deploy.sh 1", 0)

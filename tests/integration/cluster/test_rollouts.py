@@ -11,10 +11,16 @@ import pytest
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
-from tests.integration.cluster.services import remove_services, serve, until_running
-from tests.integration.cluster.steady_client import asking
-from tests.integration.cluster.test_overlay import addresses, answered, host_space, network, sandbox
-from tests.integration.cluster.webhook_receiver import receiving
+from tests.integration.cluster.services import create_service, remove_services, wait_for_tasks
+from tests.integration.cluster.steady_client import steady_load
+from tests.integration.cluster.test_overlay import (
+    create_network,
+    host_netns,
+    resolve,
+    sandbox,
+    try_http_get,
+)
+from tests.integration.cluster.webhook_receiver import run_receiver
 from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
@@ -31,14 +37,14 @@ HEALTH = (
 
 @pytest.fixture(autouse=True)
 def _empty_again(swarm: Cluster) -> Iterator[None]:
-    network(swarm[0], "front")
+    create_network(swarm[0], "front")
     yield
     remove_services(swarm)
     swarm[0].docker("network", "rm", "front")
 
 
 def counts(place: Path, address: str, port: int, number: int) -> Counter[str]:
-    return Counter(answered(place, address, port).strip() for _ in range(number))
+    return Counter(try_http_get(place, address, port).strip() for _ in range(number))
 
 
 def state(manager: Host) -> str:
@@ -48,11 +54,11 @@ def state(manager: Host) -> str:
 def begin(manager: Host, *labels: str) -> None:
     """Run four old tasks, then ask for new ones."""
     named = [word for label in labels for word in ("--label", f"skep.rollout.{label}")]
-    serve(
+    create_service(
         manager, "web", "--replicas", "4", "--network", "front", "-p", f"{PORT}:80", *HEALTH,
         *named, "-e", "WORD=old", *ANSWER,
     )  # fmt: skip
-    until_running(manager, "web", 4)
+    wait_for_tasks(manager, "web", 4)
 
 
 def update(manager: Host, word: str) -> None:
@@ -62,19 +68,19 @@ def update(manager: Host, word: str) -> None:
 def test_a_canary_gets_its_share_and_its_abort_loses_no_request(swarm: Cluster) -> None:
     manager = swarm[0]
     begin(manager, "strategy=canary", "steps=20:pause")
-    mesh = host_space(swarm[2]), swarm[1].address, PORT
-    serve(manager, "client", "--network", "front", "busybox", "sleep", "1000")
-    place = sandbox(swarm, until_running(manager, "client", 1)[0])
-    wait_until(lambda: answered(*mesh).strip() == "old", "the first answer")
+    mesh = host_netns(swarm[2]), swarm[1].address, PORT
+    create_service(manager, "client", "--network", "front", "busybox", "sleep", "1000")
+    place = sandbox(swarm, wait_for_tasks(manager, "client", 1)[0])
+    wait_until(lambda: try_http_get(*mesh).strip() == "old", "the first answer")
 
-    with asking(*mesh, 20) as account:
+    with steady_load(*mesh, 20) as account:
         update(manager, "new")
         wait_until(lambda: "paused" in state(manager), "the gate", 60)
-        inside = counts(place, addresses(place, "web")[0], 80, 200)
+        inside = counts(place, resolve(place, "web")[0], 80, 200)
         outside = counts(*mesh, 200)
-        alone = counts(place, addresses(place, "web-canary")[0], 80, 5)
+        alone = counts(place, resolve(place, "web-canary")[0], 80, 5)
         manager.skep("rollout", "abort", "web")
-        wait_until(lambda: len(until_running(manager, "web", 4)) == 4, "the old tasks alone")
+        wait_until(lambda: len(wait_for_tasks(manager, "web", 4)) == 4, "the old tasks alone")
 
     assert account.lost == []
     for found in (inside, outside):
@@ -87,23 +93,23 @@ def test_a_canary_gets_its_share_and_its_abort_loses_no_request(swarm: Cluster) 
 def test_a_blue_green_switch_and_its_way_back_lose_no_request(swarm: Cluster) -> None:
     manager = swarm[0]
     begin(manager, "strategy=blue-green", "steps=0:pause,100")
-    mesh = host_space(swarm[2]), swarm[1].address, PORT
-    serve(manager, "client", "--network", "front", "busybox", "sleep", "1000")
-    place = sandbox(swarm, until_running(manager, "client", 1)[0])
-    wait_until(lambda: answered(*mesh).strip() == "old", "the first answer")
+    mesh = host_netns(swarm[2]), swarm[1].address, PORT
+    create_service(manager, "client", "--network", "front", "busybox", "sleep", "1000")
+    place = sandbox(swarm, wait_for_tasks(manager, "client", 1)[0])
+    wait_until(lambda: try_http_get(*mesh).strip() == "old", "the first answer")
 
-    with asking(*mesh, 20) as account:
+    with steady_load(*mesh, 20) as account:
         update(manager, "new")
         wait_until(lambda: "paused" in state(manager), "the whole new set", 60)
         before = counts(*mesh, 20)
-        preview = counts(place, addresses(place, "web-preview")[0], 80, 5)
+        preview = counts(place, resolve(place, "web-preview")[0], 80, 5)
         manager.skep("rollout", "promote", "web")
-        wait_until(lambda: answered(*mesh).strip() == "new", "the switch")
+        wait_until(lambda: try_http_get(*mesh).strip() == "new", "the switch")
         switched = counts(*mesh, 20)
         manager.docker("service", "rollback", "-d", "web")
-        wait_until(lambda: answered(*mesh).strip() == "old", "the way back")
+        wait_until(lambda: try_http_get(*mesh).strip() == "old", "the way back")
         back = counts(*mesh, 20)
-        wait_until(lambda: len(until_running(manager, "web", 4)) == 4, "the old tasks alone")
+        wait_until(lambda: len(wait_for_tasks(manager, "web", 4)) == 4, "the old tasks alone")
 
     assert account.lost == []
     assert {"new": 5} == preview
@@ -115,10 +121,10 @@ def test_a_node_that_misses_a_switch_goes_on_with_the_old_tasks_and_follows_late
 ) -> None:
     manager = swarm[0]
     begin(manager, "strategy=blue-green", "steps=0:pause,100")
-    mesh = host_space(swarm[2]), swarm[1].address, PORT
-    wait_until(lambda: answered(*mesh).strip() == "old", "the first answer")
+    mesh = host_netns(swarm[2]), swarm[1].address, PORT
+    wait_until(lambda: try_http_get(*mesh).strip() == "old", "the first answer")
 
-    with asking(*mesh, 20) as account:
+    with steady_load(*mesh, 20) as account:
         update(manager, "new")
         wait_until(lambda: "paused" in state(manager), "the whole new set", 60)
         swarm[1].freeze()
@@ -128,7 +134,7 @@ def test_a_node_that_misses_a_switch_goes_on_with_the_old_tasks_and_follows_late
             meanwhile = counts(*mesh, 20)
         finally:
             swarm[1].thaw()
-        wait_until(lambda: answered(*mesh).strip() == "new", "the node to follow")
+        wait_until(lambda: try_http_get(*mesh).strip() == "new", "the node to follow")
 
     assert account.lost == []
     assert {"old": 20} == meanwhile
@@ -143,11 +149,11 @@ def test_global_service_is_rolled_out_node_by_node_with_checks_and_notifications
 
     def until_answers(*expected: str) -> None:
         def answers() -> tuple[str, ...]:
-            return tuple(answered(host_space(swarm[2]), h.address, 8082).strip() for h in swarm)
+            return tuple(try_http_get(host_netns(swarm[2]), h.address, 8082).strip() for h in swarm)
 
         wait_until(lambda: answers() == expected, f"the nodes to answer {expected}", 60)
 
-    with receiving(manager, home) as receiver:
+    with run_receiver(manager, home) as receiver:
         (home / "token.txt").write_text("s3cret\n")
         authority = (home / "ca.pem").read_text()
         (home / "webhook-address.txt").write_text(f"{receiver.address}/chat\n{authority}")

@@ -9,19 +9,19 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.cluster.docker_cli import needs_docker_command
+from tests.integration.cluster.docker_cli import needs_docker_cli
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import kill_all
-from tests.integration.cluster.log_follower import following, name_of
-from tests.integration.cluster.services import until_empty, until_running
-from tests.integration.cluster.swarm import leader_of, until_managers, until_state
+from tests.integration.cluster.log_follower import follow_logs, task_name
+from tests.integration.cluster.services import wait_for_tasks, wait_until_empty
+from tests.integration.cluster.swarm import leader_of, wait_for_managers, wait_for_node_state
 from tests.integration.node.node import wait_until
 
 MANAGERS = 3
 HEARTBEAT = "1s"
 
-pytestmark = needs_docker_command(25)  # `stack deploy` of jobs
+pytestmark = needs_docker_cli(25)  # `stack deploy` of jobs
 
 PASSWORD = "correct horse battery staple"
 STACK = """
@@ -81,7 +81,7 @@ def stack(swarm: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
     until_slots(swarm, SLOTS)
     yield swarm
     swarm[0].docker("stack", "rm", "shop")
-    until_empty(swarm)
+    wait_until_empty(swarm)
     wait_until(
         lambda: not swarm[0].docker("network", "ls", "-q", "-f", "name=shop").stdout,
         "the stack's network to go",
@@ -172,8 +172,8 @@ def test_the_leader_dies_with_its_tasks_and_comes_back_without_doubles(stack: Cl
 
     until_slots(others, SLOTS - lost)
     leader.start()
-    until_state(others[0], leader, "Ready")
-    until_managers(others[0], 3)
+    wait_for_node_state(others[0], leader, "Ready")
+    wait_for_managers(others[0], 3)
     until_slots(stack, SLOTS)
 
 
@@ -204,16 +204,16 @@ def test_scaled_up_and_down_by_many(stack: Cluster) -> None:
     """The log shows the first line of each that comes, and no line twice or too few."""
     more = Counter(f"shop_worker.{slot}" for slot in range(3, 51))
 
-    with following(stack[0], "shop_worker") as followed:
+    with follow_logs(stack[0], "shop_worker") as logs:
         stack[0].docker("service", "scale", "-d", "shop_worker=50")
         until_slots(stack, SLOTS + more)
-        found = until_running(stack[0], "shop_worker", 50)
-        names = {name_of(each, "shop_worker") for each in found}
-        wait_until(lambda: names <= followed.numbers().keys(), "lines of all", 60)
+        found = wait_for_tasks(stack[0], "shop_worker", 50)
+        names = {task_name(each, "shop_worker") for each in found}
+        wait_until(lambda: names <= logs.line_numbers().keys(), "lines of all", 60)
         stack[0].docker("service", "scale", "-d", "shop_worker=2")
 
         wait_until(lambda: sum(slots(stack).values()) == sum(SLOTS.values()), "fewer", 60)
-        assert followed.end() == ""
+        assert logs.interrupt() == ""
     assert "2/2" == replicas(stack[0])["shop_worker"]
-    for name, numbers in followed.numbers().items():
+    for name, numbers in logs.line_numbers().items():
         assert numbers == list(range(1, numbers[-1] + 1)), name

@@ -11,18 +11,18 @@ import pytest
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.lan import is_alive
 from tests.integration.cluster.swarm import (
-    asked,
+    change_role,
     configs,
-    give_role,
+    create_swarm,
     is_leaderless,
     join,
+    join_token,
     leader_of,
     nodes,
-    swarm_of,
-    token,
-    until_managers,
-    until_state,
-    until_written,
+    output_or_error,
+    wait_for_managers,
+    wait_for_node_state,
+    write_with_retry,
 )
 from tests.integration.node.node import wait_until
 
@@ -31,7 +31,7 @@ from tests.integration.node.node import wait_until
 def swarm() -> Iterator[Cluster]:
     """Lend one swarm to all tests here; each leaves it as it was: three managers, one worker."""
     with hosts_on_a_lan(4) as hosts:
-        swarm_of(hosts, managers=3)
+        create_swarm(hosts, managers=3)
         yield hosts
 
 
@@ -39,7 +39,7 @@ def swarm() -> Iterator[Cluster]:
 def _whole_again(swarm: Cluster) -> Iterator[None]:
     """See that a test left all managers reachable."""
     yield
-    until_managers(swarm[0], 3)
+    wait_for_managers(swarm[0], 3)
 
 
 def test_every_manager_shows_the_same_nodes(swarm: Cluster) -> None:
@@ -53,7 +53,7 @@ def test_every_manager_shows_the_same_nodes(swarm: Cluster) -> None:
     assert seen[0] == seen[1] == seen[2]
     assert {"host0", "host1", "host2", "host3"} == set(seen[0])
     assert {"Ready"} == {row["Status"] for row in seen[0].values()}
-    assert "Worker nodes can't be used to view or modify cluster state" in asked(
+    assert "Worker nodes can't be used to view or modify cluster state" in output_or_error(
         worker, "node", "ls"
     )
 
@@ -84,30 +84,30 @@ def test_a_worker_is_promoted_and_demoted(swarm: Cluster) -> None:
     """Its manager comes and goes, and leaves nothing of the cluster's state behind."""
     first, worker = swarm[0], swarm[3]
 
-    give_role(first, "promote", "host3")
+    change_role(first, "promote", "host3")
     wait_until(lambda: worker.info()["ControlAvailable"], "the promotion", 30)
-    until_managers(first, 4)
+    wait_for_managers(first, 4)
     assert "Reachable" == nodes(worker)["host3"]["ManagerStatus"]
     assert (worker.root / "data/swarm/raft.db").exists()
 
-    give_role(worker, "demote", "host3")
+    change_role(worker, "demote", "host3")
     wait_until(lambda: worker.manager_pid() is None, "the demotion", 30)
     assert "" == nodes(first)["host3"]["ManagerStatus"]
     kept = [worker.root / "data/swarm" / name for name in ("raft.db", "keys.json")]
     wait_until(lambda: not any(each.exists() for each in kept), "the state to be gone")
     assert not worker.info()["ControlAvailable"]
-    until_state(first, worker, "Ready")
+    wait_for_node_state(first, worker, "Ready")
 
 
 def test_a_manager_that_is_demoted_and_promoted_at_once_is_one_again(swarm: Cluster) -> None:
     first, second = swarm[:2]
     before = second.manager_pid()
 
-    give_role(first, "demote", "host1")
-    give_role(first, "promote", "host1")
+    change_role(first, "demote", "host1")
+    change_role(first, "promote", "host1")
 
     wait_until(lambda: second.manager_pid() not in {None, before}, "another manager", 30)
-    until_managers(first, 3)
+    wait_for_managers(first, 3)
     wait_until(lambda: second.info()["ControlAvailable"], "it to serve", 30)
 
 
@@ -120,7 +120,7 @@ def test_a_manager_leaves_by_force_and_joins_again(swarm: Cluster) -> None:
 
     assert "inactive" == third.info()["LocalNodeState"]
     assert third.manager_pid() is None
-    until_managers(first, 2)
+    wait_for_managers(first, 2)
     third.stop()
     third.start()
     first.docker("node", "rm", "--force", node_id)
@@ -130,11 +130,11 @@ def test_a_manager_leaves_by_force_and_joins_again(swarm: Cluster) -> None:
 def test_a_worker_leaves_is_down_and_is_removed_and_joins_again(swarm: Cluster) -> None:
     first, worker = swarm[0], swarm[3]
     node_id = worker.info()["NodeID"]
-    assert "is not down and can't be removed" in asked(first, "node", "rm", node_id)
+    assert "is not down and can't be removed" in output_or_error(first, "node", "rm", node_id)
 
     assert "Node left the swarm.\n" == worker.docker("swarm", "leave").stdout
     assert "inactive" == worker.info()["LocalNodeState"]
-    until_state(first, worker, "Down")
+    wait_for_node_state(first, worker, "Down")
     first.docker("node", "rm", node_id)
     assert "host3" not in nodes(first)
 
@@ -142,11 +142,11 @@ def test_a_worker_leaves_is_down_and_is_removed_and_joins_again(swarm: Cluster) 
     worker.run("ip", "link", "add", "other", "type", "bridge")
     worker.run("ip", "address", "add", "198.51.100.7/24", "dev", "other")
     worker.run("ip", "link", "set", "other", "up")
-    assert "multiple addresses" in asked(worker, "swarm", "init")
+    assert "multiple addresses" in output_or_error(worker, "swarm", "init")
     assert "This node joined a swarm as a worker.\n" == join(worker, first, "worker")
     assert node_id != worker.info()["NodeID"]
     assert worker.address == worker.info()["NodeAddr"]
-    until_state(first, worker, "Ready")
+    wait_for_node_state(first, worker, "Ready")
 
 
 def test_a_removed_node_is_not_let_in_again(swarm: Cluster) -> None:
@@ -158,7 +158,7 @@ def test_a_removed_node_is_not_let_in_again(swarm: Cluster) -> None:
     assert "swarm leave" in worker.info()["Error"]
     worker.docker("swarm", "leave", "--force")
     join(worker, first, "worker")
-    until_state(first, worker, "Ready")
+    wait_for_node_state(first, worker, "Ready")
 
 
 def test_availability_is_kept_and_shown(swarm: Cluster) -> None:
@@ -191,7 +191,7 @@ def test_restarted_manager_does_not_publish_old_events_again(swarm: Cluster) -> 
     wait_until(lambda: "name=before-restart" in follower.docker(*words).stdout, "the first event")
 
     follower.kill_manager()
-    written = until_written(follower)
+    written = write_with_retry(follower)
 
     wait_until(lambda: f"name={written}" in follower.docker(*words).stdout, "the second event")
     assert follower.docker(*words).stdout.count("name=before-restart") == 1
@@ -200,21 +200,21 @@ def test_restarted_manager_does_not_publish_old_events_again(swarm: Cluster) -> 
 
 def test_a_join_token_is_worth_nothing_once_it_was_rotated(swarm: Cluster) -> None:
     first, worker = swarm[0], swarm[3]
-    old, node_id = token(first, "worker"), worker.info()["NodeID"]
+    old, node_id = join_token(first, "worker"), worker.info()["NodeID"]
     first.docker("swarm", "join-token", "--rotate", "worker")
     worker.docker("swarm", "leave")
     first.docker("node", "rm", "--force", node_id)
 
-    refused = asked(worker, "swarm", "join", "--token", old, f"{first.address}:2377")
+    refused = output_or_error(worker, "swarm", "join", "--token", old, f"{first.address}:2377")
 
     assert "A valid join token is necessary to join this cluster" in refused
     assert "inactive" == worker.info()["LocalNodeState"]
     join(worker, first, "worker")
-    until_state(first, worker, "Ready")
+    wait_for_node_state(first, worker, "Ready")
 
 
 def test_a_manager_does_not_leave_without_force(swarm: Cluster) -> None:
-    words = asked(swarm[1], "swarm", "leave")
+    words = output_or_error(swarm[1], "swarm", "leave")
 
     assert words.startswith(
         "Error response from daemon: You are attempting to leave the swarm on a node that is "
@@ -231,14 +231,14 @@ def test_the_leader_is_killed_and_others_go_on(swarm: Cluster) -> None:
 
     leader.crash()
 
-    written = until_written(others[0])
+    written = write_with_retry(others[0])
     assert written in configs(others[1])
     wait_until(
         lambda: nodes(others[0])[leader.hostname]["ManagerStatus"] == "Unreachable",
         "the loss to be seen",
     )
     leader.start()
-    until_managers(leader, 3)
+    wait_for_managers(leader, 3)
     assert written in configs(leader)
 
 
@@ -272,7 +272,9 @@ def test_a_lost_quorum_is_reported_and_healed(swarm: Cluster) -> None:
         each.freeze()
     try:
         wait_until(lambda: is_leaderless(alone), "the loss to be told", 30)
-        assert "does not have a leader" in asked(alone, "config", "create", "c", "/etc/hosts")
+        assert "does not have a leader" in output_or_error(
+            alone, "config", "create", "c", "/etc/hosts"
+        )
         info = alone.info()
         assert ("active", True) == (info["LocalNodeState"], info["ControlAvailable"])
         assert "does not have a leader" in info["Error"]
@@ -280,7 +282,7 @@ def test_a_lost_quorum_is_reported_and_healed(swarm: Cluster) -> None:
         for each in silent:
             each.thaw()
 
-    until_managers(alone, 3)
+    wait_for_managers(alone, 3)
 
 
 def test_a_leader_that_is_parted_hands_over_to_the_majority(swarm: Cluster) -> None:
@@ -289,16 +291,16 @@ def test_a_leader_that_is_parted_hands_over_to_the_majority(swarm: Cluster) -> N
     leader = leader_of(managers)
     others = [each for each in managers if each is not leader]
 
-    leader.network.part(leader.number)
+    leader.network.partition(leader.number)
     try:
         wait_until(lambda: is_leaderless(leader), "the minority to know it", 30)
         assert leader_of(others) in others
-        until_state(others[0], leader, "Down")
+        wait_for_node_state(others[0], leader, "Down")
     finally:
         leader.network.heal()
 
-    until_managers(leader, 3)
-    until_state(others[0], leader, "Ready")
+    wait_for_managers(leader, 3)
+    wait_for_node_state(others[0], leader, "Ready")
 
 
 def test_status_tells_operators_how_far_each_manager_is(swarm: Cluster) -> None:
@@ -321,4 +323,4 @@ def test_the_doctor_finds_nothing_wrong_and_names_a_manager_that_is_silent(swarm
         )
     finally:
         third.thaw()
-    until_managers(first, 3)
+    wait_for_managers(first, 3)

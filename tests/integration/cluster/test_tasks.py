@@ -11,8 +11,14 @@ import pytest
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, start_all
-from tests.integration.cluster.services import remove_services, running, serve, tasks, until_running
-from tests.integration.cluster.swarm import join, until_state
+from tests.integration.cluster.services import (
+    create_service,
+    remove_services,
+    running_tasks,
+    tasks,
+    wait_for_tasks,
+)
+from tests.integration.cluster.swarm import join, wait_for_node_state
 from tests.integration.node.node import wait_until
 
 SLEEP = ("busybox", "sleep", "1000")
@@ -55,9 +61,11 @@ def until_ended(manager: Host, name: str, state: str) -> dict[str, Any]:
 def test_tasks_are_containers_on_all_nodes_with_the_references_names_and_labels(
     swarm: Cluster,
 ) -> None:
-    serve(swarm[0], "web", "--replicas", "3", "--label", "a=b", "--container-label", "c=d", *SLEEP)
+    create_service(
+        swarm[0], "web", "--replicas", "3", "--label", "a=b", "--container-label", "c=d", *SLEEP
+    )
 
-    found = until_running(swarm[0], "web", 3)
+    found = wait_for_tasks(swarm[0], "web", 3)
 
     assert 3 == len({each["NodeID"] for each in found})
     for task in found:
@@ -77,13 +85,13 @@ def test_tasks_are_containers_on_all_nodes_with_the_references_names_and_labels(
 
 
 def test_placeholders_stand_for_the_task_and_its_node(swarm: Cluster) -> None:
-    serve(
+    create_service(
         swarm[0], "named", "--hostname", "{{.Service.Name}}-{{.Task.Slot}}",
         "--env", "WHERE={{.Node.Hostname}}",
         "busybox", "sh", "-c", "echo $(hostname) $WHERE; sleep 1000",
     )  # fmt: skip
 
-    (task,) = until_running(swarm[0], "named", 1)
+    (task,) = wait_for_tasks(swarm[0], "named", 1)
 
     where = host_of(swarm, task).hostname
     wait_until(lambda: output_of(swarm, task) == f"named-1 {where}\n", "its output")
@@ -91,9 +99,9 @@ def test_placeholders_stand_for_the_task_and_its_node(swarm: Cluster) -> None:
 
 def test_task_that_mounts_dockers_socket_gets_that_of_its_node(swarm: Cluster) -> None:
     mount = "type=bind,src=/var/run/docker.sock,dst=/docker.sock,readonly"
-    serve(swarm[0], "proxy", "--mode", "global", "--mount", mount, *SLEEP)
+    create_service(swarm[0], "proxy", "--mode", "global", "--mount", mount, *SLEEP)
 
-    for task in until_running(swarm[0], "proxy", 3):
+    for task in wait_for_tasks(swarm[0], "proxy", 3):
         pid = task["Status"]["ContainerStatus"]["PID"]
         assert Path(f"/proc/{pid}/root/docker.sock").samefile(host_of(swarm, task).socket)
 
@@ -103,7 +111,7 @@ def test_a_secret_is_read_by_its_task_and_is_on_no_disk(swarm: Cluster) -> None:
     manager, *workers = swarm
     manager.docker("secret", "create", "pw", "-", stdin=SECRET.encode())
     manager.docker("config", "create", "conf", "-", stdin=b"who={{.Service.Name}}")
-    serve(
+    create_service(
         manager, "keeper", "--replicas", "3",
         "--secret", "source=pw,target=word,uid=33,mode=0400",
         "--config", "source=conf,target=/conf",
@@ -111,7 +119,7 @@ def test_a_secret_is_read_by_its_task_and_is_on_no_disk(swarm: Cluster) -> None:
         "cat /run/secrets/word /conf; stat -c ' %u %a' /run/secrets/word; sleep 1000",
     )  # fmt: skip
 
-    for task in until_running(manager, "keeper", 3):
+    for task in wait_for_tasks(manager, "keeper", 3):
         expected = f"{SECRET}who={{{{.Service.Name}}}} 33 400\n"
         wait_until(
             lambda each=task, words=expected: output_of(swarm, each) == words,  # type: ignore[misc] # bound
@@ -142,10 +150,12 @@ def holds(path: Path, text: str) -> bool:
 
 def test_why_a_task_failed_reaches_the_user(swarm: Cluster) -> None:
     manager = swarm[0]
-    serve(manager, "bad", "--restart-condition", "none", "busybox", "sh", "-c", "exit 7")
-    serve(manager, "absent", "--restart-condition", "none", "busybox", "/no/such/program")
-    serve(manager, "lost", "--restart-condition", "none", "--no-resolve-image", "127.0.0.1:1/x:y")
-    serve(manager, "large", "--restart-condition", "none", "--limit-memory", "16M",
+    create_service(manager, "bad", "--restart-condition", "none", "busybox", "sh", "-c", "exit 7")
+    create_service(manager, "absent", "--restart-condition", "none", "busybox", "/no/such/program")
+    create_service(
+        manager, "lost", "--restart-condition", "none", "--no-resolve-image", "127.0.0.1:1/x:y"
+    )
+    create_service(manager, "large", "--restart-condition", "none", "--limit-memory", "16M",
           "busybox", "sh", "-c", "exec tail -c 100000000 /dev/zero")  # fmt: skip
 
     assert "task: non-zero exit (7)" == until_ended(manager, "bad", "failed")["Status"]["Err"]
@@ -158,12 +168,12 @@ def test_why_a_task_failed_reaches_the_user(swarm: Cluster) -> None:
 def test_an_unhealthy_task_is_replaced(swarm: Cluster, tmp_path: Path) -> None:
     """It falls ill when it is told to, and so does no other: a busy machine has its time."""
     manager = swarm[0]
-    serve(
+    create_service(
         manager, "sick", "--health-cmd", "test ! -e /signs/$(hostname)",
         "--health-interval", "200ms", "--health-retries", "1", "--restart-delay", "0s",
         "--mount", f"type=bind,source={tmp_path},target=/signs", *SLEEP,
     )  # fmt: skip
-    (first,) = until_running(manager, "sick", 1)
+    (first,) = wait_for_tasks(manager, "sick", 1)
     container = first["Status"]["ContainerStatus"]["ContainerID"]
 
     (tmp_path / container[:12]).touch()
@@ -171,7 +181,7 @@ def test_an_unhealthy_task_is_replaced(swarm: Cluster, tmp_path: Path) -> None:
     failed = until_ended(manager, "sick", "failed")
     assert first["ID"] == failed["ID"]
     assert "unhealthy container" in failed["Status"]["Err"]
-    (second,) = until_running(manager, "sick", 1)
+    (second,) = wait_for_tasks(manager, "sick", 1)
     assert first["ID"] != second["ID"]
 
 
@@ -181,8 +191,8 @@ def test_containers_outlive_their_daemon_and_tasks_are_not_replaced(swarm: Clust
     The managers are away meanwhile: a daemon that takes its time is none of this test's business.
     """
     manager, *workers = swarm
-    serve(manager, "steady", "--replicas", "3", *SLEEP)
-    before = until_running(manager, "steady", 3)
+    create_service(manager, "steady", "--replicas", "3", *SLEEP)
+    before = wait_for_tasks(manager, "steady", 3)
     manager.crash()
     for worker in workers:
         worker.crash()
@@ -191,8 +201,8 @@ def test_containers_outlive_their_daemon_and_tasks_are_not_replaced(swarm: Clust
 
     wait_until(lambda: bool(manager.info()["ControlAvailable"]), "the manager", 40)
     for host in swarm:
-        until_state(manager, host, "Ready")
-    after = until_running(manager, "steady", 3)
+        wait_for_node_state(manager, host, "Ready")
+    after = wait_for_tasks(manager, "steady", 3)
     assert {each["ID"] for each in before} == {each["ID"] for each in after}
     for task in after:
         assert task["Status"]["ContainerStatus"]["PID"] == container_of(swarm, task)["State"]["Pid"]
@@ -202,12 +212,12 @@ def test_tasks_go_on_without_managers_and_tell_their_end_afterwards(
     swarm: Cluster, tmp_path: Path
 ) -> None:
     manager, worker = swarm[0], swarm[1]
-    serve(
+    create_service(
         manager, "alone", "--restart-condition", "none", "--constraint", "node.hostname==host1",
         "--mount", f"type=bind,source={tmp_path},target=/signs",
         "busybox", "sh", "-c", "while [ ! -e /signs/go ]; do usleep 50000; done",
     )  # fmt: skip
-    (task,) = until_running(manager, "alone", 1)
+    (task,) = wait_for_tasks(manager, "alone", 1)
     container = task["Status"]["ContainerStatus"]["ContainerID"]
     manager.crash()
 
@@ -223,18 +233,18 @@ def test_a_node_that_dies_loses_its_tasks_to_the_others_and_is_told_so_when_it_i
     swarm: Cluster,
 ) -> None:
     manager = swarm[0]
-    serve(manager, "moved", "--replicas", "3", "--restart-delay", "0s", *SLEEP)
+    create_service(manager, "moved", "--replicas", "3", "--restart-delay", "0s", *SLEEP)
     (lost,) = [
-        each for each in until_running(manager, "moved", 3) if host_of(swarm, each) is swarm[2]
+        each for each in wait_for_tasks(manager, "moved", 3) if host_of(swarm, each) is swarm[2]
     ]
     swarm[2].network.unplug(2)
     try:
-        until_state(manager, swarm[2], "Down")
+        wait_for_node_state(manager, swarm[2], "Down")
         wait_until(
             lambda: (
-                {each["NodeID"] for each in running(manager, "moved")}
+                {each["NodeID"] for each in running_tasks(manager, "moved")}
                 == {host.info()["NodeID"] for host in swarm[:2]}
-                and len(running(manager, "moved")) == 3
+                and len(running_tasks(manager, "moved")) == 3
             ),
             "the tasks elsewhere",
             40,
@@ -243,7 +253,7 @@ def test_a_node_that_dies_loses_its_tasks_to_the_others_and_is_told_so_when_it_i
     finally:
         swarm[2].network.plug(2)
 
-    until_state(manager, swarm[2], "Ready")
+    wait_for_node_state(manager, swarm[2], "Ready")
     wait_until(
         lambda: (
             not any(
@@ -263,8 +273,8 @@ def test_a_node_that_dies_loses_its_tasks_to_the_others_and_is_told_so_when_it_i
 def test_a_crash_of_a_daemon_alone_replaces_no_task(swarm: Cluster) -> None:
     """Its machine refuses connections, as only a living one does; its containers run on."""
     manager, worker = swarm[0], swarm[1]
-    serve(manager, "web", "--replicas", "3", *SLEEP)
-    before = {each["ID"] for each in until_running(manager, "web", 3)}
+    create_service(manager, "web", "--replicas", "3", *SLEEP)
+    before = {each["ID"] for each in wait_for_tasks(manager, "web", 3)}
 
     worker.crash()
 
@@ -273,7 +283,7 @@ def test_a_crash_of_a_daemon_alone_replaces_no_task(swarm: Cluster) -> None:
         wait_until(lambda: sign in manager.log.read_text(), "the machine to be found alive")
     finally:
         worker.start()
-    until_state(manager, worker, "Ready")
+    wait_for_node_state(manager, worker, "Ready")
     assert before == {each["ID"] for each in tasks(manager, "web")}
 
 
@@ -297,23 +307,25 @@ def test_a_node_that_comes_back_never_runs_two_containers_of_one_slot(swarm: Clu
     manager.docker("service", "create", "-d", "--name", "kept", *here)
     manager.docker("service", "create", "-d", "--name", "replaced", "--stop-grace-period", "3s",
                    "--restart-condition", "none", *here)  # fmt: skip
-    serve(manager, "all", "--mode", "global", *SLEEP)
-    everywhere = {each["ID"] for each in until_running(manager, "all", 3)}
-    (kept,) = until_running(manager, "kept", 1)
-    (old,) = until_running(manager, "replaced", 1)
+    create_service(manager, "all", "--mode", "global", *SLEEP)
+    everywhere = {each["ID"] for each in wait_for_tasks(manager, "all", 3)}
+    (kept,) = wait_for_tasks(manager, "kept", 1)
+    (old,) = wait_for_tasks(manager, "replaced", 1)
     started = container_of(swarm, kept)["State"]["StartedAt"]
 
     away.network.unplug(2)
     try:
-        until_state(manager, away, "Down")
+        wait_for_node_state(manager, away, "Down")
         shown = manager.docker("service", "ps", "--no-trunc", "kept").stdout
         assert f"node {away.hostname} is down" in shown
         assert "0/1" in manager.docker("service", "ls", "-f", "name=kept").stdout
     finally:
         away.network.plug(2)
-    until_state(manager, away, "Ready")
-    wait_until(lambda: [old["ID"]] != [each["ID"] for each in running(manager, "replaced")], "it")
-    (new,) = until_running(manager, "replaced", 1)
+    wait_for_node_state(manager, away, "Ready")
+    wait_until(
+        lambda: [old["ID"]] != [each["ID"] for each in running_tasks(manager, "replaced")], "it"
+    )
+    (new,) = wait_for_tasks(manager, "replaced", 1)
 
     assert [kept["ID"]] == [each["ID"] for each in tasks(manager, "kept")]
     assert everywhere == {each["ID"] for each in tasks(manager, "all")}
@@ -324,14 +336,14 @@ def test_a_node_that_comes_back_never_runs_two_containers_of_one_slot(swarm: Clu
 
 def test_a_worker_that_leaves_takes_its_tasks_along(swarm: Cluster) -> None:
     manager, worker = swarm[0], swarm[2]
-    serve(manager, "all", "--mode", "global", *SLEEP)
-    until_running(manager, "all", 3)
+    create_service(manager, "all", "--mode", "global", *SLEEP)
+    wait_for_tasks(manager, "all", 3)
     node_id = worker.info()["NodeID"]
 
     worker.docker("swarm", "leave")
 
     assert "" == worker.docker("ps", "-aq").stdout
-    until_running(manager, "all", 2)
+    wait_for_tasks(manager, "all", 2)
     manager.docker("node", "rm", "--force", node_id)
     join(worker, manager, "worker")
-    until_running(manager, "all", 3)
+    wait_for_tasks(manager, "all", 3)

@@ -15,15 +15,20 @@ import pytest
 from api.formats import CLUSTER_SCHEMA
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
-from tests.integration.cluster.releases import FIRST_RELEASE, SECOND_RELEASE, UpgradedHost, unpack
-from tests.integration.cluster.services import load_busybox, serve, until_running
-from tests.integration.cluster.steady_client import asking
+from tests.integration.cluster.releases import (
+    FIRST_RELEASE,
+    SECOND_RELEASE,
+    UpgradableHost,
+    unpack_release,
+)
+from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
+from tests.integration.cluster.steady_client import steady_load
 from tests.integration.cluster.swarm import (
     configs,
+    create_swarm,
     leader_of,
-    swarm_of,
-    until_managers,
-    until_state,
+    wait_for_managers,
+    wait_for_node_state,
 )
 from tests.integration.node.node import wait_until
 from tests.manual import shell
@@ -45,14 +50,14 @@ _BETWEEN_WRITES_S = 0.1
 def first_release() -> Iterator[Path]:
     """Lend the program of the first release."""
     with tempfile.TemporaryDirectory(prefix="skep-release-") as folder:
-        yield unpack(FIRST_RELEASE, "0.1.0", Path(folder))
+        yield unpack_release(FIRST_RELEASE, "0.1.0", Path(folder))
 
 
 @pytest.fixture
 def second_release() -> Iterator[Path]:
     """Lend the program of release 0.2.0."""
     with tempfile.TemporaryDirectory(prefix="skep-release-") as folder:
-        yield unpack(SECOND_RELEASE, "0.2.0", Path(folder))
+        yield unpack_release(SECOND_RELEASE, "0.2.0", Path(folder))
 
 
 class Writer:
@@ -95,25 +100,25 @@ def container_ids(hosts: Sequence[Host]) -> list[str]:
 @pytest.mark.timeout(600)  # six restarts of daemons, each waited for
 def test_nodes_are_upgraded_one_by_one_while_services_run(first_release: Path) -> None:
     """Managers and workers of both releases work together, and one is taken back in between."""
-    with hosts_on_a_lan(4, partial(UpgradedHost, program=first_release)) as hosts:
-        swarm_of(hosts, managers=3, heartbeat=HEARTBEAT)
+    with hosts_on_a_lan(4, partial(UpgradableHost, program=first_release)) as hosts:
+        create_swarm(hosts, managers=3, heartbeat=HEARTBEAT)
         load_busybox(hosts)
         *managers, worker = hosts
-        serve(managers[0], "web", "--mode", "global", "-p", f"{PORT}:80", *ANSWER)
-        until_running(managers[0], "web", 4)
+        create_service(managers[0], "web", "--mode", "global", "-p", f"{PORT}:80", *ANSWER)
+        wait_for_tasks(managers[0], "web", 4)
         before = container_ids(hosts)
         writer = Writer(managers)
         leader = leader_of(managers)
         order = [worker, *(each for each in managers if each is not leader), leader]
         space = Path("/run/netns", worker.network.namespace(worker.number))
 
-        def change(host: UpgradedHost, program: Path | None) -> None:
+        def change(host: UpgradableHost, program: Path | None) -> None:
             writer.managers = [each for each in managers if each is not host]
             host.change_release(program)
-            until_managers(writer.managers[0], 3)
-            until_state(writer.managers[0], host, "Ready")
+            wait_for_managers(writer.managers[0], 3)
+            wait_for_node_state(writer.managers[0], host, "Ready")
 
-        with asking(space, managers[0].address, PORT, 10) as account, writer.writing():
+        with steady_load(space, managers[0].address, PORT, 10) as account, writer.writing():
             for host in order[:3]:
                 change(host, None)
             change(order[2], first_release)
@@ -141,17 +146,19 @@ def _rollout(manager: Host) -> tuple[str, int]:
 @pytest.mark.timeout(600)  # five restarts of daemons, each waited for
 def test_paused_canary_of_the_second_release_outlasts_the_upgrade(second_release: Path) -> None:
     """One manager returns to 0.2.0 in between; the new version completes rollout and rotation."""
-    with hosts_on_a_lan(3, partial(UpgradedHost, program=second_release)) as hosts:
-        swarm_of(hosts, managers=3, heartbeat=HEARTBEAT)
+    with hosts_on_a_lan(3, partial(UpgradableHost, program=second_release)) as hosts:
+        create_swarm(hosts, managers=3, heartbeat=HEARTBEAT)
         load_busybox(hosts)
         first = hosts[0]
         first.docker("secret", "create", "token", "-", stdin=b"first")
         labels = ("strategy=canary", "steps=50:pause,100", "bake=1s")
         flags = [f"--label=skep.rollout.{label}" for label in labels]
-        serve(first, "web", "--replicas=2", "-p", f"{PORT}:80", *flags, *ANSWER)
-        serve(first, "user", "--secret=token", "--constraint=node.hostname==host0", *ANSWER)
-        until_running(first, "web", 2)
-        until_running(first, "user", 1)
+        create_service(first, "web", "--replicas=2", "-p", f"{PORT}:80", *flags, *ANSWER)
+        create_service(
+            first, "user", "--secret=token", "--constraint=node.hostname==host0", *ANSWER
+        )
+        wait_for_tasks(first, "web", 2)
+        wait_for_tasks(first, "user", 1)
         first.docker("service", "update", "-d", "--env-add", "ROUND=2", "web")
         wait_until(lambda: _rollout(first) == ("paused", 50), "the canary's pause", 60)
         before = container_ids(hosts)
@@ -160,13 +167,13 @@ def test_paused_canary_of_the_second_release_outlasts_the_upgrade(second_release
         one, other = (each for each in hosts if each is not leader)
         space = Path("/run/netns", one.network.namespace(one.number))
 
-        with asking(space, other.address, PORT, 10) as account:
+        with steady_load(space, other.address, PORT, 10) as account:
             for host, program in (
                 (one, None), (one, second_release), (one, None), (other, None), (leader, None),
             ):  # fmt: skip
                 host.change_release(program)
-                until_managers(host, 3)
-                until_state(host, host, "Ready")
+                wait_for_managers(host, 3)
+                wait_for_node_state(host, host, "Ready")
                 if program is None and host is not leader:
                     assert "newer version of Skep" in host.docker(*DAILY, check=False).stderr
 

@@ -61,7 +61,7 @@ def server_context(directory: Path, name: str) -> ssl.SSLContext:
 
 
 @contextmanager
-def receiving(host: Host, directory: Path) -> Iterator[Receiver]:
+def run_receiver(host: Host, directory: Path) -> Iterator[Receiver]:
     """Run a receiver while the block runs; its certificate is `ca.pem` in the directory."""
     write_certificate(directory, "ca")
     (directory / _LOG).write_text("")

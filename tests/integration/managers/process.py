@@ -19,12 +19,12 @@ from typing import Any
 
 from tests.ports import free_port
 
-_READY_LIMIT_S = 20.0
-_CALL_LIMIT_S = 40.0
+_READY_TIMEOUT_S = 20.0
+_REQUEST_TIMEOUT_S = 40.0
 
 
 @dataclass
-class Answer:
+class ManagerResponse:
     """A response."""
 
     status: int
@@ -44,12 +44,12 @@ class Answer:
 
 class _UnixConnection(http.client.HTTPConnection):
     def __init__(self, path: Path) -> None:
-        super().__init__("manager", timeout=_CALL_LIMIT_S)
+        super().__init__("manager", timeout=_REQUEST_TIMEOUT_S)
         self._path = path
 
     def connect(self) -> None:
         self.sock = socket.socket(socket.AF_UNIX)
-        self.sock.settimeout(_CALL_LIMIT_S)
+        self.sock.settimeout(_REQUEST_TIMEOUT_S)
         self.sock.connect(str(self._path))
 
 
@@ -60,21 +60,21 @@ class ManagerProcess:
     program is the module that it is started from; release, the folder of an earlier release.
     """
 
-    folder: Path
+    directory: Path
     port: int = field(default_factory=free_port)
     process: subprocess.Popen[bytes] | None = None
-    program: str = "manager"
+    module: str = "manager"
     release: Path | None = None
 
     @property
     def state(self) -> Path:
         """Where its state is."""
-        return self.folder / "swarm"
+        return self.directory / "swarm"
 
     @property
     def socket(self) -> Path:
         """Where its HTTP is."""
-        return self.folder / "manager.sock"
+        return self.directory / "manager.sock"
 
     @property
     def address(self) -> str:
@@ -83,8 +83,8 @@ class ManagerProcess:
 
     def start(self, *flags: str, orders: dict[str, Any] | None = None) -> dict[str, Any]:
         """Start it; return the line that it says."""
-        self.folder.mkdir(parents=True, exist_ok=True)
-        with (self.folder / "log").open("ab") as log:
+        self.directory.mkdir(parents=True, exist_ok=True)
+        with (self.directory / "log").open("ab") as log:
             self.process = subprocess.Popen(
                 self._command(flags),
                 stdin=subprocess.PIPE,
@@ -105,13 +105,13 @@ class ManagerProcess:
             "--init",
             orders={
                 "Request": request,
-                "Description": {"Hostname": self.folder.name},
+                "Description": {"Hostname": self.directory.name},
             },
         )
         assert said.get("ready"), said
         return said
 
-    def request(self, method: str, target: str, content: Any = None) -> Answer:
+    def request(self, method: str, target: str, content: Any = None) -> ManagerResponse:
         """Send one request, with JSON where there is content."""
         connection = _UnixConnection(self.socket)
         try:
@@ -119,7 +119,7 @@ class ManagerProcess:
             body = None if content is None else json.dumps(content)
             connection.request(method, target, body, headers)
             found = connection.getresponse()
-            return Answer(found.status, found.headers, found.read())
+            return ManagerResponse(found.status, found.headers, found.read())
         finally:
             connection.close()
 
@@ -153,11 +153,11 @@ class ManagerProcess:
 
     def log(self) -> str:
         """Return what it logged, over all of its lives."""
-        return (self.folder / "log").read_text()
+        return (self.directory / "log").read_text()
 
     def _command(self, flags: Sequence[str]) -> list[str]:
         return [
-            *(sys.executable, "-m", self.program),
+            *(sys.executable, "-m", self.module),
             *("--state-dir", str(self.state), "--socket", str(self.socket)),
             *("--listen", self.address, "--advertise", self.address),
             *flags,
@@ -166,7 +166,7 @@ class ManagerProcess:
     def _line(self) -> bytes:
         assert self.process is not None
         assert self.process.stdout is not None
-        found, _, _ = select.select([self.process.stdout], [], [], _READY_LIMIT_S)
+        found, _, _ = select.select([self.process.stdout], [], [], _READY_TIMEOUT_S)
         assert found, f"the manager says nothing: {self.log()}"
         line = self.process.stdout.readline()
         assert line, f"the manager ended: {self.log()}"

@@ -37,7 +37,7 @@ from protos.skep.v1 import (
 )
 from tests.authority import DAY, Authority
 from tests.integration.managers.joining import get_certificate
-from tests.integration.managers.process import Answer, ManagerProcess, wait_until
+from tests.integration.managers.process import ManagerProcess, ManagerResponse, wait_until
 
 
 def services() -> Iterator[str]:
@@ -219,7 +219,7 @@ def rotate(manager: ManagerProcess, known: list[str]) -> None:
 
 def is_opened(manager: ManagerProcess, key: str) -> bool:
     """Tell whether a key opens a locked manager; wrong ones may not be tried too fast."""
-    answers: list[Answer] = []
+    answers: list[ManagerResponse] = []
 
     def is_tried() -> bool:
         answers.append(manager.request("POST", "/swarm/unlock", {"UnlockKey": key}))

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from api.formats import CLUSTER_SCHEMA
-from tests.integration.cluster.releases import FIRST_RELEASE, unpack
+from tests.integration.cluster.releases import FIRST_RELEASE, unpack_release
 from tests.integration.managers.conftest import MakeManager, is_settled
 from tests.integration.managers.joining import join
 from tests.integration.managers.process import ManagerProcess, wait_until
@@ -67,7 +67,7 @@ def test_features_are_refused_until_the_last_manager_is_upgraded(
     make_manager: MakeManager, tmp_path: Path
 ) -> None:
     (tmp_path / "release").mkdir()
-    release = unpack(FIRST_RELEASE, "0.1.0", tmp_path / "release")
+    release = unpack_release(FIRST_RELEASE, "0.1.0", tmp_path / "release")
     old, *new = managers = [make_manager() for _ in range(3)]
     old.release = release
     old.init()

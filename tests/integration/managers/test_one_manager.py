@@ -60,7 +60,7 @@ def test_secrets_are_not_to_be_found_on_the_disk(manager: ManagerProcess) -> Non
     manager.request("POST", "/secrets/create", _secret("one", b"rabbits-and-hats"))
     manager.stop()
 
-    for path in manager.folder.rglob("*"):
+    for path in manager.directory.rglob("*"):
         if path.is_file():
             assert b"rabbits-and-hats" not in path.read_bytes(), path
 
@@ -245,7 +245,7 @@ def test_backup_is_restored_elsewhere(manager: ManagerProcess, make_manager: Mak
     manager.request("POST", "/secrets/create", _secret("one", b"rabbits-and-hats"))
     swarm = manager.get("/swarm")
     answer = manager.request("GET", "/cluster/backup")
-    path = Path(manager.folder / "backup")
+    path = Path(manager.directory / "backup")
     path.write_bytes(answer.body)
     assert b"rabbits" not in answer.body
     manager.stop()
@@ -268,7 +268,7 @@ def test_backup_is_restored_elsewhere(manager: ManagerProcess, make_manager: Mak
 def test_backup_is_checked_without_a_restore(manager: ManagerProcess) -> None:
     manager.init()
     answer = manager.request("GET", "/cluster/backup")
-    path = Path(manager.folder / "backup")
+    path = Path(manager.directory / "backup")
     path.write_bytes(answer.body)
     key = answer.headers["Skep-Backup-Key"].encode()
     program = build_command("manager.check_backup", [str(path)])
@@ -286,7 +286,7 @@ def test_backup_with_another_key_restores_nothing(
     manager: ManagerProcess, make_manager: MakeManager
 ) -> None:
     manager.init()
-    path = Path(manager.folder / "backup")
+    path = Path(manager.directory / "backup")
     path.write_bytes(manager.request("GET", "/cluster/backup").body)
     key = manager.request("GET", "/cluster/backup").headers["Skep-Backup-Key"]
     second = make_manager()

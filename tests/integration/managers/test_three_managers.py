@@ -9,7 +9,7 @@ from typing import Any
 from api.swarm_errors import InvalidJoinToken
 from tests.integration.managers.conftest import MakeManager, is_settled
 from tests.integration.managers.joining import get_certificate, join
-from tests.integration.managers.process import Answer, ManagerProcess, wait_until
+from tests.integration.managers.process import ManagerProcess, ManagerResponse, wait_until
 
 Three = list[ManagerProcess]
 
@@ -18,7 +18,7 @@ def _secret(name: str) -> dict[str, Any]:
     return {"Name": name, "Data": base64.b64encode(b"x").decode()}
 
 
-def _create(manager: ManagerProcess, name: str) -> Answer:
+def _create(manager: ManagerProcess, name: str) -> ManagerResponse:
     return manager.request("POST", "/secrets/create", _secret(name))
 
 
@@ -42,7 +42,7 @@ def _node(manager: ManagerProcess, address: str) -> dict[str, Any]:
     return found
 
 
-def _want_role(manager: ManagerProcess, node: dict[str, Any], role: str) -> Answer:
+def _want_role(manager: ManagerProcess, node: dict[str, Any], role: str) -> ManagerResponse:
     target = f"/nodes/{node['ID']}/update?version={node['Version']['Index']}"
     return manager.request("POST", target, {**node["Spec"], "Role": role})
 

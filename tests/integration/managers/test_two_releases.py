@@ -8,17 +8,17 @@ import pytest
 
 from tests.integration.managers.conftest import MakeManager, is_settled
 from tests.integration.managers.joining import get_certificate
-from tests.integration.managers.process import Answer, ManagerProcess, wait_until
+from tests.integration.managers.process import ManagerProcess, ManagerResponse, wait_until
 
-OLD, NEW = "manager", "tests.integration.managers.newer"
+OLD, NEW = "manager", "tests.integration.managers.future_release"
 
 
-def _create(manager: ManagerProcess, name: str, **spec: object) -> Answer:
+def _create(manager: ManagerProcess, name: str, **spec: object) -> ManagerResponse:
     content = {"Name": name, "Data": base64.b64encode(b"x").decode(), **spec}
     return manager.request("POST", "/secrets/create", content)
 
 
-def _create_template(manager: ManagerProcess, name: str) -> Answer:
+def _create_template(manager: ManagerProcess, name: str) -> ManagerResponse:
     """Create what only new managers read."""
     return _create(manager, name, Templating={"Name": "golang"})
 
@@ -26,7 +26,7 @@ def _create_template(manager: ManagerProcess, name: str) -> Answer:
 def _change_release(manager: ManagerProcess, program: str) -> dict[str, object]:
     """Restart a manager from another program; if it led, another one leads then."""
     assert manager.stop() == 0
-    manager.program = program
+    manager.module = program
     return manager.start()
 
 
@@ -65,7 +65,7 @@ def test_a_new_schema_comes_with_the_last_new_manager(three: list[ManagerProcess
 def test_a_manager_that_is_too_old_is_not_let_in(make_manager: MakeManager) -> None:
     """It says what to install, and the cluster is as it was."""
     new, old = make_manager(), make_manager()
-    new.program = NEW
+    new.module = NEW
     new.init()
     wait_until(lambda: _create_template(new, "template").status == 201)
     get_certificate(old, new.get("/swarm")["JoinTokens"]["Manager"], new)

@@ -9,7 +9,7 @@ import pytest
 
 from process.version import own_version
 from tests.integration.cluster.docker_host import DOCKER_26, docker_beside_skep
-from tests.integration.cluster.releases import FIRST_RELEASE, unpack
+from tests.integration.cluster.releases import FIRST_RELEASE, unpack_release
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.debian import booted, build_image
 from tests.integration.node.images import busybox_archive
@@ -147,7 +147,7 @@ def test_package_takes_over_a_running_node_of_the_first_release(machine: Booted)
     """That release ran from a clone; here it borrows the libraries of the unpacked package."""
     machine.run("rm", "-rf", "/var/lib/skep")
     machine.run("dpkg", "-x", "/root/skep.deb", "/root/first")
-    unpack(FIRST_RELEASE, "0.1.0", machine.root / "root/first")
+    unpack_release(FIRST_RELEASE, "0.1.0", machine.root / "root/first")
     machine.run("systemd-run", "--working-directory=/root/first", "-pKillMode=process",
                 "/root/first/usr/lib/skep/bin/python3", "-m", "agent", "daemon")  # fmt: skip
     wait_until(lambda: answers_ping(machine.seen_root / "run/skep.sock"), "the first release", 90)

@@ -18,7 +18,7 @@ import pytest
 from api.formats import CLUSTER_SCHEMA
 from tests.certificates import make_certificates
 from tests.integration.cluster.hosts import hosts_on_a_lan
-from tests.integration.cluster.releases import FIRST_RELEASE, UpgradedHost, unpack
+from tests.integration.cluster.releases import FIRST_RELEASE, UpgradableHost, unpack_release
 from tests.integration.node.node import wait_until
 from tests.manual.pages import example
 
@@ -34,7 +34,7 @@ class Clone:
     """A repository with two commits, release 0.1.0 and this tree, and the node that it runs."""
 
     folder: Path
-    host: UpgradedHost
+    host: UpgradableHost
 
     def git(self, *words: str) -> str:
         identity = ("-c", "user.name=test", "-c", "user.email=test@example.test")
@@ -73,10 +73,10 @@ def clone(tmp_path: Path) -> Iterator[Clone]:
     program = folder / ".venv/bin/skep"
     program.write_text(f'#!/bin/sh\nexec {sys.executable} -m agent "$@"\n')
     program.chmod(0o755)
-    unpack(FIRST_RELEASE, "0.1.0", folder)
+    unpack_release(FIRST_RELEASE, "0.1.0", folder)
     for name in ("tests", "docs", "bench"):
         shutil.rmtree(folder / name)
-    with hosts_on_a_lan(1, UpgradedHost) as (host,):
+    with hosts_on_a_lan(1, UpgradableHost) as (host,):
         host.program = folder
         clone = Clone(folder, host)
         clone.git("init", "-qb", "main")
