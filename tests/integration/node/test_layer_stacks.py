@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from tests.examples import scaled
 from tests.integration.node.node import wait_until
 from tests.integration.node.test_images_unpack import entry, packed
-from tests.integration.node.test_unlisted_directories import Stack
+from tests.integration.node.test_implicit_directories import Stack
 
 PATHS = ("a", "b", "a/c", "a/b", "a/c/d", "b/c", "b/c/d/e")
 MADE = 0o755
