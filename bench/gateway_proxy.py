@@ -33,7 +33,7 @@ from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
 from process.clock import SystemClock
 from tests.integration.cluster.proxies import TRAEFIK
-from tests.integration.node.gateway.harness import own_network
+from tests.integration.node.gateway.harness import enter_new_namespace
 from tests.integration.node.node import wait_until
 
 CASES = ("throughput", "memory", "changes")
@@ -273,7 +273,7 @@ def main() -> int:
     arguments, report = parser.parse_args(), Report()
     if os.geteuid() != 0:
         parser.error("needs root")
-    with tempfile.TemporaryDirectory() as name, own_network(Path(name, "namespace")):
+    with tempfile.TemporaryDirectory() as name, enter_new_namespace(Path(name, "namespace")):
         uvloop.run(_measure(report, Path(name), arguments.case or list(CASES), arguments.rounds))
     return int(report.missed > 0)
 

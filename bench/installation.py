@@ -18,7 +18,7 @@ from tests.helm.kubernetes import kubernetes
 from tests.integration.cluster.docker_host import REFERENCE_DIRECTORY, docker_beside_skep
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan import run
-from tests.integration.node.debian import RELEASES, booted
+from tests.integration.node.debian import RELEASES, boot_debian
 from tests.integration.node.images import (
     ImageFile,
     ImageSpec,
@@ -48,7 +48,10 @@ def _show(name: str, took_s: float, beside: str = "", beside_s: float = 0) -> No
 
 def _package() -> None:
     for system in RELEASES:
-        with tempfile.TemporaryDirectory() as root, booted(system, Path(root, "root")) as machine:
+        with (
+            tempfile.TemporaryDirectory() as root,
+            boot_debian(system, Path(root, "root")) as machine,
+        ):
             took_s = seconds(lambda: machine.run("dpkg", "-i", "/root/skep.deb"))
             machine.run("systemctl", "is-active", "skep")
             _show(f"package on {system}, until the daemon is ready", took_s)

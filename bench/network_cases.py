@@ -11,7 +11,7 @@ from bench.api import Connection
 from bench.cases import IMAGE
 from bench.measure import Case
 from bench.servers import Server
-from tests.integration.node.dns_client import ask_inside, question
+from tests.integration.node.dns_client import build_query, query_resolver
 
 _NETWORK = "bench-names"
 _LOOKUPS = 3000
@@ -68,9 +68,9 @@ def _pid(server: Server, name: str) -> int:
 
 def _lookup(server: Server) -> float:
     namespace = f"/proc/{_pid(server, 'bench-one')}/ns/net"
-    packets = [question("bench-two")] * _LOOKUPS
+    packets = [build_query("bench-two")] * _LOOKUPS
     begin = time.perf_counter()
-    answers = ask_inside(namespace, *packets)
+    answers = query_resolver(namespace, *packets)
     taken = time.perf_counter() - begin
     assert all(answers), "an answer was lost"
     return 1e6 * taken / _LOOKUPS

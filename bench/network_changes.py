@@ -167,7 +167,7 @@ class _Run:
                     self._targets -= {*change.removed}
 
     def _take_over(self, news: OverlayUpdate) -> None:
-        self._node.do(self._agent.apply_update(news))
+        self._node.run(self._agent.apply_update(news))
 
     async def _fill(self) -> None:
         network = Network(

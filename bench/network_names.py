@@ -18,7 +18,7 @@ from pathlib import Path
 from bench.api import Connection
 from bench.network_cluster import CLIENT, WEB, Bed
 from bench.store import Report
-from tests.integration.node.dns_client import RESOLVER, addresses_inside, question
+from tests.integration.node.dns_client import RESOLVER, build_query, resolve_addresses
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
 
@@ -46,7 +46,7 @@ def names(bed: Bed, report: Report) -> None:
     place, resolver = bed.sandbox(task), bed.host_of(task).process
     assert resolver is not None
     last = f"svc{_SERVICES - 1}"
-    wait_until(lambda: bool(addresses_inside(str(place), last)), "the names", 60)
+    wait_until(lambda: bool(resolve_addresses(str(place), last)), "the names", 60)
     # Over what else the machine does: how long a processor is waited for is not looked at here.
     os.setpriority(os.PRIO_PROCESS, resolver.pid, _FIRST)
     taken_ms, bare_ms = _ask_all(place)
@@ -81,7 +81,7 @@ def _ask_all(place: Path) -> tuple[list[float], list[float]]:
         with _asker(RESOLVER) as client, _echo() as echo, _asker(echo) as other:
             begun_s = time.perf_counter()
             for number in range(_ASKED):
-                packet = question(f"svc{chance.randrange(_SERVICES)}")
+                packet = build_query(f"svc{chance.randrange(_SERVICES)}")
                 time.sleep(max(0.0, begun_s + number / _RATE - time.perf_counter()))
                 answer = _timed(client, packet, taken)
                 assert answer[7] == 1, "no address"

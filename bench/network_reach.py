@@ -13,7 +13,7 @@ from typing import Any
 
 from bench.network_cluster import HEALTH, WEB, Bed
 from bench.store import Report
-from tests.integration.node.dns_client import addresses_inside
+from tests.integration.node.dns_client import resolve_addresses
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
 
@@ -31,15 +31,15 @@ def reach(bed: Bed, report: Report) -> None:
                *HEALTH, WEB)  # fmt: skip
     places = [bed.sandbox(each) for each in bed.running("looker", len(bed.hosts))]
     for place in places:
-        wait_until(lambda at=place: bool(addresses_inside(str(at), "new")), "the name")  # type: ignore[misc] # bound
-    (virtual,) = addresses_inside(str(places[0]), "new")
+        wait_until(lambda at=place: bool(resolve_addresses(str(at), "new")), "the name")  # type: ignore[misc] # bound
+    (virtual,) = resolve_addresses(str(places[0]), "new")
     by_name: list[float] = []
     by_address: list[float] = []
     for _ in range(_ROUNDS):
         looks: list[tuple[list[float], Callable[[], bool], Path]] = []
         for place in places:
             looks += [
-                (by_name, lambda at=place: bool(addresses_inside(str(at), "tasks.new")), place),  # type: ignore[misc] # bound
+                (by_name, lambda at=place: bool(resolve_addresses(str(at), "tasks.new")), place),  # type: ignore[misc] # bound
                 (by_address, lambda at=place: in_namespace(at, lambda: _serves(virtual)), place),  # type: ignore[misc] # bound
             ]
         seen_s: list[float] = [0.0] * len(looks)

@@ -16,7 +16,7 @@ from bench.network_bare import bare_forwarding, bare_tunnel
 from bench.network_cluster import CLIENT, SERVER, Bed
 from bench.store import Report
 from tests.integration.cluster.lan import run
-from tests.integration.node.dns_client import addresses_inside
+from tests.integration.node.dns_client import resolve_addresses
 from tests.integration.node.node import wait_until
 
 _ROUNDS = 11
@@ -44,8 +44,8 @@ def speed(bed: Bed, report: Report) -> None:
     )  # fmt: skip
     task = bed.running("fast", 1)[0]
     asker = bed.sandbox(bed.running("asker", 1)[0])
-    wait_until(lambda: bool(addresses_inside(str(asker), "tasks.fast")), "the names")
-    (own,), (virtual,) = (addresses_inside(str(asker), name) for name in ("tasks.fast", "fast"))
+    wait_until(lambda: bool(resolve_addresses(str(asker), "tasks.fast")), "the names")
+    (own,), (virtual,) = (resolve_addresses(str(asker), name) for name in ("tasks.fast", "fast"))
     outside = bed.space_outside()
     direct = f"http://{own}/"
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from bench.network_cluster import CLIENT, HEALTH, SERVER, Bed
 from bench.store import Report
 from tests.integration.cluster.steady_client import RequestStats, steady_load
-from tests.integration.node.dns_client import addresses_inside
+from tests.integration.node.dns_client import resolve_addresses
 from tests.integration.node.node import wait_until
 
 _RATE = 500.0
@@ -28,8 +28,8 @@ def steady(bed: Bed, report: Report, rate: float = _RATE, most: int = 30) -> Non
     bed.create("client", "--network", "steady", *CLIENT)
     bed.running("web", 3)
     place = bed.sandbox(bed.running("client", 1)[0])
-    wait_until(lambda: bool(addresses_inside(str(place), "web")), "the service's name")
-    (virtual,) = addresses_inside(str(place), "web")
+    wait_until(lambda: bool(resolve_addresses(str(place), "web")), "the service's name")
+    (virtual,) = resolve_addresses(str(place), "web")
     phases: list[tuple[float, str]] = []
 
     def phase(name: str, work: Callable[[], None]) -> None:

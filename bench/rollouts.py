@@ -21,7 +21,7 @@ from agent.adapters.unix_http import send_request
 from bench.network_cluster import CLIENT, HEALTH, SERVER, WEB, Bed, swarm_bed
 from bench.store import Report
 from tests.integration.cluster.steady_client import RequestStats, steady_load
-from tests.integration.node.dns_client import addresses_inside
+from tests.integration.node.dns_client import resolve_addresses
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
 
@@ -62,8 +62,8 @@ def force(bed: Bed, report: Report, rounds: int) -> None:
                "--entrypoint", "sleep", WEB, "100000")  # fmt: skip
     places = [bed.sandbox(each) for each in bed.running("looker", len(bed.hosts))]
     for place in places:
-        wait_until(lambda at=place: bool(addresses_inside(str(at), "web")), "the name")  # type: ignore[misc] # bound
-    (virtual,) = addresses_inside(str(places[0]), "web")
+        wait_until(lambda at=place: bool(resolve_addresses(str(at), "web")), "the name")  # type: ignore[misc] # bound
+    (virtual,) = resolve_addresses(str(places[0]), "web")
     old = _names(bed.running("web", 3))
     taken_ms: dict[str, list[float]] = {"switch": [], "abort": []}
     for number in range(rounds):
@@ -147,8 +147,8 @@ def _end(bed: Bed, *others: str) -> None:
 def _client(bed: Bed) -> tuple[Path, str]:
     """Return the network of the client, and the service's address there."""
     place = bed.sandbox(bed.running("client", 1)[0])
-    wait_until(lambda: bool(addresses_inside(str(place), "web")), "the service's name")
-    return place, addresses_inside(str(place), "web")[0]
+    wait_until(lambda: bool(resolve_addresses(str(place), "web")), "the service's name")
+    return place, resolve_addresses(str(place), "web")[0]
 
 
 def _update(bed: Bed, version: str, *labels: str) -> None:

@@ -21,17 +21,17 @@ from engine.builder.sources.http_download import ChecksumMismatch, HttpDownloade
 from engine.builder.sources.provider import GitCredentials, SourceLease
 from engine.builder.sources.source_cache import SourceCache
 from process.clock import SystemClock
-from tests.integration.node.builder.fileops_harness import fill, listing
+from tests.integration.node.builder.fileops_harness import listing, write_files
 from tests.integration.node.builder.servers import (
     CONTENT,
+    FileServer,
     GitServer,
-    Site,
-    listening,
-    serving,
-    serving_git,
+    run_git_daemon,
+    serve_file,
+    serve_git_http,
 )
 from tests.integration.node.node import wait_until
-from tests.integration.node.test_images_unpack import entry, packed
+from tests.integration.node.test_images_unpack import entry, make_tar
 
 DIGEST = f"sha256:{hashlib.sha256(CONTENT).hexdigest()}"
 
@@ -41,9 +41,9 @@ def ignore_progress(current: int, total: int) -> None:
 
 
 @pytest.fixture
-async def site() -> AsyncIterator[Site]:
+async def site() -> AsyncIterator[FileServer]:
     """Run a web server."""
-    async with serving() as site:
+    async with serve_file() as site:
         yield site
 
 
@@ -67,7 +67,9 @@ def only_file(lease: SourceLease) -> Path:
     return file
 
 
-async def test_download_has_name_time_and_mode(site: Site, sources: DiskSourceProvider) -> None:
+async def test_download_has_name_time_and_mode(
+    site: FileServer, sources: DiskSourceProvider
+) -> None:
     reports: list[tuple[int, int]] = []
 
     lease = await sources.download(
@@ -81,7 +83,9 @@ async def test_download_has_name_time_and_mode(site: Site, sources: DiskSourcePr
     assert (len(CONTENT), len(CONTENT)) == reports[-1]
 
 
-async def test_unchanged_file_is_not_sent_again(site: Site, tmp_path: Path, files: FileOps) -> None:
+async def test_unchanged_file_is_not_sent_again(
+    site: FileServer, tmp_path: Path, files: FileOps
+) -> None:
     source = RemoteFile(site.url("/a%20b"))
     for _ in range(2):  # the second time by the next daemon
         sources = DiskSourceProvider(tmp_path / "sources", files, SystemClock())
@@ -92,7 +96,7 @@ async def test_unchanged_file_is_not_sent_again(site: Site, tmp_path: Path, file
 
 
 async def test_changed_file_replaces_the_cached_one(
-    site: Site, sources: DiskSourceProvider
+    site: FileServer, sources: DiskSourceProvider
 ) -> None:
     source = RemoteFile(site.url("/file"))
     before = await sources.download(source, ignore_progress)
@@ -108,7 +112,7 @@ async def test_changed_file_replaces_the_cached_one(
 
 
 async def test_checksum_is_verified_and_skips_revalidation(
-    site: Site, sources: DiskSourceProvider
+    site: FileServer, sources: DiskSourceProvider
 ) -> None:
     url = site.url("/file")
     with pytest.raises(ChecksumMismatch, match=DIGEST):
@@ -134,7 +138,7 @@ async def test_checksum_is_verified_and_skips_revalidation(
     ],
 )
 async def test_failed_download_reports_the_cause_and_caches_nothing(
-    site: Site, sources: DiskSourceProvider, path: str, kind: type[SkepError], message: str
+    site: FileServer, sources: DiskSourceProvider, path: str, kind: type[SkepError], message: str
 ) -> None:
     with pytest.raises(kind, match=message):
         await sources.download(RemoteFile(site.url(path)), ignore_progress)
@@ -142,7 +146,7 @@ async def test_failed_download_reports_the_cause_and_caches_nothing(
     assert [] == sources.list_cached()
 
 
-async def test_file_beyond_the_limit_is_refused(site: Site, tmp_path: Path) -> None:
+async def test_file_beyond_the_limit_is_refused(site: FileServer, tmp_path: Path) -> None:
     cache = SourceCache(tmp_path, SystemClock())
 
     with pytest.raises(InvalidArgument, match="is larger than"):
@@ -156,9 +160,9 @@ async def test_file_beyond_the_limit_is_refused(site: Site, tmp_path: Path) -> N
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="unpacking needs root")
 async def test_remote_context_is_an_archive_or_a_dockerfile(
-    site: Site, sources: DiskSourceProvider
+    site: FileServer, sources: DiskSourceProvider
 ) -> None:
-    site.content = gzip.compress(packed((entry("d/Dockerfile"), b"FROM scratch")))
+    site.content = gzip.compress(make_tar((entry("d/Dockerfile"), b"FROM scratch")))
     archive = await sources.context(site.url("/context"), "Dockerfile", ignore_progress)
     site.content, site.etag = b"FROM busybox", '"2"'
     dockerfile = await sources.context(site.url("/context"), "my.Dockerfile", ignore_progress)
@@ -185,7 +189,7 @@ def server(tmp_path: Path) -> Iterator[GitServer]:
     """Run a Git server with one repository, `repo`."""
     root = tmp_path / "served"
     root.mkdir()
-    with listening(root) as port:
+    with run_git_daemon(root) as port:
         server = GitServer(root, port)
         server.commit("repo", {"a": "1", "docs/b": "b", "docs/link": "->../a"})
         yield server
@@ -278,7 +282,7 @@ async def test_ssh_gets_the_clients_agent_and_no_key_of_the_host(
     server: GitServer, sources: DiskSourceProvider, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A fake `ssh` records its arguments and environment, and runs the remote command locally."""
-    fake_ssh = fill(tmp_path / "bin", {"ssh": f"""#!{sys.executable}
+    fake_ssh = write_files(tmp_path / "bin", {"ssh": f"""#!{sys.executable}
 import os, subprocess, sys
 open({str(tmp_path / "said")!r}, "w").write(repr((sys.argv, dict(os.environ))))
 sys.exit(subprocess.call(sys.argv[-1], shell=True))
@@ -307,7 +311,7 @@ async def test_missing_git_binary_is_reported(
 
 
 async def test_download_keeps_escapes_of_url_and_redirect(
-    site: Site, sources: DiskSourceProvider
+    site: FileServer, sources: DiskSourceProvider
 ) -> None:
     site.redirects = {"/first": "/signed/a%2Fb c?key=KEY%2F2026%3A1%2C"}
 
@@ -318,9 +322,9 @@ async def test_download_keeps_escapes_of_url_and_redirect(
 
 
 async def test_authorization_is_sent_to_the_first_server_only(
-    site: Site, sources: DiskSourceProvider
+    site: FileServer, sources: DiskSourceProvider
 ) -> None:
-    async with serving() as storage:
+    async with serve_file() as storage:
         site.redirects = {"/first": "/second", "/second": storage.url("/file")}
 
         await sources.download(RemoteFile(site.url("/first")), ignore_progress, "Bearer token")
@@ -329,7 +333,7 @@ async def test_authorization_is_sent_to_the_first_server_only(
     assert storage.requests == [("/file", "")]
 
 
-async def test_redirect_loop_is_refused(site: Site, sources: DiskSourceProvider) -> None:
+async def test_redirect_loop_is_refused(site: FileServer, sources: DiskSourceProvider) -> None:
     site.redirects = {"/loop": "/loop"}
 
     with pytest.raises(InvalidArgument, match="stopped after 10 redirects"):
@@ -344,7 +348,7 @@ def files_containing(root: Path, text: bytes) -> list[Path]:
 
 
 async def test_download_password_is_sent_but_not_stored(
-    site: Site, sources: DiskSourceProvider, tmp_path: Path
+    site: FileServer, sources: DiskSourceProvider, tmp_path: Path
 ) -> None:
     await sources.download(
         RemoteFile(site.url("/file").replace("//", "//ci:s3cret@")), ignore_progress
@@ -360,7 +364,7 @@ async def test_git_password_is_in_no_file_and_no_error(
     server.commit("inner", {"x": "x"})
     server.git("repo", "submodule", "-q", "add", "../inner", "sub")
     server.commit("repo", {"c": "c"})
-    async with serving_git(server.root, "ci:s3cret") as host:
+    async with serve_git_http(server.root, "ci:s3cret") as host:
         url = f"http://ci:s3cret@{host}/repo"
 
         lease = await sources.clone(parse_git_url(url, keeps_git_dir=True), GitCredentials())

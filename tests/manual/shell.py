@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from tests.integration.cluster.host import Host
-from tests.integration.node.node import PATIENCE
+from tests.integration.node.node import TIMEOUT_SCALE
 
 # The manual names the default socket. A private /run makes that the socket of this host.
 _ENTER = """
@@ -48,7 +48,7 @@ def start(host: Host, commands: str) -> subprocess.Popen[str]:
 def finish(process: subprocess.Popen[str], exit_code: int = 0, timeout_s: float = 100) -> str:
     """Wait for started commands, check their exit code, and return their output and errors."""
     try:
-        output, _ = process.communicate(timeout=timeout_s * PATIENCE)
+        output, _ = process.communicate(timeout=timeout_s * TIMEOUT_SCALE)
     finally:
         process.kill()
     assert process.returncode == exit_code, output

@@ -7,7 +7,7 @@ import os
 from contextlib import suppress
 from dataclasses import dataclass
 
-from tests.integration.node.node import PATIENCE, Node
+from tests.integration.node.node import TIMEOUT_SCALE, Node
 
 _LIMIT_S = 90.0
 
@@ -34,7 +34,7 @@ async def docker(node: Node, *arguments: str, data: bytes = b"", lag_s: float = 
         env={**os.environ, "DOCKER_CONFIG": str(node.root / "cli")},
     )
     try:
-        async with asyncio.timeout(_LIMIT_S * PATIENCE):
+        async with asyncio.timeout(_LIMIT_S * TIMEOUT_SCALE):
             feeding = asyncio.create_task(_feed(process.stdin, data))
             await asyncio.sleep(lag_s)
             stdout, stderr = await asyncio.gather(process.stdout.read(), process.stderr.read())

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.integration.cluster.host import Host
-from tests.integration.node.node import PATIENCE
+from tests.integration.node.node import TIMEOUT_SCALE
 
 # Numbers its lines, ten a second, and ends when it is asked to.
 PRINT_COUNTER = (
@@ -40,7 +40,7 @@ class LogFollower:
     def interrupt(self) -> str:
         """End the command as a user does, by ^C; return what it complained of."""
         self.process.send_signal(signal.SIGINT)
-        self.process.wait(10 * PATIENCE)
+        self.process.wait(10 * TIMEOUT_SCALE)
         assert self.process.stderr is not None
         return self.process.stderr.read().decode()
 

@@ -18,7 +18,7 @@ from tests.integration.cluster.test_overlay import (
     try_http_get,
 )
 from tests.integration.node.node import wait_until
-from tests.integration.node.packet_capture import needs_esp, seen_on_cable
+from tests.integration.node.packet_capture import capture_packets, needs_esp
 
 HOSTS = 2
 
@@ -45,7 +45,7 @@ def test_tasks_speak_encrypted_while_keys_change_and_leave_nothing(swarm: Cluste
     manager, worker = swarm
     made = create_network(manager, "vault_net", "--opt", "encrypted")
     vni = made["Options"]["com.docker.network.driver.overlay.vxlanid_list"]
-    with seen_on_cable(host_netns(worker)) as seen:
+    with capture_packets(host_netns(worker)) as seen:
         create_service(
             manager, "api", "--mode", "global", "--network", "vault_net", *HOSTNAME_SERVER
         )

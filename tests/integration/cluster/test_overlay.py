@@ -27,7 +27,7 @@ from tests.integration.cluster.services import (
 from tests.integration.cluster.steady_client import steady_load
 from tests.integration.cluster.swarm import join_token
 from tests.integration.cluster.test_tasks import container_of, host_of
-from tests.integration.node.dns_client import addresses_inside
+from tests.integration.node.dns_client import resolve_addresses
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
 from tests.integration.node.packet_capture import needs_no_esp
@@ -67,7 +67,7 @@ def sandbox(swarm: Cluster, task: dict[str, Any]) -> Path:
 
 def resolve(place: Path, name: str) -> list[str]:
     """Return what is found by a name in a network namespace."""
-    return addresses_inside(str(place), name)
+    return resolve_addresses(str(place), name)
 
 
 def http_get(place: Path, address: str, port: int = 80, path: str = "/") -> str:

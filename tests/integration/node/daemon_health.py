@@ -32,7 +32,7 @@ def descriptors(node: Node) -> list[str]:
 
 
 @contextmanager
-def unharmed(node: Node) -> Iterator[None]:
+def assert_stays_healthy(node: Node) -> Iterator[None]:
     """Check that what happens inside leaves the daemon answering, running, tidy and small."""
     _warm_up(node)
     wait_until(lambda: not any(node.leftovers().values()), "the first container to be gone")

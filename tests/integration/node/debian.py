@@ -15,11 +15,11 @@ from pathlib import Path
 import pytest
 
 from tests.integration.node.node import Node
-from tests.integration.node.systemd_machine import Booted
+from tests.integration.node.systemd_machine import SystemdMachine
 
 REPOSITORY = Path(__file__).parents[3]
 RELEASES = {"debian12": "bookworm", "debian13": "trixie"}
-TREES = REPOSITORY / "build/trees"
+ROOTFS_CACHE = REPOSITORY / "build/trees"
 _MIRROR = "http://deb.debian.org/debian"
 
 
@@ -46,7 +46,7 @@ def _base_system(release: str, package: Path) -> Path:
 @contextmanager
 def _directory_in_memory() -> Iterator[str]:
     """Lend a directory in which dpkg does not wait for the disk after each package."""
-    with tempfile.TemporaryDirectory(dir=TREES) as directory:
+    with tempfile.TemporaryDirectory(dir=ROOTFS_CACHE) as directory:
         _run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", directory)
         try:
             yield directory
@@ -59,9 +59,9 @@ def minimal_system(release: str, *packages: str) -> Path:
     if not shutil.which("debootstrap"):
         pytest.skip("needs debootstrap")
     wanted = ",".join(packages)
-    archive = TREES / f"{release}-{hashlib.sha256(wanted.encode()).hexdigest()[:8]}.tar"
+    archive = ROOTFS_CACHE / f"{release}-{hashlib.sha256(wanted.encode()).hexdigest()[:8]}.tar"
     if not archive.exists():
-        TREES.mkdir(parents=True, exist_ok=True)
+        ROOTFS_CACHE.mkdir(parents=True, exist_ok=True)
         with _directory_in_memory() as root:
             made = subprocess.run(
                 ["debootstrap", "--variant=minbase", f"--include={wanted}", release, root, _MIRROR],
@@ -76,13 +76,13 @@ def minimal_system(release: str, *packages: str) -> Path:
 
 
 @contextmanager
-def booted(system: str, root: Path) -> Iterator[Booted]:
+def boot_debian(system: str, root: Path) -> Iterator[SystemdMachine]:
     """Lend a fresh system with the package as /root/skep.deb, not installed yet."""
     package = package_for(system)
     root.mkdir()
     _run("tar", "-C", root, "-xf", _base_system(RELEASES[system], package))
     shutil.copy(package, root / "root/skep.deb")
-    machine = Booted(root)
+    machine = SystemdMachine(root)
     try:
         machine.boot()
         yield machine

@@ -17,14 +17,14 @@ from engine.core.networks.dns_message import A, pack_answer, parse_query
 RESOLVER = "127.0.0.11", 53
 
 
-def question(name: str, kind: int = A) -> bytes:
+def build_query(name: str, kind: int = A) -> bytes:
     """Return a question as a client sends it."""
     labels = b"".join(bytes([len(each)]) + each.encode() for each in name.split("."))
     head = struct.pack("!6H", 4711, 0x0100, 1, 0, 0, 0)
     return head + labels + b"\0" + struct.pack("!HH", kind, 1)
 
 
-def ask_inside(
+def query_resolver(
     namespace: str, *packets: bytes, tcp: bool = False, at_once: bool = False
 ) -> list[bytes]:
     """Send packets to the resolver of a namespace; return the answers, b"" for none in time.
@@ -52,16 +52,16 @@ def ask_inside(
     return answers
 
 
-def addresses_inside(namespace: str, name: str) -> list[str]:
+def resolve_addresses(namespace: str, name: str) -> list[str]:
     """Return the IPv4 addresses that the resolver of a namespace knows, in the order told."""
-    (reply,) = ask_inside(namespace, question(name))
+    (reply,) = query_resolver(namespace, build_query(name))
     count = struct.unpack_from("!H", reply, 6)[0]
     # Each record of this kind ends in its length and the address, and has 16 bytes in all.
     ends = (len(reply) - 16 * (count - 1 - number) for number in range(count))
     return [socket.inet_ntoa(reply[end - 4 : end]) for end in ends]
 
 
-def send_inside(namespace: str, *packets: bytes) -> None:
+def send_to_resolver(namespace: str, *packets: bytes) -> None:
     """Send packets to the resolver of a namespace, and wait for no answer."""
 
     def work() -> None:
@@ -84,7 +84,7 @@ def _receive(client: socket.socket, *, tcp: bool) -> bytes:
     return b""
 
 
-class _Outside:
+class _UpstreamServer:
     def __init__(self, address: str) -> None:
         self.address = address
         self.asked: list[str] = []
@@ -105,10 +105,10 @@ def unused_address() -> str:
 
 
 @contextmanager
-def outside_server() -> Iterator[_Outside]:
+def run_upstream_server() -> Iterator[_UpstreamServer]:
     """Serve names at port 53 of a loopback address of the host's, over UDP and TCP."""
     address = unused_address()
-    state = _Outside(address)
+    state = _UpstreamServer(address)
 
     class Datagram(socketserver.BaseRequestHandler):
         def handle(self) -> None:

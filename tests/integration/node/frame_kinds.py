@@ -7,7 +7,7 @@ import struct
 from collections.abc import Iterable
 from ipaddress import ip_address
 
-TUNNELS = 4789
+VXLAN_PORT = 4789
 
 _IPV4, _ARP, _IPV6 = 0x0800, 0x0806, 0x86DD
 _ICMP, _TCP, _UDP, _ESP, _ICMPV6 = 1, 6, 17, 50, 58
@@ -32,7 +32,7 @@ _OF_THE_LINK = re.compile(
 )
 
 
-def kind_of(frame: bytes) -> str:
+def describe_frame(frame: bytes) -> str:
     """Return what an Ethernet frame is: `esp`, `vxlan` and its id, or what else its headers say.
 
     Shapes:  "esp"   "vxlan 4097"   "udp 10.0.0.1 port 5 > 10.0.0.2 port 53"   "tcp …"
@@ -52,7 +52,7 @@ def kind_of(frame: bytes) -> str:
     return f"ethertype {ethertype:04x}"
 
 
-def strays(seen: Iterable[str]) -> set[str]:
+def unexpected_frames(seen: Iterable[str]) -> set[str]:
     """Return what was seen that is neither ESP nor what hosts say to their own link."""
     return {each for each in seen if each != "esp" and not _OF_THE_LINK.fullmatch(each)}
 
@@ -105,7 +105,7 @@ def _carried(protocol: int, rest: bytes, ends: _Ends, offset: int) -> str:
 
 def _with_ports(name: str, rest: bytes, ends: _Ends) -> str:
     source_port, target_port = struct.unpack_from(">HH", rest)
-    if name == "udp" and target_port == TUNNELS:
+    if name == "udp" and target_port == VXLAN_PORT:
         return f"vxlan {int.from_bytes(rest[12:15])}"
     return f"{name} {ends.at(source_port, target_port)}"
 

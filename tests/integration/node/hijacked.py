@@ -10,7 +10,7 @@ from api.frames import Stream
 from tests.frame_decoder import FrameDecoder
 
 
-class Hijacked:
+class HijackedClient:
     """One upgraded connection; `status` is the answer's first line."""
 
     def __init__(self, path: Path, target: str, body: object = None, *, early: bytes = b"") -> None:

@@ -25,7 +25,7 @@ from tests.fakes.records import FakeRecords
 
 
 @dataclass
-class Images:
+class ImageStoreHarness:
     """The environment of the verbs; `uses` is what containers would tell."""
 
     root: Path
@@ -54,8 +54,8 @@ class Images:
 
     async def load(self, archive: bytes, step: int = 65536) -> list[dict[str, Any]]:
         """Load an archive as the route does; return the lines."""
-        lines = await load_lines(self.env, pieces(archive, step), None, quiet=True)
-        return decoded(b"".join([line async for line in lines]))
+        lines = await load_lines(self.env, stream_chunks(archive, step), None, quiet=True)
+        return decode_lines(b"".join([line async for line in lines]))
 
     def actions(self) -> list[str]:
         """Return the events so far."""
@@ -73,7 +73,7 @@ class Images:
         }
 
 
-NOTHING: dict[str, list[str]] = {
+EMPTY_STORE: dict[str, list[str]] = {
     "blobs": [], "incoming": [], "partial": [], "layers": [], "links": [],
 }  # fmt: skip
 
@@ -82,13 +82,13 @@ def _names(directory: Path) -> list[str]:
     return sorted(entry.name for entry in directory.iterdir())
 
 
-async def pieces(content: bytes, step: int = 65536) -> AsyncIterator[bytes]:
+async def stream_chunks(content: bytes, step: int = 65536) -> AsyncIterator[bytes]:
     """Yield the content as an upload would."""
     for at in range(0, len(content), step):
         yield content[at : at + step]
         await asyncio.sleep(0)
 
 
-def decoded(lines: bytes) -> list[dict[str, Any]]:
+def decode_lines(lines: bytes) -> list[dict[str, Any]]:
     """Return JSON lines decoded."""
     return [msgspec.json.decode(line) for line in lines.splitlines()]

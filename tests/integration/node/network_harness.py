@@ -38,7 +38,7 @@ from tests.fakes.records import FakeRecords
 
 
 @dataclass
-class Bed:
+class NetworkHarness:
     """The environment, with records that outlive `restart`."""
 
     root: Path
@@ -108,7 +108,7 @@ class Bed:
         shutil.rmtree(self.root)
 
 
-async def new_bed(**changes: object) -> Bed:
+async def create_harness(**changes: object) -> NetworkHarness:
     """Return a bed with a bridge and a table of its own, set up."""
     name = secrets.token_hex(3)
     root = Path(tempfile.mkdtemp(prefix=f"d-net-{name}-"))
@@ -122,7 +122,7 @@ async def new_bed(**changes: object) -> Bed:
     records = FakeRecords()
     env = new_env(settings, records, root)
     await restore(env.networks, [])
-    return Bed(root, settings, records, env)
+    return NetworkHarness(root, settings, records, env)
 
 
 def new_env(settings: Settings, records: FakeRecords, root: Path) -> OverlayEnv:

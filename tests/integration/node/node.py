@@ -19,19 +19,19 @@ from docker.client import DockerClient
 from tests import lane
 
 # How many times longer than here things may take: more on an emulated machine.
-PATIENCE = float(os.environ.get("SKEP_TEST_PATIENCE", "1"))
+TIMEOUT_SCALE = float(os.environ.get("SKEP_TEST_PATIENCE", "1"))
 # Where all takes longer, looking does too: it must not take the time of what is waited for.
-_LOOK_S = 0.01 * PATIENCE
+_POLL_INTERVAL_S = 0.01 * TIMEOUT_SCALE
 
 
 def wait_until(condition: Callable[[], bool], what: str, timeout_s: float = 20.0) -> None:
     """Return when the condition holds; fail naming `what` when it does not in time."""
-    deadline = time.monotonic() + timeout_s * PATIENCE
+    deadline = time.monotonic() + timeout_s * TIMEOUT_SCALE
     while not condition():
         if time.monotonic() > deadline:
             message = f"timed out waiting for {what}"
             raise AssertionError(message)
-        time.sleep(_LOOK_S)
+        time.sleep(_POLL_INTERVAL_S)
 
 
 def answers_ping(path: Path) -> bool:
@@ -131,7 +131,7 @@ class Node:
             return
         self.process.send_signal(signal.SIGTERM)
         try:
-            self.process.wait(30 * PATIENCE)
+            self.process.wait(30 * TIMEOUT_SCALE)
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
@@ -150,7 +150,7 @@ class Node:
             ["docker", "-H", self.url, *args],
             input=stdin,
             capture_output=True,
-            timeout=timeout_s * PATIENCE,
+            timeout=timeout_s * TIMEOUT_SCALE,
             check=False,
             env={**os.environ, "DOCKER_CONFIG": str(self.root / "cli"), **(environment or {})},
         )
@@ -169,7 +169,7 @@ class Node:
 
     def api(self) -> DockerClient:
         """Return a docker-py client."""
-        return DockerClient(base_url=self.url, timeout=int(60 * PATIENCE))
+        return DockerClient(base_url=self.url, timeout=int(60 * TIMEOUT_SCALE))
 
     def remove_containers(self) -> None:
         """Remove every container, running or not."""
@@ -181,7 +181,7 @@ class Node:
         """Remove every volume that no container has."""
         every = "filters=%7B%22all%22%3A%5B%22true%22%5D%7D"
         with socket.socket(socket.AF_UNIX) as client:
-            client.settimeout(60 * PATIENCE)
+            client.settimeout(60 * TIMEOUT_SCALE)
             client.connect(str(self.socket))
             head = f"POST /volumes/prune?{every} HTTP/1.1\r\nHost: x\r\n"
             client.sendall(f"{head}Connection: close\r\nContent-Length: 0\r\n\r\n".encode())
@@ -238,7 +238,7 @@ class Node:
 
     def await_nothing_left(self) -> None:
         """Wait until nothing is left of the containers that were removed; tell what stays."""
-        until = time.monotonic() + 10 * PATIENCE
+        until = time.monotonic() + 10 * TIMEOUT_SCALE
         while any((left := self.leftovers()).values()):
             assert time.monotonic() < until, left
             time.sleep(0.02)

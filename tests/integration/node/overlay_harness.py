@@ -32,8 +32,8 @@ from engine.settings import Settings
 from tests.fakes.overlay import overlay_network
 from tests.fakes.records import FakeRecords
 from tests.integration.cluster.lan import Lan, run
-from tests.integration.node.network_harness import Bed, new_env
-from tests.integration.node.node import PATIENCE
+from tests.integration.node.network_harness import NetworkHarness, new_env
+from tests.integration.node.node import TIMEOUT_SCALE
 
 T = TypeVar("T")
 
@@ -48,48 +48,48 @@ class OverlayNode:
     def __init__(self, lan: Lan, number: int) -> None:
         self.address = lan.address(number)
         self.address6 = lan.address6(number)
-        self.place = Path("/run/netns", lan.namespace(number))
+        self.netns_path = Path("/run/netns", lan.namespace(number))
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
         self._root = Path(tempfile.mkdtemp(prefix="d-overlay-"))
-        self.bed: Bed = self.do(self._new_bed())
+        self.harness: NetworkHarness = self.run(self._create_harness())
 
     @property
     def env(self) -> NetworksEnv:
         """The networks of the node."""
-        return self.bed.env
+        return self.harness.env
 
     @property
     def overlay(self) -> OverlayEnv:
         """The overlay networks of the node."""
-        return self.bed.overlay
+        return self.harness.overlay
 
-    def do(self, work: Coroutine[Any, Any, T]) -> T:
+    def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the node."""
         future: Future[T] = asyncio.run_coroutine_threadsafe(work, self._loop)
-        return future.result(60 * PATIENCE)
+        return future.result(60 * TIMEOUT_SCALE)
 
-    def put(self, **changes: Any) -> None:
+    def put_network(self, **changes: Any) -> None:
         """Tell the node of the network."""
-        self.do(put_overlay(self.overlay, network(self.address, **changes)))
+        self.run(put_overlay(self.overlay, network(self.address, **changes)))
 
     def start(self, name: str, *addresses: str, net: str = NET) -> None:
         """Open a container's sandbox with these addresses."""
         self.overlay.state.placed.add(name)
-        self.do(open_sandbox(self.env, _request(name, addresses, net)))
+        self.run(open_sandbox(self.env, _request(name, addresses, net)))
 
     def stop(self, name: str) -> None:
         """Close it."""
-        self.do(close_sandbox(self.env, name))
+        self.run(close_sandbox(self.env, name))
 
-    def members(
+    def set_members(
         self, changes: Mapping[str, Member | None], *, net: str = NET, is_complete: bool = False
     ) -> None:
         """Tell the node of members."""
-        self.do(set_members(self.overlay, net, changes, is_complete=is_complete))
+        self.run(set_members(self.overlay, net, changes, is_complete=is_complete))
 
-    def services(
+    def set_services(
         self,
         changes: Mapping[str, OverlayService | None],
         *,
@@ -97,15 +97,15 @@ class OverlayNode:
         is_complete: bool = False,
     ) -> None:
         """Tell the node of services."""
-        self.do(set_services(self.overlay, net, changes, is_complete=is_complete))
+        self.run(set_services(self.overlay, net, changes, is_complete=is_complete))
 
     def restart(self, running: list[str]) -> None:
         """Let the daemon be killed and started again."""
-        self.do(self.bed.restart(running))
+        self.run(self.harness.restart(running))
 
     def boot(self) -> None:
         """Let the host go down and up: of namespaces the files are left, where their disk is."""
-        for file in self.do(self._unplug()):
+        for file in self.run(self._unplug()):
             Path(file).touch()
         self.restart([])
 
@@ -113,29 +113,29 @@ class OverlayNode:
         """Run work in the network of a container."""
         return in_namespace(Path(self.env.links.namespace_path(name)), work)
 
-    def space(self, *command: str, net: str = NET) -> str:
+    def run_in_overlay(self, *command: str, net: str = NET) -> str:
         """Run a command in the namespace of the overlay network."""
         return run("nsenter", f"--net={self.overlay.namespaces.path(net)}", *command)
 
-    def host(self, *command: str, check: bool = True) -> str:
+    def run_on_host(self, *command: str, check: bool = True) -> str:
         """Run a command in the network of the node itself."""
-        return run("nsenter", f"--net={self.place}", *command, check=check)
+        return run("nsenter", f"--net={self.netns_path}", *command, check=check)
 
     def destroy(self) -> None:
         """Take everything away."""
         try:
-            self.do(self._destroy())
+            self.run(self._destroy())
         finally:
             self._loop.call_soon_threadsafe(self._loop.stop)
             self._thread.join(10)
             shutil.rmtree(self._root, ignore_errors=True)
 
-    async def _new_bed(self) -> Bed:
+    async def _create_harness(self) -> NetworkHarness:
         settings = Settings(firewall_table="skep", exec_root=self._root)
         records = FakeRecords()
         env = new_env(settings, records, self._root)
         await restore(env.networks, [])
-        return Bed(self._root, settings, records, env)
+        return NetworkHarness(self._root, settings, records, env)
 
     async def _unplug(self) -> list[str]:
         links, spaces = self.env.links, self.overlay.namespaces
@@ -151,10 +151,10 @@ class OverlayNode:
             await close_sandbox(self.env, box.container_id)
         for key in await self.overlay.namespaces.keys():
             await self.overlay.namespaces.close(key)
-        await self.bed.destroy()
+        await self.harness.destroy()
 
     def _run(self) -> None:
-        enter_network(self.place)
+        enter_network(self.netns_path)
         asyncio.set_event_loop(self._loop)
         self._loop.run_forever()
 
@@ -179,7 +179,7 @@ def two_nodes() -> Iterator[list[OverlayNode]]:
     """Lend two nodes that know the network, with containers a on one and b on the other."""
     with overlay_nodes(2) as nodes:
         for node in nodes:
-            node.put()
+            node.put_network()
         nodes[0].start("a", "10.0.7.2")
         nodes[1].start("b", "10.0.7.3")
         yield nodes
@@ -210,10 +210,10 @@ def network(
     )
 
 
-def introduce(one: OverlayNode, other: OverlayNode) -> None:
+def exchange_members(one: OverlayNode, other: OverlayNode) -> None:
     """Tell both nodes of a and b."""
-    one.members({"a": member(None, "a", "10.0.7.2"), "b": member(other, "b", "10.0.7.3")})
-    other.members({"a": member(one, "a", "10.0.7.2"), "b": member(None, "b", "10.0.7.3")})
+    one.set_members({"a": member(None, "a", "10.0.7.2"), "b": member(other, "b", "10.0.7.3")})
+    other.set_members({"a": member(one, "a", "10.0.7.2"), "b": member(None, "b", "10.0.7.3")})
 
 
 def member(node: OverlayNode | None, name: str, *addresses: str) -> Member:
@@ -234,11 +234,11 @@ def in_namespace(path: Path, work: Callable[[], T]) -> T:
             done.set_exception(error)
 
     threading.Thread(target=enter, daemon=True).start()
-    return done.result(30 * PATIENCE)
+    return done.result(30 * TIMEOUT_SCALE)
 
 
 @contextmanager
-def answering(node: OverlayNode, name: str, port: int = 80) -> Iterator[None]:
+def serve_name(node: OverlayNode, name: str, port: int = 80) -> Iterator[None]:
     """Let a container answer each TCP connection with its name, until the peer hangs up."""
     family = socket.AF_INET6 if socket.has_dualstack_ipv6() else socket.AF_INET
     listener = node.inside(name, lambda: _listener(family, port))
@@ -249,7 +249,7 @@ def answering(node: OverlayNode, name: str, port: int = 80) -> Iterator[None]:
                 connection, _ = listener.accept()
             except OSError:
                 return
-            threading.Thread(target=_converse, args=(connection, name), daemon=True).start()
+            threading.Thread(target=_reply_with_name, args=(connection, name), daemon=True).start()
 
     thread = threading.Thread(target=serve, daemon=True)
     thread.start()
@@ -261,7 +261,9 @@ def answering(node: OverlayNode, name: str, port: int = 80) -> Iterator[None]:
         thread.join(5)
 
 
-def ask(node: OverlayNode, name: str, address: str, port: int = 80, timeout_s: float = 3) -> str:
+def fetch_name(
+    node: OverlayNode, name: str, address: str, port: int = 80, timeout_s: float = 3
+) -> str:
     """Return who answers at an address, asked from a container. Errors: OSError."""
 
     def work() -> str:
@@ -272,7 +274,9 @@ def ask(node: OverlayNode, name: str, address: str, port: int = 80, timeout_s: f
 
 
 @contextmanager
-def datagrams(node: OverlayNode, name: str, port: int = 7000) -> Iterator[Callable[[float], bytes]]:
+def receive_datagrams(
+    node: OverlayNode, name: str, port: int = 7000
+) -> Iterator[Callable[[float], bytes]]:
     """Lend a function that waits for the next datagram to a container."""
 
     def bind() -> socket.socket:
@@ -283,13 +287,13 @@ def datagrams(node: OverlayNode, name: str, port: int = 7000) -> Iterator[Callab
     with node.inside(name, bind) as bound:
 
         def heard(timeout_s: float) -> bytes:
-            bound.settimeout(timeout_s * PATIENCE)
+            bound.settimeout(timeout_s * TIMEOUT_SCALE)
             return bound.recv(1 << 16)
 
         yield heard
 
 
-def send_whole(target: tuple[str, int], payload: bytes) -> None:
+def send_unfragmented(target: tuple[str, int], payload: bytes) -> None:
     """Send a datagram that must not be cut on its way."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
         sender.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _PMTUDISC_DO)
@@ -302,7 +306,7 @@ def _listener(family: int, port: int) -> socket.socket:
     return listener
 
 
-def _converse(connection: socket.socket, name: str) -> None:
+def _reply_with_name(connection: socket.socket, name: str) -> None:
     with connection:
         try:
             connection.sendall(name.encode())

@@ -12,19 +12,21 @@ from pathlib import Path
 import pytest
 
 from engine.adapters.overlay.esp import KernelEsp
-from tests.integration.node.frame_kinds import kind_of
+from tests.integration.node.frame_kinds import describe_frame
 from tests.integration.node.overlay_harness import in_namespace
 
-LACK = asyncio.run(KernelEsp("skep-esp").missing_support(4))
-needs_esp = pytest.mark.skipif(bool(LACK), reason=f"{LACK}; make test-vm runs it")
-needs_no_esp = pytest.mark.skipif(not LACK, reason="this kernel has IPsec ESP")
+ESP_UNSUPPORTED_REASON = asyncio.run(KernelEsp("skep-esp").missing_support(4))
+needs_esp = pytest.mark.skipif(
+    bool(ESP_UNSUPPORTED_REASON), reason=f"{ESP_UNSUPPORTED_REASON}; make test-vm runs it"
+)
+needs_no_esp = pytest.mark.skipif(not ESP_UNSUPPORTED_REASON, reason="this kernel has IPsec ESP")
 
 _ETH_ALL = 3
 
 
 @contextmanager
-def seen_on_cable(place: Path) -> Iterator[list[str]]:
-    """Collect what passes there, each frame by its name (`kind_of`)."""
+def capture_packets(place: Path) -> Iterator[list[str]]:
+    """Collect what passes there, each frame by its name (`describe_frame`)."""
 
     def tap() -> socket.socket:
         # Of no protocol until it is bound: else it hears all interfaces until then.
@@ -42,7 +44,7 @@ def seen_on_cable(place: Path) -> Iterator[list[str]]:
                 frame = cable.recv(1 << 16)
             except TimeoutError:
                 continue
-            seen.append(kind_of(frame))
+            seen.append(describe_frame(frame))
 
     with in_namespace(place, tap) as cable:
         thread = threading.Thread(target=listen, args=(cable,), daemon=True)

@@ -36,7 +36,7 @@ def digest_of(content: bytes) -> str:
 
 
 @dataclass(frozen=True)
-class Pushed:
+class PushedImage:
     """What a registry holds of an image: digests of manifest, configuration and layers."""
 
     manifest: str
@@ -61,7 +61,7 @@ class RegistryServer:
         *,
         compress: bool = True,
         architecture: str = "amd64",
-    ) -> Pushed:
+    ) -> PushedImage:
         """Push an image of tar layers by the registry's own API, without any client of ours."""
         spec = ImageSpec([], layers, {})
         config = json.loads(image_config(spec))
@@ -85,9 +85,9 @@ class RegistryServer:
         document = json.dumps(manifest).encode()
         self.push_manifest(name, tag, document, DOCKER_MANIFEST)
         layers_digests = [digest_of(each) for each in blobs]
-        return Pushed(digest_of(document), len(document), digest_of(raw), layers_digests)
+        return PushedImage(digest_of(document), len(document), digest_of(raw), layers_digests)
 
-    def push_index(self, name: str, tag: str, images: dict[str, Pushed]) -> str:
+    def push_index(self, name: str, tag: str, images: dict[str, PushedImage]) -> str:
         """Push a manifest list of images by architecture; return its digest."""
         document = json.dumps(
             {
@@ -150,7 +150,7 @@ def run_registry(auth: str = "", authorization: str = "") -> Iterator[RegistrySe
     with (root / "log").open("wb") as log:
         process = subprocess.Popen([BINARY, "serve", str(config)], stdout=log, stderr=log)
     try:
-        wait_until(lambda: _answers(host), f"the registry: {(root / 'log').read_text()}")
+        wait_until(lambda: _is_serving(host), f"the registry: {(root / 'log').read_text()}")
         yield RegistryServer(host, root, authorization)
     finally:
         process.terminate()
@@ -158,7 +158,7 @@ def run_registry(auth: str = "", authorization: str = "") -> Iterator[RegistrySe
         shutil.rmtree(root, ignore_errors=True)
 
 
-def _answers(host: str) -> bool:
+def _is_serving(host: str) -> bool:
     try:
         with urllib.request.urlopen(f"http://{host}/v2/", timeout=5):
             return True
@@ -179,7 +179,7 @@ def htpasswd_auth(directory: Path, user: str, password: str) -> str:
 
 
 @dataclass
-class Meddler:
+class FaultyProxy:
     """A TCP proxy before a registry.
 
     `cut_after` ends an answer after so many bytes, as often as `cuts` says; `change` may alter
@@ -228,7 +228,7 @@ class Meddler:
 
 
 @asynccontextmanager
-async def front(
+async def run_intercepting_proxy(
     target: str, instead: Callable[[web.Request], web.Response | None]
 ) -> AsyncIterator[str]:
     """Run an HTTP proxy before `target`, which may answer instead; yield its host and port."""
@@ -258,9 +258,9 @@ async def front(
 
 
 @asynccontextmanager
-async def meddle(target: str) -> AsyncIterator[Meddler]:
+async def run_faulty_proxy(target: str) -> AsyncIterator[FaultyProxy]:
     """Run a proxy before `target` while the block runs."""
-    meddler = Meddler(target)
+    meddler = FaultyProxy(target)
     server = await asyncio.start_server(meddler.serve, "127.0.0.1", 0)
     meddler.host = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
     try:

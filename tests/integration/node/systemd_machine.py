@@ -14,7 +14,7 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
-from tests.integration.node.node import PATIENCE, wait_until
+from tests.integration.node.node import TIMEOUT_SCALE, wait_until
 
 _ENTER = """
 echo $$ >"$2/cgroup.procs"
@@ -51,7 +51,7 @@ exec env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin \
 """
 
 
-def control_groups() -> Path:
+def cgroup2_mount() -> Path:
     """Return where this machine has the version 2 tree."""
     for line in Path("/proc/self/mounts").read_text().splitlines():
         _, place, kind, *_ = line.split()
@@ -61,13 +61,13 @@ def control_groups() -> Path:
     raise LookupError(message)
 
 
-class Booted:
+class SystemdMachine:
     """One machine made of a tree; off until it is booted, and again after `power_off`."""
 
     def __init__(self, root: Path) -> None:
         """Take the tree, with systemd installed in it."""
         self.root = root
-        self._group = control_groups() / f"skep-test-{secrets.token_hex(3)}"
+        self._group = cgroup2_mount() / f"skep-test-{secrets.token_hex(3)}"
         self._process: subprocess.Popen[bytes] | None = None
 
     def boot(self) -> None:
@@ -102,7 +102,7 @@ class Booted:
         inside = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "LANG": "C.UTF-8", "HOME": "/root"}
         done = subprocess.run(
             ["nsenter", "-t", str(self._first()), *spaces, *command],
-            capture_output=True, text=True, check=False, timeout=120 * PATIENCE,
+            capture_output=True, text=True, check=False, timeout=120 * TIMEOUT_SCALE,
             env=inside if is_inside else None,
         )  # fmt: skip
         assert not check or done.returncode == 0, done.stdout[-2000:] + done.stderr[-2000:]
@@ -112,7 +112,7 @@ class Booted:
         """Shut it down as its user would."""
         assert self._process is not None
         self.run("systemctl", "poweroff")
-        self._process.wait(80 * PATIENCE)
+        self._process.wait(80 * TIMEOUT_SCALE)
         self._remove_group()
 
     def destroy(self) -> None:

@@ -12,7 +12,7 @@ import termios
 import time
 from collections.abc import Sequence
 
-from tests.integration.node.node import PATIENCE
+from tests.integration.node.node import TIMEOUT_SCALE
 
 
 class Terminal:
@@ -40,7 +40,7 @@ class Terminal:
 
     def wait_for(self, text: str, timeout_s: float = 20.0) -> None:
         """Return when the text has been printed since the last call; fail when it is not."""
-        deadline = time.monotonic() + timeout_s * PATIENCE
+        deadline = time.monotonic() + timeout_s * TIMEOUT_SCALE
         while text not in self.seen:
             ready, _, _ = select.select([self._master], [], [], max(0, deadline - time.monotonic()))
             if not ready:

@@ -12,7 +12,7 @@ import pytest
 
 from engine.adapters.runtime.cgroup import MigrationWarmup
 from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
-from tests.integration.node.node import PATIENCE
+from tests.integration.node.node import TIMEOUT_SCALE
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="groups belong to root")
 
@@ -27,7 +27,7 @@ async def test_preparing_moves_leaves_us_in_our_groups() -> None:
     moves = MigrationWarmup()
 
     moves.prepare()
-    async with asyncio.timeout(5 * PATIENCE):
+    async with asyncio.timeout(5 * TIMEOUT_SCALE):
         await moves.done()
 
     assert groups() == before
@@ -39,7 +39,7 @@ async def test_a_host_without_groups_is_no_error(monkeypatch: pytest.MonkeyPatch
 
     moves.prepare()
 
-    async with asyncio.timeout(5 * PATIENCE):
+    async with asyncio.timeout(5 * TIMEOUT_SCALE):
         await moves.done()
 
 

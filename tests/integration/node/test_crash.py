@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.node.node import PATIENCE, Node, wait_until
+from tests.integration.node.node import TIMEOUT_SCALE, Node, wait_until
 
 
 def test_running_containers_outlive_a_killed_daemon(killable_daemon: Node) -> None:
@@ -134,7 +134,7 @@ def test_a_second_daemon_on_the_same_data_is_refused(killable_daemon: Node) -> N
     other = Node(killable_daemon.root, killable_daemon.name, ("--host", f"{killable_daemon.url}2"))
 
     refused = subprocess.run(
-        other.command, capture_output=True, text=True, timeout=30 * PATIENCE, check=False
+        other.command, capture_output=True, text=True, timeout=30 * TIMEOUT_SCALE, check=False
     )
 
     assert refused.returncode != 0

@@ -11,10 +11,10 @@ from process.version import own_version
 from tests.integration.cluster.docker_host import DOCKER_26, docker_beside_skep
 from tests.integration.cluster.releases import FIRST_RELEASE, unpack_release
 from tests.integration.node.conftest import new_node, with_busybox
-from tests.integration.node.debian import booted, build_image
+from tests.integration.node.debian import boot_debian, build_image
 from tests.integration.node.images import busybox_archive
 from tests.integration.node.node import Node, answers_ping, wait_until
-from tests.integration.node.systemd_machine import Booted
+from tests.integration.node.systemd_machine import SystemdMachine
 from tests.manual.pages import example
 
 pytestmark = pytest.mark.timeout(1200)
@@ -22,7 +22,7 @@ pytestmark = pytest.mark.timeout(1200)
 INSTALL = ("apt-get", "install", "-y", "--no-install-recommends", "/root/skep.deb")
 
 
-def _docker(machine: Booted, *words: str, stdin: bytes | None = None) -> str:
+def _docker(machine: SystemdMachine, *words: str, stdin: bytes | None = None) -> str:
     """Run this system's client on the machine's socket."""
     socket = machine.seen_root / "run/skep.sock"
     done = subprocess.run(
@@ -37,15 +37,15 @@ def _docker(machine: Booted, *words: str, stdin: bytes | None = None) -> str:
 )
 def machine(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Booted]:
+) -> Iterator[SystemdMachine]:
     """Lend a booted system on which the package was installed from a file, as a user would."""
-    with booted(request.param, tmp_path_factory.mktemp(request.param) / "root") as machine:
+    with boot_debian(request.param, tmp_path_factory.mktemp(request.param) / "root") as machine:
         machine.run(*INSTALL)
         _docker(machine, "load", stdin=busybox_archive())
         yield machine
 
 
-def test_installed_service_runs_containers(machine: Booted) -> None:
+def test_installed_service_runs_containers(machine: SystemdMachine) -> None:
     assert "Skep can run here." in machine.run("skep", "check")
     assert machine.run("getent", "group", "docker").startswith("docker:")
 
@@ -56,7 +56,9 @@ def test_installed_service_runs_containers(machine: Booted) -> None:
                                     "http://127.0.0.1:8080", is_inside=False)  # fmt: skip
 
 
-def test_requests_wait_and_containers_run_on_while_the_daemon_restarts(machine: Booted) -> None:
+def test_requests_wait_and_containers_run_on_while_the_daemon_restarts(
+    machine: SystemdMachine,
+) -> None:
     before = _docker(machine, "inspect", "-f", "{{.State.Pid}}", "web")
 
     machine.run("systemctl", "kill", "--signal=KILL", "--kill-who=main", "skep")
@@ -67,7 +69,9 @@ def test_requests_wait_and_containers_run_on_while_the_daemon_restarts(machine: 
     assert [before] * 2 == [after_crash, after_restart]
 
 
-def test_containers_stop_by_their_own_signal_at_shutdown_and_start_at_boot(machine: Booted) -> None:
+def test_containers_stop_by_their_own_signal_at_shutdown_and_start_at_boot(
+    machine: SystemdMachine,
+) -> None:
     _docker(machine, "run", "-d", "--name=database", "--stop-signal=USR1", "busybox",
             "sh", "-c", "trap 'exit 7' USR1; while :; do sleep 0.1; done")  # fmt: skip
 
@@ -78,7 +82,7 @@ def test_containers_stop_by_their_own_signal_at_shutdown_and_start_at_boot(machi
     wait_until(lambda: _docker(machine, "ps", "-q", "-f=name=web") != "", "the container at boot")
 
 
-def test_newer_package_leaves_containers_running(machine: Booted) -> None:
+def test_newer_package_leaves_containers_running(machine: SystemdMachine) -> None:
     before = _docker(machine, "inspect", "-f", "{{.State.Pid}}", "web")
     daemon = machine.run("systemctl", "show", "--value", "-p", "MainPID", "skep")
 
@@ -88,7 +92,9 @@ def test_newer_package_leaves_containers_running(machine: Booted) -> None:
     assert daemon != machine.run("systemctl", "show", "--value", "-p", "MainPID", "skep")
 
 
-def test_newer_package_that_would_not_start_leaves_the_daemon_running(machine: Booted) -> None:
+def test_newer_package_that_would_not_start_leaves_the_daemon_running(
+    machine: SystemdMachine,
+) -> None:
     daemon = machine.run("systemctl", "show", "--value", "-p", "MainPID", "skep")
     file = machine.root / "etc/skep/daemon.json"
     packaged = file.read_text()
@@ -103,7 +109,9 @@ def test_newer_package_that_would_not_start_leaves_the_daemon_running(machine: B
     assert machine.run("systemctl", "show", "--value", "-p", "MainPID", "skep") == daemon
 
 
-def test_service_of_haproxy_is_disabled_only_if_it_comes_with_the_package(machine: Booted) -> None:
+def test_service_of_haproxy_is_disabled_only_if_it_comes_with_the_package(
+    machine: SystemdMachine,
+) -> None:
     def state() -> list[str]:
         verbs = "is-enabled", "is-active"
         return [machine.run("systemctl", verb, "haproxy", check=False).strip() for verb in verbs]
@@ -119,7 +127,7 @@ def test_service_of_haproxy_is_disabled_only_if_it_comes_with_the_package(machin
     assert state() == ["disabled", "inactive"]
 
 
-def test_dockers_socket_and_configuration_are_taken_over(machine: Booted) -> None:
+def test_dockers_socket_and_configuration_are_taken_over(machine: SystemdMachine) -> None:
     (machine.root / "etc/docker").mkdir()
     (machine.root / "etc/docker/daemon.json").write_text('{"labels": ["from=docker"]}')
 
@@ -129,7 +137,7 @@ def test_dockers_socket_and_configuration_are_taken_over(machine: Booted) -> Non
     assert "/run/skep.sock\n" == machine.run("realpath", "/var/run/docker.sock")
 
 
-def test_removed_package_leaves_data_alone(machine: Booted) -> None:
+def test_removed_package_leaves_data_alone(machine: SystemdMachine) -> None:
     _docker(machine, "network", "create", "other")
 
     machine.run("apt-get", "purge", "-y", "skep")
@@ -143,7 +151,7 @@ def test_removed_package_leaves_data_alone(machine: Booted) -> None:
     assert (machine.root / "var/lib/skep/engine.db").exists()
 
 
-def test_package_takes_over_a_running_node_of_the_first_release(machine: Booted) -> None:
+def test_package_takes_over_a_running_node_of_the_first_release(machine: SystemdMachine) -> None:
     """That release ran from a clone; here it borrows the libraries of the unpacked package."""
     machine.run("rm", "-rf", "/var/lib/skep")
     machine.run("dpkg", "-x", "/root/skep.deb", "/root/first")

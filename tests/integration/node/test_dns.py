@@ -9,10 +9,10 @@ from collections.abc import Iterator
 import pytest
 
 from tests.integration.node.dns_client import (
-    ask_inside,
-    outside_server,
-    question,
-    send_inside,
+    build_query,
+    query_resolver,
+    run_upstream_server,
+    send_to_resolver,
     unused_address,
 )
 from tests.integration.node.node import Node
@@ -114,17 +114,19 @@ def test_a_server_on_port_53_of_all_addresses_has_its_port(daemon: Node, network
     daemon.docker("exec", "-d", "web1", "nc", "-l", "-p", "53", "-e", "true")
     daemon.docker("exec", "-d", "web1", "nc", "-u", "-l", "-p", "53", "-e", "true")
 
-    assert ask_inside(inside, question("web1"))[0][3] & 15 == 0
+    assert query_resolver(inside, build_query("web1"))[0][3] & 15 == 0
 
 
 def test_other_names_are_asked_outside_over_both_transports(daemon: Node, network: str) -> None:
     """From the host's network: its loopback counts. What was cut comes whole over TCP."""
-    with outside_server() as outside:
+    with run_upstream_server() as outside:
         inside = start(daemon, network, "web1", "--dns", outside.address)
 
-        (small,) = ask_inside(inside, question("example.org"))
-        (cut,) = ask_inside(inside, question("big.example.org"))
-        first, whole = ask_inside(inside, question("web1"), question("big.example.org"), tcp=True)
+        (small,) = query_resolver(inside, build_query("example.org"))
+        (cut,) = query_resolver(inside, build_query("big.example.org"))
+        first, whole = query_resolver(
+            inside, build_query("web1"), build_query("big.example.org"), tcp=True
+        )
 
     assert small.endswith(bytes([192, 0, 2, 1]))
     assert cut[2] & 2
@@ -136,12 +138,12 @@ def test_other_names_are_asked_outside_over_both_transports(daemon: Node, networ
 
 def test_names_of_ours_stay_inside(daemon: Node, network: str) -> None:
     """Whatever type is asked, and after the container is gone."""
-    with outside_server() as outside:
+    with run_upstream_server() as outside:
         inside = start(daemon, network, "web1", "--dns", outside.address)
-        packets = [question("web1", kind) for kind in (1, 15, 28, 65)]
-        packets += [question(f"gone.{network}")]
+        packets = [build_query("web1", kind) for kind in (1, 15, 28, 65)]
+        packets += [build_query(f"gone.{network}")]
 
-        answers = ask_inside(inside, *packets)
+        answers = query_resolver(inside, *packets)
 
     assert [each[3] & 15 for each in answers] == [0, 0, 0, 0, 3]
     assert outside.asked == []
@@ -151,9 +153,9 @@ def test_an_internal_network_asks_nobody(daemon: Node) -> None:
     """CVE-2024-29018."""
     daemon.docker("network", "create", "--internal", "inner1")
     try:
-        with outside_server() as outside:
+        with run_upstream_server() as outside:
             inside = start(daemon, "inner1", "web1", "--dns", outside.address)
-            (answer,) = ask_inside(inside, question("secret.example.org"))
+            (answer,) = query_resolver(inside, build_query("secret.example.org"))
         daemon.remove_containers()
     finally:
         daemon.docker("network", "rm", "inner1")
@@ -165,7 +167,7 @@ def test_an_internal_network_asks_nobody(daemon: Node) -> None:
 def test_unreachable_server_gives_a_failure(daemon: Node, network: str) -> None:
     inside = start(daemon, network, "web1", "--dns", unused_address())
 
-    (refused,) = ask_inside(inside, question("example.org"))
+    (refused,) = query_resolver(inside, build_query("example.org"))
 
     assert refused[3] & 15 == 2
 
@@ -175,7 +177,9 @@ def test_own_name_is_answered_before_a_silent_server_times_out(daemon: Node, net
         silent.bind((unused_address(), 53))
         inside = start(daemon, network, "web1", "--dns", silent.getsockname()[0])
 
-        first, _ = ask_inside(inside, question("example.org"), question("web1"), at_once=True)
+        first, _ = query_resolver(
+            inside, build_query("example.org"), build_query("web1"), at_once=True
+        )
 
     assert (first[3] & 15, b"web1" in first) == (0, True)
 
@@ -183,25 +187,25 @@ def test_own_name_is_answered_before_a_silent_server_times_out(daemon: Node, net
 def test_garbage_is_ignored(daemon: Node, network: str) -> None:
     """And the resolver goes on, over both transports."""
     inside = start(daemon, network, "web1")
-    garbage = b"\xff" * 512, b"\0", question("web1")[:-2], b"\0" * 12
+    garbage = b"\xff" * 512, b"\0", build_query("web1")[:-2], b"\0" * 12
 
-    send_inside(inside, *garbage)
-    (over_tcp,) = ask_inside(inside, b"\xff" * 40, tcp=True)
+    send_to_resolver(inside, *garbage)
+    (over_tcp,) = query_resolver(inside, b"\xff" * 40, tcp=True)
 
     assert over_tcp == b""
-    assert ask_inside(inside, question("web1"))[0][3] & 15 == 0
+    assert query_resolver(inside, build_query("web1"))[0][3] & 15 == 0
 
 
 def test_a_killed_daemon_answers_again_after_its_start(killable_daemon: Node) -> None:
     """With the same container, and the same client port."""
     killable_daemon.docker("network", "create", "mine")
     inside = start(killable_daemon, "mine", "web1")
-    before = ask_inside(inside, question("web1"))
+    before = query_resolver(inside, build_query("web1"))
 
     killable_daemon.kill()
     killable_daemon.start()
 
-    assert ask_inside(inside, question("web1")) == before
+    assert query_resolver(inside, build_query("web1")) == before
     killable_daemon.remove_containers()
     killable_daemon.docker("network", "rm", "mine")
     assert not any(killable_daemon.leftovers().values())

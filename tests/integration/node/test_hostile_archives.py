@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.node.daemon_health import UnixConnection, unharmed
+from tests.integration.node.daemon_health import UnixConnection, assert_stays_healthy
 from tests.integration.node.images import (
     ImageFile,
     ImageSpec,
@@ -82,7 +82,7 @@ REFUSED: dict[str, Callable[[], bytes]] = {
 @pytest.mark.parametrize("name", REFUSED)
 def test_hostile_archive_is_refused(daemon: Node, name: str) -> None:
     content = REFUSED[name]()
-    with unharmed(daemon), _nothing_new(daemon):
+    with assert_stays_healthy(daemon), _nothing_new(daemon):
         status, answer = _post(daemon, "/images/load", content)
 
         assert status >= 400 or "errorDetail" in answer, (status, answer[:300])
@@ -95,7 +95,7 @@ def test_hostile_archive_is_refused(daemon: Node, name: str) -> None:
     ids=["no tar", "outside", "cut"],
 )
 def test_hostile_import_is_refused(daemon: Node, content: bytes) -> None:
-    with unharmed(daemon), _nothing_new(daemon):
+    with assert_stays_healthy(daemon), _nothing_new(daemon):
         status, answer = _post(daemon, "/images/create?fromSrc=-&repo=evil&tag=1", content)
 
         assert status >= 400 or "errorDetail" in answer, (status, answer[:300])

@@ -11,8 +11,8 @@ from contextlib import suppress
 
 import pytest
 
-from tests.integration.node.daemon_health import UnixConnection, connect, unharmed
-from tests.integration.node.hijacked import Hijacked
+from tests.integration.node.daemon_health import UnixConnection, assert_stays_healthy, connect
+from tests.integration.node.hijacked import HijackedClient
 from tests.integration.node.images import busybox_archive
 from tests.integration.node.node import Node, wait_until
 
@@ -37,7 +37,7 @@ def _begin(node: Node, method: str, target: str, head: str = "", content: bytes 
     ],
 )
 def test_reader_of_an_endless_stream(daemon: Node, target: str) -> None:
-    with unharmed(daemon):
+    with assert_stays_healthy(daemon):
         box = daemon.docker("run", "-d", "busybox", "yes").stdout.strip()
         for _ in range(CLIENTS):
             _begin(daemon, "GET", target.format(id=box))
@@ -45,7 +45,7 @@ def test_reader_of_an_endless_stream(daemon: Node, target: str) -> None:
 
 def test_waiter(daemon: Node) -> None:
     """Nothing of the answer has come when the client leaves."""
-    with unharmed(daemon):
+    with assert_stays_healthy(daemon):
         box = daemon.docker("run", "-d", "busybox", "sleep", "600").stdout.strip()
         for condition in ("not-running", "next-exit", "removed"):
             for _ in range(CLIENTS):
@@ -59,10 +59,12 @@ def test_waiter(daemon: Node) -> None:
 @pytest.mark.parametrize("reads", [True, False])
 def test_attached_client(daemon: Node, reads: bool) -> None:
     """One that read a little, and one that never read so that the daemon was held back."""
-    with unharmed(daemon):
+    with assert_stays_healthy(daemon):
         box = daemon.docker("run", "-d", "-i", "busybox", "yes").stdout.strip()
         for _ in range(CLIENTS):
-            client = Hijacked(daemon.socket, f"/containers/{box}/attach?stream=1&stdout=1&stdin=1")
+            client = HijackedClient(
+                daemon.socket, f"/containers/{box}/attach?stream=1&stdout=1&stdin=1"
+            )
             assert "HTTP/1.1 101 UPGRADED" == client.status
             if reads:
                 client.socket.recv(65536)
@@ -71,7 +73,7 @@ def test_attached_client(daemon: Node, reads: bool) -> None:
 
 def test_exec_client(daemon: Node) -> None:
     """The command goes on without a reader, as it would with a closed terminal."""
-    with unharmed(daemon):
+    with assert_stays_healthy(daemon):
         box = daemon.docker("run", "-d", "busybox", "sleep", "600").stdout.strip()
         for _ in range(5):
             exec_id = _post(
@@ -79,7 +81,7 @@ def test_exec_client(daemon: Node) -> None:
                 f"/containers/{box}/exec",
                 {"Cmd": ["yes"], "AttachStdout": True, "AttachStdin": True},
             )["Id"]
-            client = Hijacked(daemon.socket, f"/exec/{exec_id}/start", {"Detach": False})
+            client = HijackedClient(daemon.socket, f"/exec/{exec_id}/start", {"Detach": False})
             assert "HTTP/1.1 101 UPGRADED" == client.status
             client.socket.recv(65536)
             client.socket.close()
@@ -99,7 +101,7 @@ def test_upload_that_stops_in_the_middle(daemon: Node, target: str) -> None:
     """Half an archive is no image; what was staged of it is gone."""
     archive = busybox_archive("half:latest")
     before = _files(daemon)
-    with unharmed(daemon):
+    with assert_stays_healthy(daemon):
         for half in (b"", archive[:700], archive[: len(archive) // 2]):
             with connect(daemon) as connection:
                 connection.sendall(
@@ -119,14 +121,14 @@ def _files(node: Node) -> set[str]:
 
 
 def test_download_that_stops_in_the_middle(daemon: Node) -> None:
-    with unharmed(daemon):
+    with assert_stays_healthy(daemon):
         for _ in range(CLIENTS):
             _begin(daemon, "GET", "/images/busybox/get")
 
 
 def test_pull_from_a_registry_that_never_answers(daemon: Node) -> None:
     """When its last client goes the pull ends, and lets the registry go."""
-    with unharmed(daemon), socket.create_server(("127.0.0.1", 0)) as registry:
+    with assert_stays_healthy(daemon), socket.create_server(("127.0.0.1", 0)) as registry:
         registry.settimeout(20)
         port = registry.getsockname()[1]
         with connect(daemon) as connection:

@@ -13,10 +13,10 @@ import pytest
 
 from tests.integration.node.daemon_health import (
     UnixConnection,
+    assert_stays_healthy,
     connect,
     exchange,
     resident_bytes,
-    unharmed,
 )
 from tests.integration.node.node import Node
 
@@ -179,7 +179,7 @@ def test_a_name_is_no_path(daemon: Node, name: str) -> None:
 def test_a_hundred_thousand_labels_are_carried(daemon: Node) -> None:
     labels = {f"label-{number}": "v" for number in range(10**5)}
 
-    with unharmed(daemon):
+    with assert_stays_healthy(daemon):
         status, _ = _create(daemon, json.dumps({"Image": "busybox", "Labels": labels}).encode())
 
         assert 201 == status
@@ -189,7 +189,7 @@ def test_a_hundred_thousand_labels_are_carried(daemon: Node) -> None:
 @pytest.mark.parametrize("chunked", [False, True])
 def test_a_gigabyte_of_json_is_refused_early(daemon: Node, chunked: bool) -> None:
     """Refused by its length, or after the limit; it takes no memory, nor long to be dropped."""
-    with unharmed(daemon):
+    with assert_stays_healthy(daemon):
         before = resident_bytes(daemon)
         with connect(daemon) as connection:
             length = b"Transfer-Encoding: chunked" if chunked else b"Content-Length: 1073741824"
@@ -216,7 +216,7 @@ def test_a_thousand_silent_connections_keep_nobody_out(daemon: Node) -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(4096, limit[1]), limit[1]))
     silent: list[socket.socket] = []
     try:
-        with unharmed(daemon):
+        with assert_stays_healthy(daemon):
             for number in range(1000):
                 silent.append(connect(daemon))
                 if number % 2:

@@ -32,7 +32,7 @@ from engine.images.remove import remove
 from engine.images.save import save
 from engine.images.tag import tag
 from process.linux import mount
-from tests.integration.node.image_store import NOTHING, Images, pieces
+from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness, stream_chunks
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 
 NOW = (1, 56)
@@ -41,9 +41,9 @@ TOP = make_layer([ImageFile("top", b"top")])
 
 
 @pytest.fixture
-def images(tmp_path: Path) -> Iterator[Images]:
+def images(tmp_path: Path) -> Iterator[ImageStoreHarness]:
     """Lend an empty store."""
-    found = Images(tmp_path)
+    found = ImageStoreHarness(tmp_path)
     yield found
     found.snapshotter.close()
 
@@ -63,11 +63,13 @@ def _dig_holes(path: Path) -> None:
         file.truncate(len(content))
 
 
-async def _saved(images: Images, *refs: str) -> bytes:
+async def _saved(images: ImageStoreHarness, *refs: str) -> bytes:
     return b"".join([chunk async for chunk in save(images.env, refs)])
 
 
-async def test_load_names_what_it_loaded_and_removal_leaves_nothing(images: Images) -> None:
+async def test_load_names_what_it_loaded_and_removal_leaves_nothing(
+    images: ImageStoreHarness,
+) -> None:
     """The words are Docker's; blobs and layers go with the last name."""
     lines = await images.load(archive("a:1", "b:2"))
     first = await remove(images.env, "a:1")
@@ -76,11 +78,11 @@ async def test_load_names_what_it_loaded_and_removal_leaves_nothing(images: Imag
     assert lines == [{"stream": "Loaded image: a:1\n"}, {"stream": "Loaded image: b:2\n"}]
     assert [item.Untagged for item in first] == ["a:1"]
     assert len([item for item in second if item.Deleted]) == 3
-    assert images.on_disk() == NOTHING
+    assert images.on_disk() == EMPTY_STORE
     assert images.actions() == ["load", "untag", "untag", "delete"]
 
 
-async def test_an_untagged_image_is_told_by_id(images: Images) -> None:
+async def test_an_untagged_image_is_told_by_id(images: ImageStoreHarness) -> None:
     """An archive may name nothing."""
     lines = await images.load(archive())
 
@@ -89,7 +91,9 @@ async def test_an_untagged_image_is_told_by_id(images: Images) -> None:
 
 
 @pytest.mark.parametrize("step", [100, 65536])
-async def test_compressed_archives_load_whatever_the_chunks(images: Images, step: int) -> None:
+async def test_compressed_archives_load_whatever_the_chunks(
+    images: ImageStoreHarness, step: int
+) -> None:
     """`docker save | gzip`, with layers compressed too."""
     inner = archive("a:1", layers=(BASE, TOP))
     plain = io.BytesIO()
@@ -113,7 +117,7 @@ async def test_compressed_archives_load_whatever_the_chunks(images: Images, step
 
 @pytest.mark.parametrize("form", ["gnu", "pax"])
 async def test_an_archive_packed_anew_with_holes_loads(
-    images: Images, tmp_path: Path, form: str
+    images: ImageStoreHarness, tmp_path: Path, form: str
 ) -> None:
     """`tar --sparse`: the members are the same, their zeros are not in the tar."""
     layer = make_layer([ImageFile("hole", bytes(4 << 20)), ImageFile("end", b"x")])
@@ -131,7 +135,9 @@ async def test_an_archive_packed_anew_with_holes_loads(
     assert lines == [{"stream": "Loaded image: a:1\n"}]
 
 
-async def test_a_manifest_without_layers_or_of_another_kind_loads(images: Images) -> None:
+async def test_a_manifest_without_layers_or_of_another_kind_loads(
+    images: ImageStoreHarness,
+) -> None:
     """Null stands for none; what is not Docker's own manifest.json does not hide an OCI layout."""
     written, null = b'["bare:1"], "Layers": []', b'["bare:1"],"Layers":null'
     await images.load(archive("bare:1", layers=()).replace(written, null.ljust(len(written))))
@@ -145,7 +151,7 @@ async def test_a_manifest_without_layers_or_of_another_kind_loads(images: Images
     assert lines == [{"stream": "Loaded image: a:1\n"}]
 
 
-async def test_a_commit_tells_what_it_was_made_on(images: Images) -> None:
+async def test_a_commit_tells_what_it_was_made_on(images: ImageStoreHarness) -> None:
     """As long as that is here; older clients get the field, and an event says what was made."""
     await images.load(archive("a:1"))
     base = images.env.store.resolve("a:1")
@@ -166,7 +172,7 @@ async def test_a_commit_tells_what_it_was_made_on(images: Images) -> None:
 
 
 async def test_an_image_with_a_digest_alone_does_not_dangle_for_lists_of_others(
-    images: Images,
+    images: ImageStoreHarness,
 ) -> None:
     """`dangling=false` leaves out what has no name at all."""
     await images.load(archive("a:1"))
@@ -183,7 +189,7 @@ async def test_an_image_with_a_digest_alone_does_not_dangle_for_lists_of_others(
     [((1, 49), {"Env", "OnBuild", "Tty"}), ((1, 51), {"Env", "OnBuild"}), ((1, 52), set())],
 )
 async def test_fields_that_are_not_set_are_shown_to_older_clients(
-    images: Images, version: tuple[int, int], fields: set[str]
+    images: ImageStoreHarness, version: tuple[int, int], fields: set[str]
 ) -> None:
     """Their programs read them without asking (api 1.52)."""
     await images.load(archive("a:1", Env=None))
@@ -194,7 +200,7 @@ async def test_fields_that_are_not_set_are_shown_to_older_clients(
     assert (version < (1, 52)) == ("Parent" in shown)
 
 
-async def test_save_and_load_keep_the_id_and_the_bytes(images: Images) -> None:
+async def test_save_and_load_keep_the_id_and_the_bytes(images: ImageStoreHarness) -> None:
     """Saved twice it is the same archive; removed and loaded it is the same image."""
     await images.load(archive("a:1", "a:2"))
     image = images.env.store.resolve("a:1")
@@ -210,7 +216,7 @@ async def test_save_and_load_keep_the_id_and_the_bytes(images: Images) -> None:
     assert images.env.store.resolve("a:2").id == image.id
 
 
-async def test_a_saved_archive_loads_as_oci_layout_too(images: Images) -> None:
+async def test_a_saved_archive_loads_as_oci_layout_too(images: ImageStoreHarness) -> None:
     """Without manifest.json the index says the same."""
     await images.load(archive("a:1"))
     saved = await _saved(images, "a:1")
@@ -265,17 +271,17 @@ HOSTILE = {
 
 
 @pytest.mark.parametrize("content", HOSTILE.values(), ids=HOSTILE.keys())
-async def test_a_refused_archive_leaves_nothing(images: Images, content: bytes) -> None:
+async def test_a_refused_archive_leaves_nothing(images: ImageStoreHarness, content: bytes) -> None:
     """Every refusal says why; no blob, no layer, no temporary file stays."""
     with pytest.raises(SkepError) as refused:
         await images.load(content)
 
     assert refused.value.http in {400, 404}
-    assert images.on_disk() == NOTHING
+    assert images.on_disk() == EMPTY_STORE
     assert images.env.store.all() == []
 
 
-async def test_a_wrong_diff_id_is_refused(images: Images) -> None:
+async def test_a_wrong_diff_id_is_refused(images: ImageStoreHarness) -> None:
     """The configuration promises other content than the layer has."""
     content = archive("a:1", layers=(TOP,))
     with tarfile.open(fileobj=io.BytesIO(content)) as old:
@@ -286,10 +292,10 @@ async def test_a_wrong_diff_id_is_refused(images: Images) -> None:
     with pytest.raises(InvalidArgument, match="wrong diff id"):
         await images.load(_not_an_image(files))
 
-    assert images.on_disk() == NOTHING
+    assert images.on_disk() == EMPTY_STORE
 
 
-async def test_a_client_that_vanishes_leaves_nothing(images: Images) -> None:
+async def test_a_client_that_vanishes_leaves_nothing(images: ImageStoreHarness) -> None:
     """The upload ends in the middle, by an error or by cancellation."""
     content = archive("a:1")
 
@@ -301,19 +307,19 @@ async def test_a_client_that_vanishes_leaves_nothing(images: Images) -> None:
         async for _ in load(images.env, cut()):
             pass
 
-    assert images.on_disk() == NOTHING
+    assert images.on_disk() == EMPTY_STORE
 
 
-async def test_concurrent_loads_of_one_image_share_it(images: Images) -> None:
+async def test_concurrent_loads_of_one_image_share_it(images: ImageStoreHarness) -> None:
     """Both succeed; each layer is there once."""
     await asyncio.gather(*[images.load(archive("a:1")) for _ in range(4)])
 
     assert len(images.on_disk()["layers"]) == 2
     await remove(images.env, "a:1")
-    assert images.on_disk() == NOTHING
+    assert images.on_disk() == EMPTY_STORE
 
 
-async def test_shared_layers_stay_with_the_other_image(images: Images) -> None:
+async def test_shared_layers_stay_with_the_other_image(images: ImageStoreHarness) -> None:
     """Only what nothing stands on goes."""
     await images.load(archive("a:1", layers=(BASE,)))
     await images.load(archive("b:1", layers=(BASE, TOP)))
@@ -326,12 +332,12 @@ async def test_shared_layers_stay_with_the_other_image(images: Images) -> None:
     await images.snapshotter.remove("c1")
 
 
-async def _mounted(images: Images, ref: str) -> Path:
+async def _mounted(images: ImageStoreHarness, ref: str) -> Path:
     await images.snapshotter.prepare("c1", images.env.store.resolve(ref).chain_ids)
     return await images.snapshotter.mount("c1")
 
 
-async def test_layers_under_a_container_outlive_the_image(images: Images) -> None:
+async def test_layers_under_a_container_outlive_the_image(images: ImageStoreHarness) -> None:
     """Its tree still mounts after a forced removal of the image; then the layers are freed."""
     await images.load(archive("a:1"))
     await images.snapshotter.prepare("c1", images.env.store.resolve("a:1").chain_ids)
@@ -342,10 +348,10 @@ async def test_layers_under_a_container_outlive_the_image(images: Images) -> Non
     assert (root / "top").read_bytes() == b"top"
     await images.snapshotter.remove("c1")
     await restore(images.env)
-    assert images.on_disk() == NOTHING
+    assert images.on_disk() == EMPTY_STORE
 
 
-async def test_conflicts_have_docker_s_words(images: Images) -> None:
+async def test_conflicts_have_docker_s_words(images: ImageStoreHarness) -> None:
     """In use by a container, by a running one, by several names."""
     await images.load(archive("a:1"))
     image_id = images.env.store.resolve("a:1").id
@@ -382,11 +388,11 @@ async def test_conflicts_have_docker_s_words(images: Images) -> None:
     )
 
 
-async def test_import_makes_an_image_of_a_root_file_system(images: Images) -> None:
+async def test_import_makes_an_image_of_a_root_file_system(images: ImageStoreHarness) -> None:
     """With changes, a message and a name; the answer is the id."""
     changes = ['CMD ["/x"]', "ENV A=1 B='2 3'", "EXPOSE 80"]
     order = ImportSpec("made", "1", "by hand", partial(apply_changes, changes=changes))
-    made = await import_image(images.env, pieces(gzip.compress(BASE)), order)
+    made = await import_image(images.env, stream_chunks(gzip.compress(BASE)), order)
 
     image = images.env.store.resolve("made:1")
     assert made == image
@@ -396,7 +402,7 @@ async def test_import_makes_an_image_of_a_root_file_system(images: Images) -> No
     assert history(images.env, "made:1")[0].Comment == "by hand"
 
 
-async def test_list_inspect_and_history_tell_the_same(images: Images) -> None:
+async def test_list_inspect_and_history_tell_the_same(images: ImageStoreHarness) -> None:
     """Sizes, names and layers of one image, from each side."""
     await images.load(archive("a:1", Labels={"k": "v"}))
     await images.load(archive(layers=(BASE,)))
@@ -415,7 +421,7 @@ async def test_list_inspect_and_history_tell_the_same(images: Images) -> None:
     assert isinstance(shown.RootFS.Layers, list)
 
 
-async def test_older_clients_see_older_shapes(images: Images) -> None:
+async def test_older_clients_see_older_shapes(images: ImageStoreHarness) -> None:
     """API 1.43 has VirtualSize, 1.42 <none> names, 1.49 the whole configuration."""
     await images.load(archive())
 
@@ -427,14 +433,14 @@ async def test_older_clients_see_older_shapes(images: Images) -> None:
     assert hasattr(shown.Config, "Hostname")
 
 
-async def test_everything_is_there_after_a_restart(images: Images) -> None:
+async def test_everything_is_there_after_a_restart(images: ImageStoreHarness) -> None:
     """A new process reads the records; leftovers of a crash go."""
     await images.load(archive("a:1"))
     before = images.on_disk()
     (images.root / "images/incoming/half").write_bytes(b"x")
     (images.root / "images/blobs/sha256" / ("0" * 64)).write_bytes(b"x")
     (images.root / "layers/new-half/diff").mkdir(parents=True)
-    again = Images(images.root, images.records)
+    again = ImageStoreHarness(images.root, images.records)
 
     await again.env.store.load()
     await restore(again.env)
@@ -444,7 +450,7 @@ async def test_everything_is_there_after_a_restart(images: Images) -> None:
     again.snapshotter.close()
 
 
-async def test_a_moved_tag_leaves_the_old_image_untagged(images: Images) -> None:
+async def test_a_moved_tag_leaves_the_old_image_untagged(images: ImageStoreHarness) -> None:
     """The name means the new image; the old one can be pruned."""
     await images.load(archive("a:1", layers=(BASE,)))
     await images.load(archive("a:1", layers=(TOP,)))
@@ -457,7 +463,7 @@ async def test_a_moved_tag_leaves_the_old_image_untagged(images: Images) -> None
     assert report.ImagesDeleted is not None
 
 
-async def test_unknown_names_are_not_found(images: Images) -> None:
+async def test_unknown_names_are_not_found(images: ImageStoreHarness) -> None:
     """The words name the reference in full."""
     with pytest.raises(NoSuchImage, match="No such image: nosuch:latest"):
         await remove(images.env, "nosuch")
@@ -470,19 +476,19 @@ async def test_a_full_disk_is_told_and_leaves_nothing(tmp_path: Path, size: int)
     """A bomb of zeros ends where the disk does: in words, with everything taken back."""
     mount("skep-test", tmp_path, "tmpfs", 0, f"size={size}")
     try:
-        small = Images(tmp_path)
+        small = ImageStoreHarness(tmp_path)
         bomb = archive("a:1", layers=(make_layer([ImageFile("zeros", bytes(20 << 20))]),))
 
         with pytest.raises(Internal, match=r"(?i)no space left on device"):
             await small.load(gzip.compress(bomb))
 
-        assert small.on_disk() == NOTHING
+        assert small.on_disk() == EMPTY_STORE
         small.snapshotter.close()
     finally:
         detach(tmp_path)
 
 
-async def test_a_failed_write_of_records_leaves_nothing(images: Images) -> None:
+async def test_a_failed_write_of_records_leaves_nothing(images: ImageStoreHarness) -> None:
     """A full database: no layer or blob stays behind."""
     images.records.is_failing = True
 
@@ -490,5 +496,5 @@ async def test_a_failed_write_of_records_leaves_nothing(images: Images) -> None:
         await images.load(archive("a:1"))
 
     images.records.is_failing = False
-    assert images.on_disk() == NOTHING
+    assert images.on_disk() == EMPTY_STORE
     assert json.loads("[]") == images.env.store.all()

@@ -11,7 +11,7 @@ import pytest
 from api.http.app import Api
 from engine.routes.images import router
 from tests.api.served import Client, serve
-from tests.integration.node.image_store import NOTHING, Images, decoded
+from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness, decode_lines
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 
 ARCHIVE = docker_archive(
@@ -21,15 +21,15 @@ NAME = "registry.example:5000/team/app:1"
 
 
 @pytest.fixture
-async def images(tmp_path: Path) -> AsyncIterator[Images]:
+async def images(tmp_path: Path) -> AsyncIterator[ImageStoreHarness]:
     """Lend an empty store."""
-    found = Images(tmp_path)
+    found = ImageStoreHarness(tmp_path)
     yield found
     found.snapshotter.close()
 
 
 @pytest.fixture
-async def client(images: Images, tmp_path: Path) -> AsyncIterator[Client]:
+async def client(images: ImageStoreHarness, tmp_path: Path) -> AsyncIterator[Client]:
     """Lend a client of the image routes on that store."""
     app = Api()
     app.state.images_env = images.env
@@ -38,7 +38,7 @@ async def client(images: Images, tmp_path: Path) -> AsyncIterator[Client]:
         yield found
 
 
-async def test_load_list_inspect_tag_save_remove(client: Client, images: Images) -> None:
+async def test_load_list_inspect_tag_save_remove(client: Client, images: ImageStoreHarness) -> None:
     """One image's life, by its name with slashes, plain and escaped."""
     loaded = await client.request("POST", "/v1.56/images/load?quiet=1", ARCHIVE)
     (row,) = (await client.request("GET", "/v1.56/images/json")).json()
@@ -52,17 +52,17 @@ async def test_load_list_inspect_tag_save_remove(client: Client, images: Images)
     several = await client.request("DELETE", f"/images/{row['Id']}")
     removed = await client.request("DELETE", f"/images/{row['Id']}?force=1")
 
-    assert decoded(loaded.body) == [{"stream": f"Loaded image: {NAME}\n"}]
+    assert decode_lines(loaded.body) == [{"stream": f"Loaded image: {NAME}\n"}]
     assert row["RepoTags"] == [NAME]
     assert plain.json() == escaped.json()
     assert (tagged.status, saved.status, steps.status) == (201, 200, 200)
     assert saved.headers["content-type"] == "application/x-tar"
     assert (foreign.status, several.status) == (404, 409)
     assert [list(item) for item in removed.json()] == [["Untagged"]] * 2 + [["Deleted"]] * 2
-    assert images.on_disk() == NOTHING
+    assert images.on_disk() == EMPTY_STORE
 
 
-async def test_refused_upload_leaves_nothing(client: Client, images: Images) -> None:
+async def test_refused_upload_leaves_nothing(client: Client, images: ImageStoreHarness) -> None:
     """As in Docker, load reports its errors in the stream, and import by the status."""
     load = await client.request("POST", "/images/load", b"rubbish" * 100)
     made = await client.request("POST", "/images/create?fromSrc=-&repo=a", b"rubbish" * 100)
@@ -70,9 +70,9 @@ async def test_refused_upload_leaves_nothing(client: Client, images: Images) -> 
     url = await client.request("POST", "/images/create?fromSrc=http://x/y.tar")
 
     assert (load.status, made.status, change.status, url.status) == (200, 400, 400, 501)
-    assert [sorted(line) for line in decoded(load.body)] == [["error", "errorDetail"]]
+    assert [sorted(line) for line in decode_lines(load.body)] == [["error", "errorDetail"]]
     assert change.json() == {"message": "RUN is not a valid change command"}
-    assert images.on_disk() == NOTHING
+    assert images.on_disk() == EMPTY_STORE
 
 
 @pytest.mark.parametrize(

@@ -35,7 +35,7 @@ from engine.images.remove import remove
 from engine.images.save import save
 from engine.images.tag import tag
 from engine.images.tag_index import tag_index
-from tests.integration.node.image_store import NOTHING, Images
+from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 from tests.integration.node.registry import BINARY, run_registry
 
@@ -48,9 +48,9 @@ BASE = make_layer([ImageFile("base", b"base")])
 
 
 @pytest_asyncio.fixture
-async def images(tmp_path: Path) -> AsyncIterator[Images]:
+async def images(tmp_path: Path) -> AsyncIterator[ImageStoreHarness]:
     """Lend a store where `x` names an index: two images, and an attestation of the first."""
-    found = Images(tmp_path)
+    found = ImageStoreHarness(tmp_path)
     for architecture in ("amd64", "arm64"):
         layers = [BASE, make_layer([ImageFile("which", architecture.encode())])]
         await found.load(docker_archive([ImageSpec([], layers, architecture=architecture)]))
@@ -61,7 +61,7 @@ async def images(tmp_path: Path) -> AsyncIterator[Images]:
     found.snapshotter.close()
 
 
-async def name(images: Images) -> None:
+async def name(images: ImageStoreHarness) -> None:
     """Let `x` name all images that are there."""
     env = images.env
     records = sorted(env.store.all(), key=lambda image: image.architecture)
@@ -83,12 +83,12 @@ async def name(images: Images) -> None:
         await tag_index(env, index, [NAME])
 
 
-def ids(images: Images) -> list[str]:
+def ids(images: ImageStoreHarness) -> list[str]:
     """Return the ids of all images, that for amd64 first."""
     return [each.id for each in sorted(images.env.store.all(), key=lambda each: each.architecture)]
 
 
-async def test_one_row_is_shown_and_each_platform_found(images: Images) -> None:
+async def test_one_row_is_shown_and_each_platform_found(images: ImageStoreHarness) -> None:
     """As Docker shows them: the other images are no `<none>` ones, and `--platform` finds them."""
     amd64, arm64 = ids(images)
 
@@ -106,7 +106,7 @@ async def test_one_row_is_shown_and_each_platform_found(images: Images) -> None:
         )
 
 
-async def test_all_of_it_is_kept_while_it_has_a_name(images: Images) -> None:
+async def test_all_of_it_is_kept_while_it_has_a_name(images: ImageStoreHarness) -> None:
     """From `prune`, from `rmi` of a part, over a restart; and all goes with the last name."""
     before = images.on_disk()
     await tag(images.env, "x", "y", "1")
@@ -123,10 +123,10 @@ async def test_all_of_it_is_kept_while_it_has_a_name(images: Images) -> None:
     assert before == images.on_disk()
     assert images.env.store.index_of("y:1") is not None
     await remove(images.env, "y:1")
-    assert images.on_disk() == NOTHING
+    assert images.on_disk() == EMPTY_STORE
 
 
-async def test_containers_of_any_platform_keep_it(images: Images) -> None:
+async def test_containers_of_any_platform_keep_it(images: ImageStoreHarness) -> None:
     """`prune -a` and `rmi` see a container of the other image; by force only that image stays."""
     images.uses.append(ImageUse("c" * 64, ids(images)[1], running=False))
 
@@ -139,10 +139,10 @@ async def test_containers_of_any_platform_keep_it(images: Images) -> None:
     assert ["arm64"] == [each.architecture for each in images.env.store.all()]
     images.uses.clear()
     assert (await prune(images.env, {})).SpaceReclaimed == 9
-    assert images.on_disk() == NOTHING
+    assert images.on_disk() == EMPTY_STORE
 
 
-async def test_a_name_that_moves_on_leaves_plain_images(images: Images) -> None:
+async def test_a_name_that_moves_on_leaves_plain_images(images: ImageStoreHarness) -> None:
     """They can be pruned, with all that only the index needed."""
     await images.load(docker_archive([ImageSpec(["x:latest"], [BASE])]))
 
@@ -151,7 +151,7 @@ async def test_a_name_that_moves_on_leaves_plain_images(images: Images) -> None:
     assert (1, 2) == (len(images.on_disk()["layers"]), len(images.on_disk()["blobs"]))
 
 
-async def test_a_change_by_an_older_release_is_noticed(images: Images) -> None:
+async def test_a_change_by_an_older_release_is_noticed(images: ImageStoreHarness) -> None:
     """It knows no indexes: it moves names and deletes their blobs."""
     index = images.env.store.index_of("x")
     assert index is not None
@@ -164,12 +164,12 @@ async def test_a_change_by_an_older_release_is_noticed(images: Images) -> None:
     assert 2 == len(list_images(images.env, {}, version=NOW))
 
 
-async def saved(images: Images, *platforms: OciPlatform) -> bytes:
+async def saved(images: ImageStoreHarness, *platforms: OciPlatform) -> bytes:
     """Return the archive of `x`."""
     return b"".join([chunk async for chunk in save(images.env, ["x"], platforms)])
 
 
-async def test_an_archive_carries_all_of_it(images: Images) -> None:
+async def test_an_archive_carries_all_of_it(images: ImageStoreHarness) -> None:
     """Loaded elsewhere it is the same index; for one platform it is an image alone."""
     whole, both, one = (
         await saved(images), await saved(images, AMD64, ARM64), await saved(images, ARM64),
@@ -188,7 +188,7 @@ async def test_an_archive_carries_all_of_it(images: Images) -> None:
     assert "arm64" == images.env.store.resolve("x").architecture
 
 
-async def test_an_archive_with_a_damaged_part_leaves_nothing(images: Images) -> None:
+async def test_an_archive_with_a_damaged_part_leaves_nothing(images: ImageStoreHarness) -> None:
     """The second image is refused when the first is there already."""
     archive = await saved(images)
     damaged = archive.replace(b"arm64\0", b"arm65\0")
@@ -198,11 +198,11 @@ async def test_an_archive_with_a_damaged_part_leaves_nothing(images: Images) -> 
     with pytest.raises(Exception, match="digest"):
         await images.load(damaged)
 
-    assert images.on_disk() == NOTHING
+    assert images.on_disk() == EMPTY_STORE
 
 
 @pytest.mark.skipif(BINARY is None, reason="needs docker-registry")
-async def test_a_push_brings_all_of_it(images: Images) -> None:
+async def test_a_push_brings_all_of_it(images: ImageStoreHarness) -> None:
     """With `--platform` one image alone."""
     with run_registry() as registry:
         await tag(images.env, "x", f"{registry.host}/x", "all")

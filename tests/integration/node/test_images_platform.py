@@ -20,7 +20,7 @@ from engine.images.list import list_images
 from engine.images.remove import remove
 from engine.images.save import save
 from engine.routes.images import load_lines
-from tests.integration.node.image_store import Images, decoded, pieces
+from tests.integration.node.image_store import ImageStoreHarness, decode_lines, stream_chunks
 from tests.integration.node.images import ImageSpec, busybox_archive, docker_archive, make_layer
 from tests.integration.node.node import Node
 
@@ -31,14 +31,14 @@ ARM64 = OciPlatform(os="linux", architecture="arm64")
 NOW = (1, 56)
 
 
-async def loaded(tmp_path: Path) -> Images:
+async def loaded(tmp_path: Path) -> ImageStoreHarness:
     """Return a store with busybox, for amd64, in it."""
-    images = Images(tmp_path)
+    images = ImageStoreHarness(tmp_path)
     await images.load(busybox_archive())
     return images
 
 
-async def saved(images: Images, *platforms: OciPlatform) -> dict[str, bytes]:
+async def saved(images: ImageStoreHarness, *platforms: OciPlatform) -> dict[str, bytes]:
     """Return the members of a saved busybox by name."""
     content = b"".join([piece async for piece in save(images.env, ["busybox"], platforms)])
     with tarfile.open(fileobj=io.BytesIO(content)) as tar:
@@ -108,15 +108,15 @@ async def test_an_archive_of_another_platform_is_refused_and_leaves_nothing(
     tmp_path: Path,
 ) -> None:
     """`docker load --platform`."""
-    images = Images(tmp_path)
+    images = ImageStoreHarness(tmp_path)
     empty = images.on_disk()
 
     with pytest.raises(NotFound, match="does not match the specified platform"):
-        await load_lines(images.env, pieces(busybox_archive()), ARM64, quiet=True)
+        await load_lines(images.env, stream_chunks(busybox_archive()), ARM64, quiet=True)
     assert empty == images.on_disk()
 
-    accepted = await load_lines(images.env, pieces(busybox_archive()), AMD64, quiet=True)
-    lines = decoded(b"".join([line async for line in accepted]))
+    accepted = await load_lines(images.env, stream_chunks(busybox_archive()), AMD64, quiet=True)
+    lines = decode_lines(b"".join([line async for line in accepted]))
     assert "Loaded image: busybox:latest\n" == lines[-1]["stream"]
 
 

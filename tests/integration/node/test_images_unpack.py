@@ -45,7 +45,7 @@ def entry(name: str, kind: bytes = tarfile.REGTYPE, **fields: object) -> tarfile
     return found
 
 
-def packed(*members: tarfile.TarInfo | tuple[tarfile.TarInfo, bytes], pax: bool = True) -> bytes:
+def make_tar(*members: tarfile.TarInfo | tuple[tarfile.TarInfo, bytes], pax: bool = True) -> bytes:
     """Return a tar of the members, their contents with them."""
     out = io.BytesIO()
     form = tarfile.PAX_FORMAT if pax else tarfile.GNU_FORMAT
@@ -81,7 +81,7 @@ async def test_every_kind_of_entry_keeps_its_attributes(
     """Owner, mode with setuid, times, links, devices, fifo, long names, xattrs."""
     long = "/".join(["d" * 90] * 3)
     capability = "\x01\x00\x00\x02\x00\x04\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"
-    tree, layer = await unpack(store, tmp_path, packed(
+    tree, layer = await unpack(store, tmp_path, make_tar(
         entry("d", tarfile.DIRTYPE, mode=0o2751, uid=7, gid=8, mtime=1000),
         (entry("d/f", mode=0o4755, uid=70000, gid=3_000_000, mtime=2000.5,
                pax_headers={"SCHILY.xattr.user.k": "v",
@@ -116,7 +116,7 @@ async def test_the_diff_id_is_of_the_uncompressed_tar(
     store: OverlaySnapshotter, tmp_path: Path, compress: Callable[[bytes], bytes]
 ) -> None:
     """Whatever the blob is compressed by."""
-    plain = packed((entry("f"), b"x" * 3_000_000))
+    plain = make_tar((entry("f"), b"x" * 3_000_000))
 
     _, layer = await unpack(store, tmp_path, compress(plain))
 
@@ -126,7 +126,7 @@ async def test_the_diff_id_is_of_the_uncompressed_tar(
 
 async def test_whiteouts_become_overlay_s_own(store: OverlaySnapshotter, tmp_path: Path) -> None:
     """A removed file is a device 0/0, an opaque directory an attribute; a base hides nothing."""
-    content = packed(
+    content = make_tar(
         entry("d", tarfile.DIRTYPE, mode=0o755), entry("d/.wh.gone"), entry("o/.wh..wh..opq"),
         entry("d/.wh..wh.plnk", tarfile.DIRTYPE),
     )  # fmt: skip
@@ -146,7 +146,7 @@ async def test_later_entries_replace_earlier_ones(
     store: OverlaySnapshotter, tmp_path: Path
 ) -> None:
     """A file becomes a directory and back; a tree gives way to a link, which is not followed."""
-    tree, _ = await unpack(store, tmp_path, packed(
+    tree, _ = await unpack(store, tmp_path, make_tar(
         (entry("a"), b"1"), entry("a", tarfile.DIRTYPE, mode=0o755), (entry("a/in"), b"2"),
         (entry("b/deep/er"), b"3"), (entry("b"), b"4"),
         entry("c", tarfile.DIRTYPE, mode=0o755), (entry("c/x"), b"5"),
@@ -164,7 +164,7 @@ async def test_links_never_lead_outside(store: OverlaySnapshotter, tmp_path: Pat
     outside = tmp_path / "outside"
     outside.mkdir()
     up = "/".join([".."] * 20)
-    tree, _ = await unpack(store, tmp_path, packed(
+    tree, _ = await unpack(store, tmp_path, make_tar(
         entry("tmp", tarfile.DIRTYPE, mode=0o755),
         entry("abs", tarfile.SYMTYPE, linkname=str(outside)),
         entry("rel", tarfile.SYMTYPE, linkname=f"{up}/tmp"),
@@ -178,59 +178,83 @@ async def test_links_never_lead_outside(store: OverlaySnapshotter, tmp_path: Pat
 
 
 HOSTILE: dict[str, tuple[bytes, str]] = {
-    "up": (packed((entry("../up"), b"x")), "outside of the layer"),
-    "up inside": (packed((entry("a/../../up"), b"x")), "outside of the layer"),
-    "hard link up": (packed(entry("h", tarfile.LNKTYPE, linkname="../../etc/shadow")), "outside"),
+    "up": (make_tar((entry("../up"), b"x")), "outside of the layer"),
+    "up inside": (make_tar((entry("a/../../up"), b"x")), "outside of the layer"),
+    "hard link up": (make_tar(entry("h", tarfile.LNKTYPE, linkname="../../etc/shadow")), "outside"),
     "hard link to the host": (
-        packed(entry("h", tarfile.LNKTYPE, linkname="/etc/shadow")), "which the layer lacks",
+        make_tar(entry("h", tarfile.LNKTYPE, linkname="/etc/shadow")),
+        "which the layer lacks",
     ),
     "hard link through a link": (
-        packed(entry("e", tarfile.SYMTYPE, linkname="/etc"),
-               entry("h", tarfile.LNKTYPE, linkname="e/shadow")),
+        make_tar(
+            entry("e", tarfile.SYMTYPE, linkname="/etc"),
+            entry("h", tarfile.LNKTYPE, linkname="e/shadow"),
+        ),
         "which the layer lacks",
     ),
     "hard link to a directory": (
-        packed(entry("d", tarfile.DIRTYPE), entry("h", tarfile.LNKTYPE, linkname="d")),
+        make_tar(entry("d", tarfile.DIRTYPE), entry("h", tarfile.LNKTYPE, linkname="d")),
         "is a directory",
     ),
     "through a dead link": (
-        packed(entry("l", tarfile.SYMTYPE, linkname=f"/{tempfile.gettempdir()}/skep-x"),
-               (entry("l/x"), b"x")),
+        make_tar(
+            entry("l", tarfile.SYMTYPE, linkname=f"/{tempfile.gettempdir()}/skep-x"),
+            (entry("l/x"), b"x"),
+        ),
         "",
     ),
-    "through a file": (packed((entry("f"), b"x"), (entry("f/g"), b"x")), ""),
-    "whiteout of ..": (packed(entry("a/.wh..."), pax=False), "whiteout of nothing"),
-    "whiteout of .": (packed(entry("a/.wh..")), "whiteout of nothing"),
+    "through a file": (make_tar((entry("f"), b"x"), (entry("f/g"), b"x")), ""),
+    "whiteout of ..": (make_tar(entry("a/.wh..."), pax=False), "whiteout of nothing"),
+    "whiteout of .": (make_tar(entry("a/.wh..")), "whiteout of nothing"),
     "loop": (
-        packed(entry("a", tarfile.SYMTYPE, linkname="b"), entry("b", tarfile.SYMTYPE, linkname="a"),
-               (entry("a/x"), b"x")),
+        make_tar(
+            entry("a", tarfile.SYMTYPE, linkname="b"),
+            entry("b", tarfile.SYMTYPE, linkname="a"),
+            (entry("a/x"), b"x"),
+        ),
         "",
     ),
-    "name too long": (packed((entry("n" * 300), b"x")), "too long"),
+    "name too long": (make_tar((entry("n" * 300), b"x")), "too long"),
     "negative size": (
-        packed((entry("f", pax_headers={"size": "-5"}), b"x")), "negative size",
+        make_tar((entry("f", pax_headers={"size": "-5"}), b"x")),
+        "negative size",
     ),
-    "huge size": (packed((entry("f", pax_headers={"size": "9" * 18}), b"x")), "unexpected end"),
+    "huge size": (make_tar((entry("f", pax_headers={"size": "9" * 18}), b"x")), "unexpected end"),
     "not a number": (
-        packed((entry("f", pax_headers={"uid": "9" * 100_000}), b"x")),
+        make_tar((entry("f", pax_headers={"uid": "9" * 100_000}), b"x")),
         "not a number",
     ),
-    "owner out of range": (packed((entry("f", pax_headers={"uid": "4294967295"}), b"x")), "owner"),
-    "device out of range": (packed(entry("d", tarfile.CHRTYPE, devmajor=1 << 20)), "out of range"),
+    "owner out of range": (
+        make_tar((entry("f", pax_headers={"uid": "4294967295"}), b"x")),
+        "owner",
+    ),
+    "device out of range": (
+        make_tar(entry("d", tarfile.CHRTYPE, devmajor=1 << 20)),
+        "out of range",
+    ),
     "xattr bomb": (
-        packed((entry("f", pax_headers={"SCHILY.xattr.user.x": "x" * 70_000}), b"x")), "attribute",
+        make_tar((entry("f", pax_headers={"SCHILY.xattr.user.x": "x" * 70_000}), b"x")),
+        "attribute",
     ),
     "extension bomb": (
-        packed((entry("f", pax_headers={"comment": "x" * (2 << 20)}), b"x")), "extension header",
+        make_tar((entry("f", pax_headers={"comment": "x" * (2 << 20)}), b"x")),
+        "extension header",
     ),
-    "cut": (packed((entry("f"), b"x" * 5000))[:2000], "unexpected end"),
-    "damaged": (packed((entry("f"), b"x"))[1:] + b"\0", "invalid tar header"),
-    "damaged gzip": (gzip.compress(packed((entry("f"), os.urandom(5000))))[:-600], "gzip"),
+    "cut": (make_tar((entry("f"), b"x" * 5000))[:2000], "unexpected end"),
+    "damaged": (make_tar((entry("f"), b"x"))[1:] + b"\0", "invalid tar header"),
+    "damaged gzip": (gzip.compress(make_tar((entry("f"), os.urandom(5000))))[:-600], "gzip"),
     "damaged zstd": (zstandard.compress(b"x" * 5000)[:8] + b"\xff" * 20, ""),
-    "unknown kind": (packed(entry("f", b"Z")), "unknown kind"),
-    "huge file": (packed((entry("f", pax_headers={"GNU.sparse.map": "0,1",
-                          "GNU.sparse.size": str(1 << 62)}), b"x")), "too large"),
-}  # fmt: skip
+    "unknown kind": (make_tar(entry("f", b"Z")), "unknown kind"),
+    "huge file": (
+        make_tar(
+            (
+                entry("f", pax_headers={"GNU.sparse.map": "0,1", "GNU.sparse.size": str(1 << 62)}),
+                b"x",
+            )
+        ),
+        "too large",
+    ),
+}
 
 
 @pytest.mark.parametrize(("content", "words"), HOSTILE.values(), ids=HOSTILE.keys())
@@ -247,7 +271,7 @@ async def test_attributes_that_steer_overlayfs_are_dropped(
     """A layer cannot redirect a directory into another layer."""
     headers = {"SCHILY.xattr.trusted.overlay.redirect": "/etc"}
     tree, _ = await unpack(
-        store, tmp_path, packed(entry("d", tarfile.DIRTYPE, pax_headers=headers))
+        store, tmp_path, make_tar(entry("d", tarfile.DIRTYPE, pax_headers=headers))
     )
 
     assert os.listxattr(tree / "d") == []
@@ -257,7 +281,7 @@ async def test_a_sparse_file_takes_no_space(store: OverlaySnapshotter, tmp_path:
     """A terabyte of holes, in the GNU form that tar --sparse writes and in PAX 0.1."""
     size = 1 << 40
     headers = {"GNU.sparse.map": f"0,3,{size - 3},3", "GNU.sparse.size": str(size)}
-    tree, _ = await unpack(store, tmp_path, packed((entry("f", pax_headers=headers), b"abcxyz")))
+    tree, _ = await unpack(store, tmp_path, make_tar((entry("f", pax_headers=headers), b"abcxyz")))
 
     found = (tree / "f").stat()
     assert (found.st_size, found.st_blocks < 100) == (size, True)
@@ -315,7 +339,7 @@ async def test_no_tar_touches_the_outside(
     with tempfile.TemporaryDirectory(prefix="skep-canary-") as place:
         root = Path(place)
         (root / "canary").write_bytes(b"alive")
-        content = packed(*[
+        content = make_tar(*[
             (entry(name, kind, linkname=link.replace(OUTSIDE, place)),
              data if kind == tarfile.REGTYPE else b"")
             for name, kind, link, data in members

@@ -22,10 +22,10 @@ from tests.integration.node.images import (
     make_layer,
 )
 from tests.integration.node.node import Node
-from tests.integration.node.test_images_unpack import entry, packed, unpack
+from tests.integration.node.test_images_unpack import entry, make_tar, unpack
 
 FILE, DIRECTORY, LINK = tarfile.REGTYPE, tarfile.DIRTYPE, tarfile.SYMTYPE
-BASE = packed(
+BASE = make_tar(
     entry("tmp", DIRECTORY, mode=0o1777, mtime=1000),
     entry("home", DIRECTORY, mode=0o711, mtime=1000),
     entry("home/app", DIRECTORY, mode=0o2750, uid=70, gid=71, mtime=2000.5,
@@ -82,8 +82,8 @@ def facts(path: Path) -> tuple[int, int, int]:
 async def test_a_directory_that_no_upper_layer_lists_stays_as_it_was(stack: Stack) -> None:
     """Owner, mode, attributes and times; through a layer without it, and below a whiteout."""
     await stack.unpack(
-        BASE, packed(entry("home/app/new")), packed(entry("tmp/x")),
-        packed(entry("home/app/.wh.old"), entry("home/app/made/deep")),
+        BASE, make_tar(entry("home/app/new")), make_tar(entry("tmp/x")),
+        make_tar(entry("home/app/.wh.old"), entry("home/app/made/deep")),
     )  # fmt: skip
 
     box = await stack.container()
@@ -100,8 +100,8 @@ async def test_a_directory_that_no_upper_layer_lists_stays_as_it_was(stack: Stac
 async def test_what_a_layer_says_of_a_directory_holds(stack: Stack) -> None:
     """Also when it says so after the directory's content."""
     await stack.unpack(
-        BASE, packed(entry("tmp/x"), entry("tmp", DIRECTORY, mode=0o700, uid=5)),
-        packed(entry("tmp/y")),
+        BASE, make_tar(entry("tmp/x"), entry("tmp", DIRECTORY, mode=0o700, uid=5)),
+        make_tar(entry("tmp/y")),
     )  # fmt: skip
 
     assert (0o700, 5, 0) == facts(await stack.container() / "tmp")
@@ -110,11 +110,11 @@ async def test_what_a_layer_says_of_a_directory_holds(stack: Stack) -> None:
 async def test_a_directory_made_anew_has_nothing_of_the_old_one(stack: Stack) -> None:
     """Deleted and made again it is another one; only emptied it is the same."""
     whiteout, new = entry("home/.wh.app"), entry("home/app/new")
-    emptied = packed(entry("home/app/.wh..wh..opq"), new)
+    emptied = make_tar(entry("home/app/.wh..wh..opq"), new)
     for anew in (
-        packed(whiteout, new),
-        packed(new, whiteout),
-        packed(whiteout, entry("home/app", DIRECTORY, mode=0o755), new),
+        make_tar(whiteout, new),
+        make_tar(new, whiteout),
+        make_tar(whiteout, entry("home/app", DIRECTORY, mode=0o755), new),
     ):
         await stack.unpack(BASE, anew)
         box = await stack.container(f"box{len(stack.mounted)}")
@@ -129,20 +129,20 @@ async def test_a_directory_made_anew_has_nothing_of_the_old_one(stack: Stack) ->
 
 async def test_nothing_is_left_of_whiteouts_that_hide_nothing(stack: Stack) -> None:
     """In a directory that is emptied as a whole they would be names without a file."""
-    await stack.unpack(BASE, packed(entry("home/app/.wh.old"), entry("home/app/.wh..wh..opq")))
+    await stack.unpack(BASE, make_tar(entry("home/app/.wh.old"), entry("home/app/.wh..wh..opq")))
 
     assert [] == os.listdir(await stack.container() / "home/app")
 
 
 async def test_directories_made_for_their_content_are_root_s(stack: Stack) -> None:
     """Also where the one above hands its group down."""
-    await stack.unpack(packed(entry("d", DIRECTORY, mode=0o2750, gid=7), entry("d/made/x")))
+    await stack.unpack(make_tar(entry("d", DIRECTORY, mode=0o2750, gid=7), entry("d/made/x")))
 
     assert (0o755, 0, 0) == facts(await stack.container() / "d/made")
 
 
 async def test_content_put_through_a_layer_s_own_link_counts_where_it_lands(stack: Stack) -> None:
-    await stack.unpack(BASE, packed(
+    await stack.unpack(BASE, make_tar(
         entry("home/new"), entry("l", LINK, linkname="home"), entry("l/app/x"),
     ))  # fmt: skip
 
@@ -154,7 +154,7 @@ async def test_content_put_through_a_layer_s_own_link_counts_where_it_lands(stac
 async def test_owners_of_a_user_namespace_stay_too(tmp_path: Path) -> None:
     one = IdMap(((0, 100_000, 65536),))
     stack = Stack(tmp_path, IdMaps(one, one))
-    await stack.unpack(BASE, packed(entry("home/app/x"), entry("home/app/made/x")))
+    await stack.unpack(BASE, make_tar(entry("home/app/x"), entry("home/app/made/x")))
 
     box = await stack.container()
 
@@ -169,7 +169,7 @@ async def test_owners_of_a_user_namespace_stay_too(tmp_path: Path) -> None:
 @pytest.mark.parametrize("container", ["old", "new"])
 async def test_layers_of_the_first_release_are_mended(stack: Stack, container: str) -> None:
     """It kept no list of such directories; what it made itself tells by its times."""
-    await stack.unpack(BASE, packed(entry("home/app/x"), entry("tmp", DIRECTORY, mode=0o755)))
+    await stack.unpack(BASE, make_tar(entry("home/app/x"), entry("tmp", DIRECTORY, mode=0o755)))
     await stack.container("old")
     await stack.store.unmount("old")
     for chain in stack.chains:
@@ -189,7 +189,7 @@ async def test_layers_of_the_first_release_are_mended(stack: Stack, container: s
 
 
 async def test_a_daemon_killed_before_any_container_goes_on_behind(stack: Stack) -> None:
-    await stack.unpack(BASE, packed(entry("tmp/x")))
+    await stack.unpack(BASE, make_tar(entry("tmp/x")))
     stack.restart()
 
     assert (0o1777, 0, 0) == facts(await stack.container() / "tmp")
@@ -197,7 +197,7 @@ async def test_a_daemon_killed_before_any_container_goes_on_behind(stack: Stack)
 
 async def test_the_root_of_a_container_is_open_to_all(stack: Stack) -> None:
     """An archive of a private directory (mktemp -d) names it `./`, with its mode 0700 and owner."""
-    await stack.unpack(packed(entry("./", DIRECTORY, mode=0o700, uid=1000), entry("x")))
+    await stack.unpack(make_tar(entry("./", DIRECTORY, mode=0o700, uid=1000), entry("x")))
 
     assert (0o755, 0, 0) == facts(await stack.container())
 

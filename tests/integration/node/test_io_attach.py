@@ -6,7 +6,7 @@ import os
 import subprocess
 
 from api.frames import Stream
-from tests.integration.node.hijacked import Hijacked
+from tests.integration.node.hijacked import HijackedClient
 from tests.integration.node.node import Node
 
 ATTACH = "/v1.47/containers/{}/attach?stream=1&stdin=1&stdout=1&stderr=1"
@@ -32,7 +32,7 @@ def test_megabytes_through_cat_are_whole(daemon: Node) -> None:
 def test_streams_are_framed_from_the_first_byte(daemon: Node) -> None:
     """Attach, then start: what runs for a moment is seen whole."""
     name = create(daemon, "io-first", "sh", "-c", "echo out; echo err >&2")
-    client = Hijacked(daemon.socket, ATTACH.format(name))
+    client = HijackedClient(daemon.socket, ATTACH.format(name))
     assert client.status == "HTTP/1.1 101 UPGRADED"
 
     daemon.docker("start", name)
@@ -48,7 +48,7 @@ def test_history_joins_the_present_without_gap_or_repetition(daemon: Node) -> No
     daemon.docker("start", name)
 
     target = f"/v1.47/containers/{name}/attach?logs=1&stream=1&stdout=1&stdin=1"
-    client = Hijacked(daemon.socket, target)
+    client = HijackedClient(daemon.socket, target)
     client.send(b"go\n")
 
     assert client.read_frames()[Stream.STDOUT].split() == [b"%d" % n for n in range(1, 6001)]
@@ -58,13 +58,13 @@ def test_history_joins_the_present_without_gap_or_repetition(daemon: Node) -> No
 def test_client_that_vanishes_harms_nobody(daemon: Node) -> None:
     """The container goes on, and the next client is served."""
     name = create(daemon, "io-vanish", "sh", "-c", "while echo tick; do sleep 0.05; done")
-    first = Hijacked(daemon.socket, ATTACH.format(name))
+    first = HijackedClient(daemon.socket, ATTACH.format(name))
     daemon.docker("start", name)
     first.read_until(b"tick")
 
     first.close()
 
-    second = Hijacked(daemon.socket, ATTACH.format(name))
+    second = HijackedClient(daemon.socket, ATTACH.format(name))
     second.read_until(b"tick")
     second.close()
     assert daemon.docker("inspect", "-f", "{{.State.Running}}", name).stdout == "true\n"
@@ -76,9 +76,9 @@ FLOOD = "read x; head -c 20000000 /dev/zero | tr '\\0' x; echo; echo done >&2"
 def test_client_that_reads_late_gets_every_byte(daemon: Node) -> None:
     """The process feels a slow reader as it feels a slow pipe; nothing is dropped."""
     name = create(daemon, "io-late", "sh", "-c", FLOOD)
-    late = Hijacked(daemon.socket, ATTACH.format(name))
+    late = HijackedClient(daemon.socket, ATTACH.format(name))
     daemon.docker("start", name)
-    other = Hijacked(daemon.socket, f"/v1.47/containers/{name}/attach?stream=1&stderr=1")
+    other = HijackedClient(daemon.socket, f"/v1.47/containers/{name}/attach?stream=1&stderr=1")
 
     late.send(b"go\n")
 
@@ -91,9 +91,9 @@ def test_client_that_reads_late_gets_every_byte(daemon: Node) -> None:
 def test_client_that_never_reads_frees_the_container_when_it_goes(daemon: Node) -> None:
     """A forgotten terminal that is closed must not have frozen the others for good."""
     name = create(daemon, "io-stuck", "sh", "-c", FLOOD)
-    stuck = Hijacked(daemon.socket, ATTACH.format(name))
+    stuck = HijackedClient(daemon.socket, ATTACH.format(name))
     daemon.docker("start", name)
-    other = Hijacked(daemon.socket, f"/v1.47/containers/{name}/attach?stream=1&stderr=1")
+    other = HijackedClient(daemon.socket, f"/v1.47/containers/{name}/attach?stream=1&stderr=1")
     stuck.send(b"go\n")
 
     stuck.close()
@@ -106,7 +106,7 @@ def test_detach_keys_leave_a_terminal_running(daemon: Node) -> None:
     """The server's side of them, for clients that do not watch themselves."""
     name = create(daemon, "io-detach", "sh", options=("-it",))
     target = f"{ATTACH.format(name)}&detachKeys=a,ctrl-b"
-    client = Hijacked(daemon.socket, target)
+    client = HijackedClient(daemon.socket, target)
     daemon.docker("start", name)
     client.read_until(b"# ")
 
@@ -124,7 +124,7 @@ def test_paused_container_refuses_attach(daemon: Node) -> None:
     daemon.docker("pause", "io-paused")
 
     refused = daemon.docker("attach", "io-paused", check=False)
-    client = Hijacked(daemon.socket, ATTACH.format("io-paused"))
+    client = HijackedClient(daemon.socket, ATTACH.format("io-paused"))
 
     assert refused.returncode == 1
     assert client.status.startswith("HTTP/1.1 409")

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.integration.node.hijacked import Hijacked
+from tests.integration.node.hijacked import HijackedClient
 from tests.integration.node.node import Node, wait_until
 
 
@@ -110,7 +110,7 @@ def test_terminal_has_its_size_from_the_start(daemon: Node, box: str) -> None:
     request = {"Cmd": ["stty", "size"], "AttachStdin": True, "AttachStdout": True, "Tty": True}
     exec_id = daemon.api().api.exec_create(box, request["Cmd"], stdin=True, tty=True)["Id"]
 
-    client = Hijacked(
+    client = HijackedClient(
         daemon.socket, f"/v1.47/exec/{exec_id}/start", {"Tty": True, "ConsoleSize": [33, 77]}
     )
 
@@ -122,7 +122,7 @@ def test_input_sent_behind_the_request_reaches_the_command(daemon: Node, box: st
     """Clients need not wait for the answer before they type."""
     exec_id = daemon.api().api.exec_create(box, ["cat"], stdin=True)["Id"]
 
-    client = Hijacked(
+    client = HijackedClient(
         daemon.socket, f"/v1.47/exec/{exec_id}/start", {"Detach": False}, early=b"early"
     )
     client.end_input()
@@ -135,7 +135,7 @@ def test_client_that_vanishes_leaves_the_command_running(daemon: Node, box: str)
     """As Docker does."""
     api = daemon.api().api
     exec_id = api.exec_create(box, ["sh", "-c", "echo up; sleep 60"])["Id"]
-    client = Hijacked(daemon.socket, f"/v1.47/exec/{exec_id}/start", {})
+    client = HijackedClient(daemon.socket, f"/v1.47/exec/{exec_id}/start", {})
     client.read_until(b"up\n")
 
     client.close()
@@ -148,7 +148,7 @@ def test_second_start_is_a_conflict(daemon: Node, box: str) -> None:
     exec_id = daemon.api().api.exec_create(box, ["sleep", "60"])["Id"]
     daemon.api().api.exec_start(exec_id, detach=True)
 
-    client = Hijacked(daemon.socket, f"/v1.47/exec/{exec_id}/start", {})
+    client = HijackedClient(daemon.socket, f"/v1.47/exec/{exec_id}/start", {})
 
     assert client.status.startswith("HTTP/1.1 409")
     client.close()

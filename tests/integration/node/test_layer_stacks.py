@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from tests.examples import scaled
 from tests.integration.node.node import wait_until
-from tests.integration.node.test_images_unpack import entry, packed
+from tests.integration.node.test_images_unpack import entry, make_tar
 from tests.integration.node.test_implicit_directories import Stack
 
 PATHS = ("a", "b", "a/c", "a/b", "a/c/d", "b/c", "b/c/d/e")
@@ -67,7 +67,7 @@ def packed_steps(steps: list[Step]) -> bytes:
         names = {"w": f"{top}/.wh.{base}", "o": f"{path}/.wh..wh..opq"}
         type_ = tarfile.DIRTYPE if kind == "d" else tarfile.REGTYPE
         members.append(entry(names.get(kind, path), type_, mode=mode))
-    return packed(*members)
+    return make_tar(*members)
 
 
 def seen(root: Path) -> Seen:

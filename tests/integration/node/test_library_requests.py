@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from tests.integration.node.daemon_health import UnixConnection
-from tests.integration.node.hijacked import Hijacked
+from tests.integration.node.hijacked import HijackedClient
 from tests.integration.node.node import Node, wait_until
 from tests.integration.node.test_requests import SLEEPER, ask
 
@@ -53,7 +53,9 @@ def test_state_has_the_exit_code_when_the_attached_output_ends(daemon: Node) -> 
     states = set()
 
     for _ in range(5):
-        attached = Hijacked(daemon.socket, f"/containers/{container_id}/attach?stream=1&stdout=1")
+        attached = HijackedClient(
+            daemon.socket, f"/containers/{container_id}/attach?stream=1&stdout=1"
+        )
         ask(daemon, "POST", f"/containers/{container_id}/start")
         attached.read_all()
         state = ask(daemon, "GET", f"/containers/{container_id}/json")[1]["State"]

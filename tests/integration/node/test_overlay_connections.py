@@ -16,13 +16,13 @@ from engine.overlay.networks import put_overlay
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
-    answering,
-    ask,
+    exchange_members,
+    fetch_name,
     in_namespace,
-    introduce,
     member,
     network,
     overlay_nodes,
+    serve_name,
     two_nodes,
 )
 
@@ -33,10 +33,10 @@ VIP = "10.0.7.100"
 def pair() -> Iterator[list[OverlayNode]]:
     """Lend two nodes: a on the first uses the service of b, on the other."""
     with two_nodes() as nodes:
-        introduce(*nodes)
+        exchange_members(*nodes)
         service = OverlayService(id="s", names=("web",), addresses=(VIP,), targets={"b": 1})
         for node in nodes:
-            node.services({"s": service}, is_complete=True)
+            node.set_services({"s": service}, is_complete=True)
         yield nodes
 
 
@@ -44,7 +44,7 @@ def counted(
     node: OverlayNode, counting: CountingState, *services: str
 ) -> dict[tuple[str, int], object]:
     """Return what a node counts."""
-    found = node.do(count_connections(node.overlay, counting, services))
+    found = node.run(count_connections(node.overlay, counting, services))
     assert found is not None
     return dict(found)
 
@@ -52,7 +52,7 @@ def counted(
 def try_to_reach(node: OverlayNode, name: str, address: str, port: int, timeout_s: float) -> None:
     """Connect from a container to where nobody answers."""
     with pytest.raises(OSError, match=r"refused|timed out"):
-        ask(node, name, address, port, timeout_s)
+        fetch_name(node, name, address, port, timeout_s)
 
 
 def test_connections_are_counted_once_where_they_begin(pair: list[OverlayNode]) -> None:
@@ -60,8 +60,8 @@ def test_connections_are_counted_once_where_they_begin(pair: list[OverlayNode]) 
     ours, theirs = CountingState(), CountingState()
     assert counted(here, ours, "s") == counted(there, theirs, "s") == {}
 
-    with answering(there, "b"):
-        assert {"b"} == {ask(here, "a", VIP) for _ in range(20)}
+    with serve_name(there, "b"):
+        assert {"b"} == {fetch_name(here, "a", VIP) for _ in range(20)}
     for _ in range(5):
         try_to_reach(here, "a", VIP, 81, 3)
 
@@ -79,8 +79,11 @@ def test_a_request_that_is_sent_again_is_one_connection_without_an_answer(
     here, there = pair
     counting = CountingState()
     counted(here, counting, "s")
-    there.space("nft", "add table bridge t; add chain bridge t c { type filter hook prerouting "
-                "priority 0; }; add rule bridge t c tcp dport 80 drop")  # fmt: skip
+    there.run_in_overlay(
+        "nft",
+        "add table bridge t; add chain bridge t c { type filter hook "
+        "prerouting priority 0; }; add rule bridge t c tcp dport 80 drop",
+    )
 
     try_to_reach(here, "a", VIP, 80, 3.5)
 
@@ -91,16 +94,19 @@ def test_a_request_that_is_sent_again_is_one_connection_without_an_answer(
 def test_what_is_not_asked_for_is_not_counted_and_leaves_nothing(pair: list[OverlayNode]) -> None:
     here, there = pair
     counting = CountingState()
-    before = here.space("nft", "list", "tables"), here.host("nft", "list", "tables")
+    before = here.run_in_overlay("nft", "list", "tables"), here.run_on_host("nft", "list", "tables")
     assert counted(here, counting, "other") == {}
     counted(here, counting, "s")
-    assert "skep-connections" in here.space("nft", "list", "tables")
+    assert "skep-connections" in here.run_in_overlay("nft", "list", "tables")
 
-    with answering(there, "b"):
-        ask(here, "a", VIP)
+    with serve_name(there, "b"):
+        fetch_name(here, "a", VIP)
     assert counted(here, counting) == {}
 
-    assert before == (here.space("nft", "list", "tables"), here.host("nft", "list", "tables"))
+    assert before == (
+        here.run_in_overlay("nft", "list", "tables"),
+        here.run_on_host("nft", "list", "tables"),
+    )
 
 
 def test_a_killed_daemon_leaves_a_table_that_the_next_one_takes_away(
@@ -111,19 +117,19 @@ def test_a_killed_daemon_leaves_a_table_that_the_next_one_takes_away(
 
     assert counted(here, CountingState()) == {}
 
-    assert "skep-connections" not in here.space("nft", "list", "tables")
+    assert "skep-connections" not in here.run_in_overlay("nft", "list", "tables")
 
 
 def test_the_table_is_made_again_after_a_flush(pair: list[OverlayNode]) -> None:
     here, there = pair
     counting = CountingState()
     counted(here, counting, "s")
-    here.space("nft", "flush", "ruleset")
+    here.run_in_overlay("nft", "flush", "ruleset")
 
     counted(here, counting, "s")
     counted(here, counting, "s")
-    with answering(there, "b"):
-        ask(here, "a", "10.0.7.3")
+    with serve_name(there, "b"):
+        fetch_name(here, "a", "10.0.7.3")
 
     assert counted(here, counting, "s") == {("b", 80): ConnectionCount(begun=1)}
 
@@ -137,7 +143,7 @@ def mesh() -> Iterator[list[OverlayNode]]:
         here, there = nodes
         for number, node in enumerate(nodes, start=1):
             wanted = network(node.address, NET, *subnets, internal=False, is_ingress=True)
-            node.do(put_overlay(node.overlay, wanted))
+            node.run(put_overlay(node.overlay, wanted))
             node.start(f"t{number}", *_places(number))
         for node, first, second in ((here, None, there), (there, here, None)):
             members = {
@@ -145,10 +151,10 @@ def mesh() -> Iterator[list[OverlayNode]]:
                 "t2": member(second, "t2", *_places(2)),
                 "n1": member(first, "n1", *own),
             }
-            node.members(members, is_complete=True)
-        here.do(open_ingress(here.overlay, NET, own))
+            node.set_members(members, is_complete=True)
+        here.run(open_ingress(here.overlay, NET, own))
         yield nodes
-        here.do(close_ingress(here.overlay))
+        here.run(close_ingress(here.overlay))
 
 
 def _places(number: int) -> tuple[str, str]:
@@ -164,13 +170,13 @@ def test_published_ports_count_for_the_task_behind_them(
     here, there = mesh
     ports = tuple(PortConfig(PublishedPort=8000 + port, TargetPort=port) for port in (80, 81))
     service = OverlayService(id="s", names=("web",), targets={task: 1}, ports=ports)
-    here.services({"s": service})
-    here.do(set_published(here.overlay, NET, {"s": service}))
+    here.set_services({"s": service})
+    here.run(set_published(here.overlay, NET, {"s": service}))
     counting = CountingState()
     counted(here, counting, "s")
     address = here.address if family == 4 else here.address6
 
-    with answering({"t1": here, "t2": there}[task], task):
+    with serve_name({"t1": here, "t2": there}[task], task):
         assert task == knock(mesh[client], address, 8080)
     assert not knock(mesh[client], address, 8081)
 
@@ -178,8 +184,8 @@ def test_published_ports_count_for_the_task_behind_them(
         (task, 80): ConnectionCount(begun=1),
         (task, 81): ConnectionCount(begun=1, refused=1),
     }
-    here.do(stop_counting_host(here.overlay))
-    assert "connections" not in here.host("nft", "list", "tables")
+    here.run(stop_counting_host(here.overlay))
+    assert "connections" not in here.run_on_host("nft", "list", "tables")
 
 
 def knock(node: OverlayNode, address: str, port: int) -> str:
@@ -192,4 +198,4 @@ def knock(node: OverlayNode, address: str, port: int) -> str:
         except ConnectionRefusedError:
             return ""
 
-    return in_namespace(node.place, work)
+    return in_namespace(node.netns_path, work)

@@ -16,10 +16,10 @@ from tests.integration.cluster.lan import run
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
-    answering,
-    ask,
-    introduce,
+    exchange_members,
+    fetch_name,
     member,
+    serve_name,
     two_nodes,
 )
 
@@ -34,21 +34,23 @@ def pair() -> Iterator[list[OverlayNode]]:
 def test_the_doctor_finds_what_was_changed_behind_the_daemon(pair: list[OverlayNode]) -> None:
     """A difference is a line; a sound node has none."""
     one, other = pair
-    introduce(one, other)
+    exchange_members(one, other)
     service = OverlayService(id="web", names=("web",), addresses=("10.0.7.100",), targets={"b": 1})
-    one.services({"web": service}, is_complete=True)
-    sound = one.do(examine(one.overlay))
+    one.set_services({"web": service}, is_complete=True)
+    sound = one.run(examine(one.overlay))
 
-    one.space("bridge", "fdb", "del", mac_of("10.0.7.3"), "dev", "vx4097", "self")
-    one.space("ip", "neigh", "add", "10.0.7.9", "lladdr", mac_of("10.0.7.9"), "dev", "vx4097")
+    one.run_in_overlay("bridge", "fdb", "del", mac_of("10.0.7.3"), "dev", "vx4097", "self")
+    one.run_in_overlay(
+        "ip", "neigh", "add", "10.0.7.9", "lladdr", mac_of("10.0.7.9"), "dev", "vx4097"
+    )
     path = one.env.links.namespace_path("a")
     run("nsenter", f"--net={path}", "nft", "flush", "map", "inet", "skep-vip", "slots4")
-    one.host("nft", "flush", "set", "inet", "skep-tunnels", "senders4")
+    one.run_on_host("nft", "flush", "set", "inet", "skep-tunnels", "senders4")
     one.start("c", "10.0.7.4")
     link = next(each for each in one.env.store.sandboxes_on(NET) if each.container_id == "c")
-    one.space("ip", "link", "del", link.endpoints[0].link)
+    one.run_in_overlay("ip", "link", "del", link.endpoints[0].link)
     run("nsenter", f"--net={one.env.links.namespace_path('c')}", "nft", "delete table ip skep-dns")
-    found = one.do(examine(one.overlay))
+    found = one.run(examine(one.overlay))
 
     assert sound == []
     assert found == [
@@ -62,36 +64,36 @@ def test_the_doctor_finds_what_was_changed_behind_the_daemon(pair: list[OverlayN
         "container c: the resolver does not answer over TCP",
     ]
     one.restart(["a", "c"])
-    introduce(one, other)
-    with answering(other, "b"):
-        other.members({"c": member(one, "c", "10.0.7.4")})
-        assert ask(one, "c", "10.0.7.3") == "b"
+    exchange_members(one, other)
+    with serve_name(other, "b"):
+        other.set_members({"c": member(one, "c", "10.0.7.4")})
+        assert fetch_name(one, "c", "10.0.7.3") == "b"
 
 
 def test_before_the_managers_tell_nothing_is_a_difference_but_that(pair: list[OverlayNode]) -> None:
     """What is in the kernel serves on after a start; it must not look as if it were wrong."""
     one, other = pair
-    introduce(one, other)
+    exchange_members(one, other)
     service = OverlayService(id="web", names=("web",), addresses=("10.0.7.100",), targets={"b": 1})
-    one.services({"web": service}, is_complete=True)
+    one.set_services({"web": service}, is_complete=True)
 
     one.restart(["a"])
 
     why = "no update from the managers since the daemon's start"
-    assert one.do(examine(one.overlay)) == [f"network web_net: {why}"]
+    assert one.run(examine(one.overlay)) == [f"network web_net: {why}"]
 
 
 def test_the_doctor_asks_as_containers_do(pair: list[OverlayNode]) -> None:
     """Sockets that are gone are no rule's matter."""
     one, other = pair
-    introduce(one, other)
+    exchange_members(one, other)
 
     async def close() -> None:
         one.env.name_servers.close("a")
 
-    one.do(close())
+    one.run(close())
 
-    assert one.do(examine(one.overlay)) == [
+    assert one.run(examine(one.overlay)) == [
         f"container a: the resolver does not answer over {way}" for way in ("UDP", "TCP")
     ]
 
@@ -99,9 +101,9 @@ def test_the_doctor_asks_as_containers_do(pair: list[OverlayNode]) -> None:
 def test_the_doctor_takes_no_change_under_way_for_a_difference(pair: list[OverlayNode]) -> None:
     """It looks at a node at work, on which services come and go."""
     one, other = pair
-    introduce(one, other)
+    exchange_members(one, other)
 
-    assert one.do(_looked_at_while_services_come(one)) == []
+    assert one.run(_looked_at_while_services_come(one)) == []
 
 
 async def _looked_at_while_services_come(node: OverlayNode) -> list[str]:

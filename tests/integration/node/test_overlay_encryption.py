@@ -18,21 +18,21 @@ from engine.core.networks.link_names import mac_of
 from engine.core.overlay.overlay import EncryptionUnavailable, default_mtu
 from engine.overlay.encryption import set_keys
 from engine.overlay.examine import examine
-from tests.integration.node.frame_kinds import strays
+from tests.integration.node.frame_kinds import unexpected_frames
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
-    answering,
-    ask,
-    datagrams,
+    exchange_members,
+    fetch_name,
     in_namespace,
-    introduce,
     member,
     overlay_nodes,
-    send_whole,
+    receive_datagrams,
+    send_unfragmented,
+    serve_name,
 )
-from tests.integration.node.packet_capture import needs_esp, needs_no_esp, seen_on_cable
+from tests.integration.node.packet_capture import capture_packets, needs_esp, needs_no_esp
 
 _UDP = 17
 _VNI = 4097
@@ -56,11 +56,11 @@ def begin(nodes: list[OverlayNode]) -> None:
     """Have a and b on an encrypted network."""
     for node in nodes:
         mtu = default_mtu(node.address, is_encrypted=True)
-        node.put(options={"encrypted": ""}, mtu=mtu)
-        node.do(set_keys(node.overlay, keys(1)))
+        node.put_network(options={"encrypted": ""}, mtu=mtu)
+        node.run(set_keys(node.overlay, keys(1)))
     nodes[0].start("a", "10.0.7.2")
     nodes[1].start("b", "10.0.7.3")
-    introduce(*nodes)
+    exchange_members(*nodes)
 
 
 @contextmanager
@@ -145,14 +145,18 @@ def test_nodes_speak_esp_and_nothing_else(pair: list[OverlayNode]) -> None:
     """What is on the cable is for nobody else to read, also at full size."""
     one, other = pair
 
-    with seen_on_cable(one.place) as seen, answering(other, "b"), datagrams(other, "b") as heard:
-        assert ask(one, "a", "10.0.7.3") == "b"
-        one.inside("a", lambda: send_whole(("10.0.7.3", 7000), bytes(_MTU - 28)))
+    with (
+        capture_packets(one.netns_path) as seen,
+        serve_name(other, "b"),
+        receive_datagrams(other, "b") as heard,
+    ):
+        assert fetch_name(one, "a", "10.0.7.3") == "b"
+        one.inside("a", lambda: send_unfragmented(("10.0.7.3", 7000), bytes(_MTU - 28)))
         assert len(heard(5)) == _MTU - 28
         wait_until(lambda: seen.count("esp") > 4, "packets on the cable")
 
-    assert strays(seen) == set()
-    assert one.do(examine(one.overlay)) == []
+    assert unexpected_frames(seen) == set()
+    assert one.run(examine(one.overlay)) == []
 
 
 @needs_esp
@@ -163,13 +167,13 @@ def test_tunnels_over_ipv6_are_encrypted_too() -> None:
         for node in nodes:
             node.address = node.address6
         begin(nodes)
-        with seen_on_cable(one.place) as seen, datagrams(other, "b") as heard:
-            one.inside("a", lambda: send_whole(("10.0.7.3", 7000), bytes(1396 - 28)))
+        with capture_packets(one.netns_path) as seen, receive_datagrams(other, "b") as heard:
+            one.inside("a", lambda: send_unfragmented(("10.0.7.3", 7000), bytes(1396 - 28)))
             assert len(heard(5)) == 1396 - 28
             wait_until(lambda: "esp" in seen, "a packet on the cable")
 
-        assert strays(seen) == set()
-        assert one.do(examine(one.overlay)) == []
+        assert unexpected_frames(seen) == set()
+        assert one.run(examine(one.overlay)) == []
 
 
 @needs_esp
@@ -182,21 +186,21 @@ def test_a_packet_in_the_clear_is_not_let_in(pair: list[OverlayNode]) -> None:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
             sender.sendto(forged, (other.address, 4789))
 
-    with datagrams(other, "b") as heard:
+    with receive_datagrams(other, "b") as heard:
         with pytest.raises(PermissionError):
-            in_namespace(one.place, forge)
+            in_namespace(one.netns_path, forge)
         # Past the node's own rules, as from another machine.
-        one.host("nft", "flush", "table", "inet", "skep-esp")
-        in_namespace(one.place, forge)
-        one.do(_guard_anew(one))
-        one.inside("a", lambda: send_whole(("10.0.7.3", 7000), b"true"))
+        one.run_on_host("nft", "flush", "table", "inet", "skep-esp")
+        in_namespace(one.netns_path, forge)
+        one.run(_guard_anew(one))
+        one.inside("a", lambda: send_unfragmented(("10.0.7.3", 7000), b"true"))
 
         assert heard(5) == b"true"
     # Without the guard there the packet would have been taken: the test forges well.
-    one.host("nft", "flush", "table", "inet", "skep-esp")
-    other.host("nft", "flush", "table", "inet", "skep-esp")
-    with datagrams(other, "b") as heard:
-        in_namespace(one.place, forge)
+    one.run_on_host("nft", "flush", "table", "inet", "skep-esp")
+    other.run_on_host("nft", "flush", "table", "inet", "skep-esp")
+    with receive_datagrams(other, "b") as heard:
+        in_namespace(one.netns_path, forge)
         assert heard(5) == b"forged"
 
 
@@ -208,12 +212,12 @@ async def _guard_anew(node: OverlayNode) -> None:
 def test_without_keys_nothing_leaves(pair: list[OverlayNode]) -> None:
     """Never in the clear: not before the managers told the keys, not to a node without them."""
     one, other = pair
-    with seen_on_cable(one.place) as seen, answering(other, "b"):
-        one.do(set_keys(one.overlay, []))
+    with capture_packets(one.netns_path) as seen, serve_name(other, "b"):
+        one.run(set_keys(one.overlay, []))
         with pytest.raises(OSError, match=r"timed out"):
-            ask(one, "a", "10.0.7.3", timeout_s=2)
+            fetch_name(one, "a", "10.0.7.3", timeout_s=2)
 
-    assert strays(seen) == set()
+    assert unexpected_frames(seen) == set()
     assert "esp" not in seen
 
 
@@ -221,19 +225,19 @@ def test_without_keys_nothing_leaves(pair: list[OverlayNode]) -> None:
 def test_a_node_without_the_tunnel_refuses_nothing_in_the_clear(pair: list[OverlayNode]) -> None:
     """A refusal quotes what it refuses, and that was decrypted by then: as tunnels come and go."""
     one, other = pair
-    (tunnel,) = other.space("ip", "-br", "link", "show", "type", "vxlan").splitlines()
-    with seen_on_cable(one.place) as seen, datagrams(other, "b") as heard:
-        other.space("ip", "link", "set", tunnel.split()[0].partition("@")[0], "down")
-        one.inside("a", lambda: send_whole(("10.0.7.3", 7000), b"early"))
+    (tunnel,) = other.run_in_overlay("ip", "-br", "link", "show", "type", "vxlan").splitlines()
+    with capture_packets(one.netns_path) as seen, receive_datagrams(other, "b") as heard:
+        other.run_in_overlay("ip", "link", "set", tunnel.split()[0].partition("@")[0], "down")
+        one.inside("a", lambda: send_unfragmented(("10.0.7.3", 7000), b"early"))
         wait_until(lambda: "esp" in seen, "a packet on the cable")
-        other.space("ip", "link", "set", tunnel.split()[0].partition("@")[0], "up")
+        other.run_in_overlay("ip", "link", "set", tunnel.split()[0].partition("@")[0], "up")
         wait_until(lambda: _arrives(one, heard), "the tunnel to be back")
 
-    assert strays(seen) == set()
+    assert unexpected_frames(seen) == set()
 
 
 def _arrives(sender: OverlayNode, heard: Callable[[float], bytes]) -> bool:
-    sender.inside("a", lambda: send_whole(("10.0.7.3", 7000), b"late"))
+    sender.inside("a", lambda: send_unfragmented(("10.0.7.3", 7000), b"late"))
     try:
         return heard(0.2) == b"late"
     except TimeoutError:
@@ -245,17 +249,17 @@ def test_a_rotation_loses_no_packet(pair: list[OverlayNode]) -> None:
     """One node hears of new keys before the other, three times over."""
     one, other = pair
     traffic = echoing(other, "b"), talking(one, "a", "10.0.7.3")
-    with seen_on_cable(one.place) as seen, traffic[0], traffic[1] as echoes:
+    with capture_packets(one.netns_path) as seen, traffic[0], traffic[1] as echoes:
         for first in (2, 3, 4):
             for node in pair if first % 2 else reversed(pair):
                 told = len(echoes)
-                node.do(set_keys(node.overlay, keys(first)))
+                node.run(set_keys(node.overlay, keys(first)))
                 wait_until(lambda told=told: len(echoes) > told + 5, "some echoes")  # type: ignore[misc]
 
     assert echoes == [number.to_bytes(4) for number in range(len(echoes))]
-    assert strays(seen) == set()
-    assert one.do(examine(one.overlay)) == []
-    assert one.host("ip", "xfrm", "state").count("proto esp") == 4
+    assert unexpected_frames(seen) == set()
+    assert one.run(examine(one.overlay)) == []
+    assert one.run_on_host("ip", "xfrm", "state").count("proto esp") == 4
 
 
 @needs_esp
@@ -264,12 +268,14 @@ def test_nothing_stays_after_the_last_container(pair: list[OverlayNode]) -> None
     one, other = pair
 
     one.stop("a")
-    other.members({"a": None})
+    other.set_members({"a": None})
 
-    assert one.host("ip", "xfrm", "state") == one.host("ip", "xfrm", "policy") == ""
-    assert "skep-esp" not in one.host("nft", "list", "tables")
-    assert other.host("ip", "xfrm", "state") == other.host("ip", "xfrm", "policy") == ""
-    assert "skep-esp" in other.host("nft", "list", "tables")
+    assert one.run_on_host("ip", "xfrm", "state") == one.run_on_host("ip", "xfrm", "policy") == ""
+    assert "skep-esp" not in one.run_on_host("nft", "list", "tables")
+    assert (
+        other.run_on_host("ip", "xfrm", "state") == other.run_on_host("ip", "xfrm", "policy") == ""
+    )
+    assert "skep-esp" in other.run_on_host("nft", "list", "tables")
 
 
 @needs_esp
@@ -279,11 +285,11 @@ def test_a_restart_leaves_traffic_alone_and_tidies_what_a_crash_left(
     """States and policies stay until the managers tell; without containers they go."""
     one, other = pair
     traffic = echoing(other, "b"), talking(one, "a", "10.0.7.3")
-    with seen_on_cable(one.place) as seen, traffic[0], traffic[1] as echoes:
+    with capture_packets(one.netns_path) as seen, traffic[0], traffic[1] as echoes:
         steps: list[Callable[[], None]] = [
             lambda: one.restart(["a"]),
-            lambda: one.members({"b": member(other, "b", "10.0.7.3")}, is_complete=True),
-            lambda: one.do(set_keys(one.overlay, keys(2))),
+            lambda: one.set_members({"b": member(other, "b", "10.0.7.3")}, is_complete=True),
+            lambda: one.run(set_keys(one.overlay, keys(2))),
         ]
         for step in steps:
             step()
@@ -291,14 +297,14 @@ def test_a_restart_leaves_traffic_alone_and_tidies_what_a_crash_left(
             wait_until(lambda told=told: len(echoes) > told + 5, "some echoes")  # type: ignore[misc]
 
     assert echoes == [number.to_bytes(4) for number in range(len(echoes))]
-    assert strays(seen) == set()
-    assert one.do(examine(one.overlay)) == []
-    assert one.host("ip", "xfrm", "state").count("proto esp") == 4
+    assert unexpected_frames(seen) == set()
+    assert one.run(examine(one.overlay)) == []
+    assert one.run_on_host("ip", "xfrm", "state").count("proto esp") == 4
 
     one.restart([])
 
-    assert one.host("ip", "xfrm", "state") == one.host("ip", "xfrm", "policy") == ""
-    assert "skep-esp" not in one.host("nft", "list", "tables")
+    assert one.run_on_host("ip", "xfrm", "state") == one.run_on_host("ip", "xfrm", "policy") == ""
+    assert "skep-esp" not in one.run_on_host("nft", "list", "tables")
 
 
 @needs_esp
@@ -306,9 +312,9 @@ def test_the_doctor_finds_what_was_changed_behind_the_daemon(pair: list[OverlayN
     """A difference is a line."""
     one, other = pair
 
-    one.host("ip", "xfrm", "policy", "flush")
-    one.host("nft", "delete", "table", "inet", "skep-esp")
-    found = one.do(examine(one.overlay))
+    one.run_on_host("ip", "xfrm", "policy", "flush")
+    one.run_on_host("nft", "delete", "table", "inet", "skep-esp")
+    found = one.run(examine(one.overlay))
 
     assert len(found) == 2
     assert found[0] == "encryption: tunnel 4097 is not guarded"
@@ -319,21 +325,21 @@ def test_the_doctor_finds_what_was_changed_behind_the_daemon(pair: list[OverlayN
 def test_a_kernel_without_esp_is_named_and_nothing_is_left() -> None:
     """Never silently in the clear."""
     with overlay_nodes(1) as (one,):
-        one.put(options={"encrypted": ""})
+        one.put_network(options={"encrypted": ""})
 
         with pytest.raises(EncryptionUnavailable, match=r"web_net is encrypted .* no IPsec"):
             one.start("a", "10.0.7.2")
 
-        assert one.do(one.overlay.namespaces.keys()) == set()
-        assert one.do(one.env.links.namespaces()) == set()
-        assert "skep-esp" not in one.host("nft", "list", "tables")
+        assert one.run(one.overlay.namespaces.keys()) == set()
+        assert one.run(one.env.links.namespaces()) == set()
+        assert "skep-esp" not in one.run_on_host("nft", "list", "tables")
         assert NET in {each.id for each in one.env.store.all()}
 
 
 def test_trying_leaves_no_state() -> None:
     """The kernel is asked by a state that is gone at once."""
     with overlay_nodes(1) as (one,):
-        one.do(one.overlay.encryption.missing_support(4))
-        one.do(one.overlay.encryption.missing_support(6))
+        one.run(one.overlay.encryption.missing_support(4))
+        one.run(one.overlay.encryption.missing_support(6))
 
-        assert one.host("ip", "xfrm", "state") == ""
+        assert one.run_on_host("ip", "xfrm", "state") == ""

@@ -25,11 +25,11 @@ from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
-    answering,
     in_namespace,
     member,
     network,
     overlay_nodes,
+    serve_name,
 )
 
 VIP = "10.0.7.100"
@@ -45,33 +45,35 @@ def pair() -> Iterator[list[OverlayNode]]:
         one, other = nodes
         for node, names in ((one, ("c", "t1")), (other, ("t2",))):
             wanted = network(node.address, internal=False, is_ingress=True)
-            node.do(put_overlay(node.overlay, wanted))
+            node.run(put_overlay(node.overlay, wanted))
             for name in names:
                 node.start(name, PLACES[name])
-            node.members(
+            node.set_members(
                 {
                     name: member(at if at is not node else None, name, PLACES[name])
                     for name, at in (("c", one), ("t1", one), ("t2", other), ("n1", one))
                 },
                 is_complete=True,
             )
-        one.do(open_ingress(one.overlay, NET, [PLACES["n1"]]))
+        one.run(open_ingress(one.overlay, NET, [PLACES["n1"]]))
         lead_to(one, "t2")
         yield nodes
-        one.do(close_ingress(one.overlay))
+        one.run(close_ingress(one.overlay))
 
 
 def lead_to(node: OverlayNode, *names: str) -> None:
     """Have the service lead to these tasks, by its address and its port."""
     targets = dict.fromkeys(names, 1)
-    node.services({"s": OverlayService(id="s", names=("s",), addresses=(VIP,), targets=targets)})
+    node.set_services(
+        {"s": OverlayService(id="s", names=("s",), addresses=(VIP,), targets=targets)}
+    )
     published = OverlayService(
         id="s",
         names=("s",),
         ports=(PortConfig(Protocol="tcp", PublishedPort=PORT, TargetPort=PORT),),
         targets=targets,
     )
-    node.do(set_published(node.overlay, NET, {"s": published}))
+    node.run(set_published(node.overlay, NET, {"s": published}))
 
 
 def silence(node: OverlayNode, name: str) -> None:
@@ -113,7 +115,7 @@ def looking(node: OverlayNode, condition: Callable[[], bool]) -> Callable[[], bo
     """Return the condition, asked after a look at the flows, as a node does every second."""
 
     def look() -> bool:
-        node.do(delete_unanswered_flows(node.overlay))
+        node.run(delete_unanswered_flows(node.overlay))
         return condition()
 
     return look
@@ -122,8 +124,8 @@ def looking(node: OverlayNode, condition: Callable[[], bool]) -> Callable[[], bo
 def test_connections_that_begin_leave_a_task_that_is_silent(pair: list[OverlayNode]) -> None:
     """Their client begins again and again: connection tracking would lead it there every time."""
     one, other = pair
-    clients = (container(one, "c"), VIP), (other.place, one.address)
-    with answering(one, "t1"), ExitStack() as stack:
+    clients = (container(one, "c"), VIP), (other.netns_path, one.address)
+    with serve_name(one, "t1"), ExitStack() as stack:
         silence(other, "t2")
         begun = [stack.enter_context(beginning(*each)) for each in clients]
         for place in (container(one, "c"), container(one, INGRESS_SANDBOX)):
@@ -143,8 +145,8 @@ def test_what_a_client_goes_on_sending_to_a_task_that_is_gone_is_refused(
 ) -> None:
     """It would wait a quarter of an hour; a task that is to end, and answers, is left alone."""
     one, other = pair
-    clients = (container(one, "c"), VIP), (other.place, one.address)
-    with answering(one, "t1"), ExitStack() as stack:
+    clients = (container(one, "c"), VIP), (other.netns_path, one.address)
+    with serve_name(one, "t1"), ExitStack() as stack:
         listener = stack.enter_context(other.inside("t2", lambda: socket.create_server(("", PORT))))
         # A socket that waits for the acknowledgement of its end would keep the namespace.
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
@@ -162,7 +164,7 @@ def test_what_a_client_goes_on_sending_to_a_task_that_is_gone_is_refused(
         silence(other, "t2")
         for client in begun:
             client.send(b"!")
-        one.members({"t2": None})
+        one.set_members({"t2": None})
 
         for client in begun:
             wait_until(looking(one, lambda its=client: is_refused(its)), "the refusal")  # type: ignore[misc] # bound

@@ -17,9 +17,9 @@ from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
-    datagrams,
     member,
     overlay_nodes,
+    receive_datagrams,
 )
 
 _VNI, _PORT = 4097, 4789
@@ -33,9 +33,9 @@ def nodes() -> Iterator[list[OverlayNode]]:
     with overlay_nodes(3) as nodes:
         first, second, third = nodes
         for node in nodes:
-            node.put()
+            node.put_network()
         first.start("a", _A)
-        first.members({"a": member(None, "a", _A), "c": member(third, "c", _C)})
+        first.set_members({"a": member(None, "a", _A), "c": member(third, "c", _C)})
         second.start("stranger", net=NODE_NETWORKS["bridge"])
         first.start("neighbour", net=NODE_NETWORKS["bridge"])
         yield nodes
@@ -46,14 +46,14 @@ def test_a_container_cannot_pose_as_a_node(nodes: list[OverlayNode], sender: str
     """Docker's containers have NET_RAW: they write the source address that they like."""
     first, second, third = nodes
     at = second if sender == "stranger" else first
-    at.host("sh", "-c", "echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter")
+    at.run_on_host("sh", "-c", "echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter")
 
-    with datagrams(first, "a") as heard:
+    with receive_datagrams(first, "a") as heard:
         at.inside(sender, lambda: _forge(third.address, first.address, b"kept back"))
         wait_until(lambda: _dropped(at) == 1, "the packet to be dropped")
         # Without the rules it would have arrived: the test forges well.
-        at.host("nft", "flush", "set", "inet", "skep", "tunnel_ports")
-        assert at.do(examine(at.overlay)) == [_OPEN]
+        at.run_on_host("nft", "flush", "set", "inet", "skep", "tunnel_ports")
+        assert at.run(examine(at.overlay)) == [_OPEN]
         at.inside(sender, lambda: _forge(third.address, first.address, b"let through"))
         assert heard(5) == b"let through"
 
@@ -63,15 +63,15 @@ def test_ports_are_closed_as_long_as_networks_are_known(nodes: list[OverlayNode]
     second = nodes[1]
 
     second.restart(["stranger"])
-    assert second.do(examine(second.overlay)) == []
-    second.do(drop_overlay(second.overlay, NET))
+    assert second.run(examine(second.overlay)) == []
+    second.run(drop_overlay(second.overlay, NET))
 
-    assert "4789" not in second.host("nft", "list", "set", "inet", "skep", "tunnel_ports")
+    assert "4789" not in second.run_on_host("nft", "list", "set", "inet", "skep", "tunnel_ports")
 
 
 def _dropped(node: OverlayNode) -> int:
     """Return how many packets of containers were kept from tunnels."""
-    text = node.host("nft", "list", "table", "inet", "skep")
+    text = node.run_on_host("nft", "list", "table", "inet", "skep")
     found = re.findall(r"@tunnel_ports .*counter packets (\d+)", text)
     return sum(map(int, found))
 

@@ -29,12 +29,12 @@ from tests.integration.cluster.lan import run
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
-    answering,
-    ask,
+    fetch_name,
     in_namespace,
     member,
     network,
     overlay_nodes,
+    serve_name,
 )
 from tests.integration.node.sctp import hears_init, raw_socket, send_init
 
@@ -52,11 +52,11 @@ def pair() -> Iterator[list[OverlayNode]]:
         one, other = nodes
         for number, node in enumerate(nodes, start=1):
             wanted = network(node.address, NET, *DUAL, internal=False, is_ingress=True)
-            node.do(put_overlay(node.overlay, wanted))
+            node.run(put_overlay(node.overlay, wanted))
             node.start(f"t{number}", *both(number))
         for node, first, second in ((one, None, other), (other, one, None)):
             places = {"t1": first, "t2": second, "n1": first, "n2": second}
-            node.members(
+            node.set_members(
                 {
                     name: member(at, name, *both(number))
                     for number, (name, at) in zip((1, 2, 11, 12), places.items(), strict=True)
@@ -64,10 +64,10 @@ def pair() -> Iterator[list[OverlayNode]]:
                 is_complete=True,
             )
         for number, node in enumerate(nodes, start=11):
-            node.do(open_ingress(node.overlay, NET, both(number)))
+            node.run(open_ingress(node.overlay, NET, both(number)))
         yield nodes
         for node in nodes:
-            node.do(close_ingress(node.overlay))
+            node.run(close_ingress(node.overlay))
 
 
 def both(number: int) -> Place:
@@ -83,7 +83,7 @@ def publish(node: OverlayNode, protocol: str, targets: Mapping[str, int]) -> Non
         ports=(PortConfig(Protocol=protocol, PublishedPort=PORT, TargetPort=PORT),),
         targets=targets,
     )
-    node.do(set_published(node.overlay, NET, {"s": service}))
+    node.run(set_published(node.overlay, NET, {"s": service}))
 
 
 @contextmanager
@@ -115,7 +115,7 @@ def test_datagrams_go_on_to_another_task_when_theirs_is_gone(
     """One socket sends all along: connection tracking would keep it where it was for ever."""
     one, other = pair
     where = one.address if family == 4 else one.address6
-    client = in_namespace(other.place, lambda: _sender(family))
+    client = in_namespace(other.netns_path, lambda: _sender(family))
     publish(one, "udp", {})
     with client, listening(one, "t1") as first, listening(other, "t2") as second:
         client.connect((where, PORT))
@@ -142,7 +142,7 @@ def test_datagrams_go_on_to_another_task_when_theirs_is_gone(
         with listening(one, "t1") as again:
             publish(one, "udp", {"t1": 1})
             for _ in range(2):
-                one.do(age_flows(one.overlay))
+                one.run(age_flows(one.overlay))
             client.send(b"the time is over")
             assert again()[0] == b"the time is over"
 
@@ -151,7 +151,7 @@ def test_a_switch_neither_mixes_the_sides_nor_leaves_a_gap(pair, monkeypatch) ->
     """The kernel's two tables are read after each transaction, wherever the sides have tasks."""
     one, other = pair
     one.start("t3", *both(3))
-    one.members({"t3": member(None, "t3", *both(3)), "t4": member(other, "t4", *both(4))})
+    one.set_members({"t3": member(None, "t3", *both(3)), "t4": member(other, "t4", *both(4))})
     env, apply, seen = one.overlay, one.overlay.nft.run, []
     outside = gwbridge_addresses(env, NET)
     tasks = {f"{outside.get(it, it)} . {PORT}": f"t{n}" for n in range(1, 5) for it in both(n)}
@@ -187,34 +187,34 @@ def test_ports_are_answered_after_a_boot_and_the_doctor_knows_when_they_are_not(
     one, other = pair
 
     one.boot()
-    one.members({"t2": member(other, "t2", *both(2)), "n1": member(None, "n1", *both(11))})
-    one.services({}, is_complete=True)
-    without = one.do(examine(one.overlay))
-    one.do(open_ingress(one.overlay, NET, both(11)))
+    one.set_members({"t2": member(other, "t2", *both(2)), "n1": member(None, "n1", *both(11))})
+    one.set_services({}, is_complete=True)
+    without = one.run(examine(one.overlay))
+    one.run(open_ingress(one.overlay, NET, both(11)))
     publish(one, "udp", {"t2": 1})
 
-    client = in_namespace(other.place, lambda: _sender(4))
+    client = in_namespace(other.netns_path, lambda: _sender(4))
     with client, listening(other, "t2") as heard:
         client.sendto(b"hello", (one.address, PORT))
         assert heard() == (b"hello", both(11)[0])
     assert without == ["network web_net: the node's sandbox on it is missing"]
-    assert one.do(examine(one.overlay)) == []
+    assert one.run(examine(one.overlay)) == []
     path = one.env.links.namespace_path(INGRESS_SANDBOX)
     run("nsenter", f"--net={path}", "nft", "flush", "map", "inet", SANDBOX_TABLE, "slots4")
-    assert one.do(examine(one.overlay)) == [
+    assert one.run(examine(one.overlay)) == [
         f"published in the ingress sandbox: udp . {PORT} leads to fd07::3 . {PORT} (1), "
         f"should lead to 10.0.7.3 . {PORT} (1), fd07::3 . {PORT} (1)"
     ]
-    one.do(close_ingress(one.overlay))
-    one.do(open_ingress(one.overlay, NET, both(11)))
+    one.run(close_ingress(one.overlay))
+    one.run(open_ingress(one.overlay, NET, both(11)))
     publish(one, "udp", {"t2": 1})
-    one.host("nft", "flush", "set", "inet", "skep-ingress", "known")
+    one.run_on_host("nft", "flush", "set", "inet", "skep-ingress", "known")
     path = one.env.links.namespace_path(INGRESS_SANDBOX)
     element = f"{{ tcp . {PORT} }}"
     run(
         "nsenter", f"--net={path}", "nft", "add", "element", "inet", SANDBOX_TABLE, "known", element
     )
-    assert one.do(examine(one.overlay)) == [
+    assert one.run(examine(one.overlay)) == [
         f"published ports on the host: udp . {PORT} is missing",
         f"published ports in the ingress sandbox: tcp . {PORT} is unexpected",
     ]
@@ -226,11 +226,11 @@ def test_sctp_is_led_to_tasks_here_and_there(pair: list[OverlayNode]) -> None:
 
     for source, (node, name) in enumerate(((one, "t1"), (other, "t2")), start=5000):
         publish(one, "sctp", {name: 1})
-        one.services(
+        one.set_services(
             {"s": OverlayService(id="s", names=("s",), addresses=(VIP,), targets={name: 1})},
             is_complete=True,
         )
-        for place, address in ((other.place, one.address), (inside(one, "t1"), VIP)):
+        for place, address in ((other.netns_path, one.address), (inside(one, "t1"), VIP)):
             with node.inside(name, raw_socket) as heard, in_namespace(place, raw_socket) as client:
                 send_init(client, address, PORT, source)
                 assert hears_init(heard, PORT)
@@ -242,19 +242,19 @@ def test_task_reaches_published_port_at_own_node_but_not_its_neighbour(
 ) -> None:
     one, _ = pair
     for family in ("iptables", "ip6tables"):
-        one.host("sysctl", "-qew", f"net.bridge.bridge-nf-call-{family}={br_netfilter}")
+        one.run_on_host("sysctl", "-qew", f"net.bridge.bridge-nf-call-{family}={br_netfilter}")
     one.start("t3", *both(3))
     publish(one, "tcp", {"t1": 1})
     neighbour = gwbridge_addresses(one.overlay, NET)[both(1)[0]]
 
-    with answering(one, "t1", PORT):
+    with serve_name(one, "t1", PORT):
         answers = [
-            ask(one, client, address, PORT, 20)
+            fetch_name(one, client, address, PORT, 20)
             for client in ("t3", "t1")
             for address in (one.address, one.address6)
         ]
         with pytest.raises(OSError, match=r"timed out|No route"):
-            ask(one, "t3", neighbour, PORT, 0.5)
+            fetch_name(one, "t3", neighbour, PORT, 0.5)
 
     assert answers == ["t1"] * 4
 
@@ -265,13 +265,15 @@ def test_clients_in_subnets_of_containers_are_answered(pair: list[OverlayNode]) 
     gwbridge = ip_network(one.env.store.get("docker_gwbridge").subnets[0].subnet)
     hidden = ["10.0.7.200", str(gwbridge[200]), "fd07::c8"]
     for address in hidden:
-        other.host("ip", "address", "add", address, "dev", "lo")
+        other.run_on_host("ip", "address", "add", address, "dev", "lo")
     for gateway in (other.address, other.address6):
-        one.host("ip", "route", "replace", "default", "via", gateway)
+        one.run_on_host("ip", "route", "replace", "default", "via", gateway)
 
     def exchange(source: str, heard: Callable[[], tuple[bytes, str]]) -> tuple[str, bytes]:
         family = socket.AF_INET6 if ":" in source else socket.AF_INET
-        with in_namespace(other.place, lambda: socket.socket(family, socket.SOCK_DGRAM)) as client:
+        with in_namespace(
+            other.netns_path, lambda: socket.socket(family, socket.SOCK_DGRAM)
+        ) as client:
             client.settimeout(20)
             client.bind((source, 0))
             client.sendto(b"hello", (one.address6 if ":" in source else one.address, PORT))
@@ -292,11 +294,11 @@ def test_routes_and_masquerading_end_with_the_last_container(pair: list[OverlayN
     subnet = one.env.store.get("docker_gwbridge").subnets[0].subnet
 
     one.stop("t1")
-    one.do(close_ingress(one.overlay))
+    one.run(close_ingress(one.overlay))
 
-    routes = one.host("ip", "route", "show", "dev", "docker_gwbridge").splitlines()
+    routes = one.run_on_host("ip", "route", "show", "dev", "docker_gwbridge").splitlines()
     assert [route.split()[0] for route in routes] == [subnet]
-    assert "elements" not in one.host("nft", "list", "set", "inet", "skep", "clients4")
+    assert "elements" not in one.run_on_host("nft", "list", "set", "inet", "skep", "clients4")
 
 
 def inside(node: OverlayNode, name: str) -> Path:

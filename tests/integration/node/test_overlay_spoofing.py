@@ -25,12 +25,12 @@ from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
-    answering,
-    ask,
-    datagrams,
+    fetch_name,
     member,
     network,
     overlay_nodes,
+    receive_datagrams,
+    serve_name,
 )
 
 SUBNETS = ("10.0.7.0/24", 4097), ("fd07::/64", 4098)
@@ -47,7 +47,7 @@ def nodes() -> Iterator[list[OverlayNode]]:
     with overlay_nodes(2) as nodes:
         one, other = nodes
         for node in nodes:
-            node.do(put_overlay(node.overlay, network(node.address, NET, *SUBNETS)))
+            node.run(put_overlay(node.overlay, network(node.address, NET, *SUBNETS)))
         one.start("a", *A)
         one.start("thief", *THIEF)
         other.start("b", *B)
@@ -62,17 +62,17 @@ def is_guarded(request: pytest.FixtureRequest, nodes: list[OverlayNode]) -> Iter
         yield True
         return
     for node in nodes:
-        node.space("nft", "delete", "table", "bridge", "skep-sources")
+        node.run_in_overlay("nft", "delete", "table", "bridge", "skep-sources")
     yield False
     for node in nodes:
-        node.do(node.bed.restart([box.container_id for box in node.env.store.all_sandboxes()]))
+        node.run(node.harness.restart([box.container_id for box in node.env.store.all_sandboxes()]))
         _introduce(nodes)
 
 
 def _introduce(nodes: list[OverlayNode]) -> None:
     one, other = nodes
-    one.members({"b": member(other, "b", *B)})
-    other.members({"a": member(one, "a", *A), "thief": member(one, "thief", *THIEF)})
+    one.set_members({"b": member(other, "b", *B)})
+    other.set_members({"a": member(one, "a", *A), "thief": member(one, "thief", *THIEF)})
 
 
 def frame(to: str, kind: bytes, content: bytes, source: str = mac_of(THIEF[0])) -> bytes:
@@ -120,8 +120,8 @@ def test_nobody_believes_a_claim_to_anothers_address(
     for node, name, _, _ in victims:
         _run_in(node, name, "ip", "neigh", "flush", "all")
     for node, name, _, peer in victims:
-        with answering(*((other, "b") if name == "a" else (one, "a"))):
-            ask(node, name, peer[family])
+        with serve_name(*((other, "b") if name == "a" else (one, "a"))):
+            fetch_name(node, name, peer[family])
     before = _dropped(one)
 
     for _, _, own, peer in victims:
@@ -161,7 +161,7 @@ def test_nothing_arrives_under_anothers_address(
     one, other = nodes
     packet = _ip(B[0], A[0], b"forged")
     before = _dropped(one)
-    with datagrams(one, "a") as heard:
+    with receive_datagrams(one, "a") as heard:
         _send(one, frame(mac_of(A[0]), IP, packet))
         _send(one, frame(mac_of(A[0]), IP, packet, source=mac_of(B[0])))
         if is_guarded:
@@ -169,9 +169,9 @@ def test_nothing_arrives_under_anothers_address(
             one.inside("thief", lambda: _datagram(A[0]))
         assert heard(5) == (b"mine" if is_guarded else b"forged")
     if is_guarded:
-        with _given(one, "thief", f"{B[0]}/24"), answering(other, "b"), answering(one, "thief"):
+        with _given(one, "thief", f"{B[0]}/24"), serve_name(other, "b"), serve_name(one, "thief"):
             _run_in(one, "a", "ip", "neigh", "flush", "all")
-            assert ask(one, "a", B[0]) == "b"
+            assert fetch_name(one, "a", B[0]) == "b"
 
 
 def test_a_container_is_free_to_be_itself(nodes: list[OverlayNode]) -> None:
@@ -180,18 +180,18 @@ def test_a_container_is_free_to_be_itself(nodes: list[OverlayNode]) -> None:
     before = _dropped(one)
 
     for name, at in (("a", one), ("b", other)):
-        with answering(at, name, 81):
+        with serve_name(at, name, 81):
             near = f"{link_local_of(mac_of((A if name == 'a' else B)[0]))}%eth0"
             for address in (*A, near) if name == "a" else B:
-                assert ask(one, "thief", address, 81) == name
-    with datagrams(one, "a") as heard:
+                assert fetch_name(one, "thief", address, 81) == name
+    with receive_datagrams(one, "a") as heard:
         one.inside("thief", lambda: _datagram("10.0.7.255"))
         assert heard(5) == b"mine"
         _send(one, frame(mac_of(A[0]), IP, _ip("192.0.2.7", A[0], b"routed")))
         assert heard(5) == b"routed"
 
     assert before == _dropped(one)
-    assert one.do(examine(one.overlay)) == []
+    assert one.run(examine(one.overlay)) == []
 
 
 def test_the_doctor_sees_who_may_send_as_whom(nodes: list[OverlayNode]) -> None:
@@ -203,10 +203,10 @@ def test_the_doctor_sees_who_may_send_as_whom(nodes: list[OverlayNode]) -> None:
         if each.container_id == "thief"
     )
     element = f'{{ "{link}" . {mac_of(THIEF[0])} . {B[0]} }}'
-    one.space("nft", "add", "element", "bridge", "skep-sources", "own4", element)
-    one.space("nft", "flush", "set", "bridge", "skep-sources", "claims6")
+    one.run_in_overlay("nft", "add", "element", "bridge", "skep-sources", "own4", element)
+    one.run_in_overlay("nft", "flush", "set", "bridge", "skep-sources", "claims6")
 
-    found = one.do(examine(one.overlay))
+    found = one.run(examine(one.overlay))
     one.restart(["a", "thief"])
     _introduce(nodes)
 
@@ -214,25 +214,27 @@ def test_the_doctor_sees_who_may_send_as_whom(nodes: list[OverlayNode]) -> None:
     assert f"{start}own4 {link} . {mac_of(THIEF[0])} . {B[0]} is unexpected" in found
     assert f"{start}claims6 {link} . fd07::9 is missing" in found
     assert 5 == len(found)
-    assert one.do(examine(one.overlay)) == []
+    assert one.run(examine(one.overlay)) == []
 
 
 def test_who_left_may_send_no_more(nodes: list[OverlayNode]) -> None:
     """Its elements go with it, and those of others stay."""
     one, _ = nodes
-    before = one.space("nft", "list", "table", "bridge", "skep-sources").count("02:42:")
+    before = one.run_in_overlay("nft", "list", "table", "bridge", "skep-sources").count("02:42:")
     dropped = _dropped(one)
 
     one.start("guest", "10.0.7.20", "fd07::20")
     wait_until(
         lambda: "tentative" not in _run_in(one, "guest", "ip", "-6", "addr"), "its addresses"
     )
-    during = one.space("nft", "list", "table", "bridge", "skep-sources").count("02:42:")
+    during = one.run_in_overlay("nft", "list", "table", "bridge", "skep-sources").count("02:42:")
     one.stop("guest")
 
     assert before + 3 == during
     assert dropped == _dropped(one), "it looked whether its addresses are free"
-    assert before == one.space("nft", "list", "table", "bridge", "skep-sources").count("02:42:")
+    assert before == one.run_in_overlay("nft", "list", "table", "bridge", "skep-sources").count(
+        "02:42:"
+    )
 
 
 @contextmanager
@@ -257,7 +259,7 @@ def _neighbour(node: OverlayNode, name: str, address: str) -> str:
 
 def _dropped(node: OverlayNode) -> int:
     """Return how many frames were kept from the bridge; 0 without a table."""
-    text = node.space("nft", "list", "ruleset")
+    text = node.run_in_overlay("nft", "list", "ruleset")
     return sum(map(int, re.findall(r"counter packets (\d+)", text)))
 
 

@@ -13,7 +13,13 @@ from api.types.cluster_networks import PortConfig
 from api.types.overlay import OverlayService
 from engine.overlay.ingress import set_published
 from engine.overlay.unweighted import GRACE_CALLS, reset_unweighted
-from tests.integration.node.overlay_harness import NET, OverlayNode, answering, in_namespace, member
+from tests.integration.node.overlay_harness import (
+    NET,
+    OverlayNode,
+    in_namespace,
+    member,
+    serve_name,
+)
 from tests.integration.node.test_overlay_mesh import PORT, both, inside, pair
 
 __all__ = ["pair"]
@@ -27,8 +33,8 @@ def set_weights(node: OverlayNode, targets: Mapping[str, int]) -> None:
     service = OverlayService(
         id="s", names=("s",), addresses=VIRTUAL, ports=(port,), targets=targets
     )
-    node.services({"s": service})
-    node.do(set_published(node.overlay, NET, {"s": service}))
+    node.set_services({"s": service})
+    node.run(set_published(node.overlay, NET, {"s": service}))
 
 
 def echo(connection: socket.socket) -> bytes:
@@ -50,16 +56,20 @@ def test_balanced_connections_are_reset_after_a_grace_and_direct_ones_stay(pair,
     one, other = pair
     one.start("client", *both(3))
     for node in pair:
-        node.members({"client": member(None if node is one else one, "client", *both(3))})
+        node.set_members({"client": member(None if node is one else one, "client", *both(3))})
     client = inside(one, "client")
     balanced = [(client, address) for address in VIRTUAL]
-    balanced += [(other.place, one.address), (other.place, one.address6), (one.place, one.address)]
-    for place in (client, one.place, other.place):
+    balanced += [
+        (other.netns_path, one.address),
+        (other.netns_path, one.address6),
+        (one.netns_path, one.address),
+    ]
+    for place in (client, one.netns_path, other.netns_path):
         # A socket answers one stray SYN in 500 ms, and a repeated handshake may just have sent one.
         in_namespace(place, lambda: RATE_LIMIT.write_text("0"))
     direct = [(client, address) for address in both(int(old[1]))]
 
-    with answering(one, "t1", PORT), answering(other, "t2", PORT), ExitStack() as stack:
+    with serve_name(one, "t1", PORT), serve_name(other, "t2", PORT), ExitStack() as stack:
 
         def connect(place, address, task) -> socket.socket:
             opened = in_namespace(place, lambda: socket.create_connection((address, PORT), 20))
@@ -72,10 +82,10 @@ def test_balanced_connections_are_reset_after_a_grace_and_direct_ones_stay(pair,
         set_weights(one, {old: 0, new: 1})
         fresh = [connect(*way, new) for way in balanced]
         for _ in range(GRACE_CALLS):
-            one.do(reset_unweighted(one.overlay))
+            one.run(reset_unweighted(one.overlay))
         assert {echo(connection) for connection in moved} == {f"{old}:x".encode()}
 
-        one.do(reset_unweighted(one.overlay))
+        one.run(reset_unweighted(one.overlay))
 
         assert [is_reset(connection) for connection in moved] == [True] * len(moved)
         assert {echo(connection) for connection in chosen} == {f"{old}:x".encode()}

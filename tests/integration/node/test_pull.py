@@ -40,7 +40,7 @@ from tests.integration.node.registry import (
     BINARY,
     RegistryServer,
     htpasswd_auth,
-    meddle,
+    run_faulty_proxy,
     run_registry,
 )
 
@@ -230,7 +230,7 @@ async def test_a_cut_connection_is_resumed_where_it_ended(
 ) -> None:
     """By a Range request, not from the beginning."""
     registry.push("a/cut", "latest", [big_layer(6 << 20)])
-    async with meddle(registry.host) as proxy:
+    async with run_faulty_proxy(registry.host) as proxy:
         proxy.cut_after, proxy.cuts = 3 << 20, 1
 
         lines = await run_pull(env, f"{proxy.host}/a/cut")
@@ -247,7 +247,7 @@ async def test_a_corrupted_layer_is_refused_and_leaves_nothing(
     pushed = registry.push(
         "a/lie", "latest", [make_layer([ImageFile("x", marker)])], compress=False
     )
-    async with meddle(registry.host) as proxy:
+    async with run_faulty_proxy(registry.host) as proxy:
         proxy.change = lambda data: data.replace(marker, marker[::-1])
 
         lines = await run_pull(env, f"{proxy.host}/a/lie")
@@ -265,7 +265,7 @@ async def test_a_corrupted_manifest_is_refused_when_asked_by_digest(
 ) -> None:
     """Nobody on the way can exchange the image."""
     pushed = registry.push("a/forged", "latest", [])
-    async with meddle(registry.host) as proxy:
+    async with run_faulty_proxy(registry.host) as proxy:
         proxy.change = lambda data: data.replace(b"container.image.v1", b"container.image.v9")
 
         with pytest.raises(SkepError, match="manifest verification failed for digest"):
@@ -277,7 +277,7 @@ async def test_two_pulls_of_a_layer_download_it_once(
 ) -> None:
     """However many ask at the same time."""
     pushed = registry.push("a/shared", "latest", [big_layer(4 << 20)])
-    async with meddle(registry.host) as proxy:
+    async with run_faulty_proxy(registry.host) as proxy:
         name = f"{proxy.host}/a/shared"
 
         done = await asyncio.gather(*(run_pull(env, name) for _ in range(4)))
@@ -353,7 +353,7 @@ async def test_a_pull_that_failed_half_way_succeeds_later(
     marker = b"marker-of-the-second" * 10
     layers = [busybox_layer(), make_layer([ImageFile("second", marker)])]
     registry.push("a/half", "latest", layers, compress=False)
-    async with meddle(registry.host) as proxy:
+    async with run_faulty_proxy(registry.host) as proxy:
         proxy.change = lambda data: data.replace(marker, marker[::-1])
         failed = await run_pull(env, f"{proxy.host}/a/half")
         left = (env.snapshotter.layers(), env.blobs.digests())

@@ -23,7 +23,7 @@ from engine.core.images.manifest import OciPlatform
 from engine.images.remove import remove
 from engine.images.tag import tag
 from engine.routes.images import pull_lines, push_lines
-from tests.integration.node.image_store import Images, decoded
+from tests.integration.node.image_store import ImageStoreHarness, decode_lines
 from tests.integration.node.images import (
     ImageFile,
     ImageSpec,
@@ -37,9 +37,9 @@ from tests.integration.node.registry import (
     DOCKER_MANIFEST,
     RegistryServer,
     digest_of,
-    front,
     htpasswd_auth,
-    meddle,
+    run_faulty_proxy,
+    run_intercepting_proxy,
     run_registry,
 )
 
@@ -58,9 +58,9 @@ def registry() -> Iterator[RegistryServer]:
 
 
 @pytest_asyncio.fixture
-async def images(tmp_path: Path) -> AsyncIterator[Images]:
+async def images(tmp_path: Path) -> AsyncIterator[ImageStoreHarness]:
     """Lend an image store with busybox in it."""
-    found = Images(tmp_path)
+    found = ImageStoreHarness(tmp_path)
     await found.load(busybox_archive())
     yield found
     await found.env.uploads.close()
@@ -69,18 +69,18 @@ async def images(tmp_path: Path) -> AsyncIterator[Images]:
 
 
 async def run_push(
-    images: Images, name: str, tag_name: str = "", auth: AuthConfig | None = None
+    images: ImageStoreHarness, name: str, tag_name: str = "", auth: AuthConfig | None = None
 ) -> list[dict[str, Any]]:
     """Push, and return all lines decoded."""
     lines = await push_lines(images.env, name, tag_name, None, auth)
-    return decoded(b"".join([line async for line in lines]))
+    return decode_lines(b"".join([line async for line in lines]))
 
 
-async def run_pull(images: Images, name: str, auth: AuthConfig | None = None) -> None:
+async def run_pull(images: ImageStoreHarness, name: str, auth: AuthConfig | None = None) -> None:
     """Pull a tagged name; fail with the registry's words."""
     repository, _, tag_name = name.rpartition(":")
     stream = await pull_lines(images.env, repository, tag_name, "", auth)
-    last = decoded(b"".join([line async for line in stream]))[-1]
+    last = decode_lines(b"".join([line async for line in stream]))[-1]
     assert "error" not in last, last
 
 
@@ -100,7 +100,7 @@ def manifest_of(server: RegistryServer, name: str, reference: str) -> tuple[dict
 
 
 async def test_what_is_pushed_can_be_pulled_back_as_the_same_image(
-    images: Images, registry: RegistryServer
+    images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
     """In Docker's words; afterwards the image has a digest in that repository."""
     name = f"{registry.host}/p/back"
@@ -123,7 +123,7 @@ async def test_what_is_pushed_can_be_pulled_back_as_the_same_image(
 
 
 async def test_plain_layers_are_compressed_on_the_way(
-    images: Images, registry: RegistryServer
+    images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
     """One ordinary gzip member, whose content is the layer."""
     name = f"{registry.host}/p/packed"
@@ -138,7 +138,9 @@ async def test_plain_layers_are_compressed_on_the_way(
     assert stored == digest_of(gzip.decompress(packed))
 
 
-async def test_a_second_push_sends_nothing(images: Images, registry: RegistryServer) -> None:
+async def test_a_second_push_sends_nothing(
+    images: ImageStoreHarness, registry: RegistryServer
+) -> None:
     """Not even after a restart; the manifest is the same."""
     name = f"{registry.host}/p/again"
     await tag(images.env, "busybox", name, "latest")
@@ -152,21 +154,21 @@ async def test_a_second_push_sends_nothing(images: Images, registry: RegistrySer
 
 
 async def test_layers_are_mounted_from_another_repository(
-    images: Images, registry: RegistryServer
+    images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
     """Of the same registry, where the engine knows that it has them."""
     for repository in ("p/origin", "p/mounted"):
         await tag(images.env, "busybox", f"{registry.host}/{repository}", "latest")
     await run_push(images, f"{registry.host}/p/origin", "latest")
 
-    async with meddle(registry.host):
+    async with run_faulty_proxy(registry.host):
         lines = await run_push(images, f"{registry.host}/p/mounted", "latest")
 
     assert {"Preparing", "Mounted from p/origin"} == steps(lines)
 
 
 async def test_a_registry_may_redirect_looks_and_refuse_mounts(
-    images: Images, registry: RegistryServer
+    images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
     """As one does whose blobs are in S3, with a base that is another team's."""
 
@@ -176,7 +178,7 @@ async def test_a_registry_may_redirect_looks_and_refuse_mounts(
             return web.Response(status=307, headers={"Location": target})
         return web.Response(status=403) if "mount" in request.query else None
 
-    async with front(registry.host, instead) as host:
+    async with run_intercepting_proxy(registry.host, instead) as host:
         for repository in ("p/base", "p/child"):
             await tag(images.env, "busybox", f"{host}/{repository}", "latest")
         await run_push(images, f"{host}/p/base", "latest")
@@ -190,7 +192,7 @@ async def test_a_registry_may_redirect_looks_and_refuse_mounts(
 
 
 async def test_a_pulled_image_is_pushed_as_it_came(
-    images: Images, registry: RegistryServer
+    images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
     """The manifest is the same to the byte, so the digest is too."""
     pushed = registry.push("p/came", "latest", [make_layer([ImageFile("f", b"x")])])
@@ -203,7 +205,7 @@ async def test_a_pulled_image_is_pushed_as_it_came(
 
 
 async def test_all_tags_are_pushed_when_none_is_named(
-    images: Images, registry: RegistryServer
+    images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
     """As `docker push -a` asks for it."""
     name = f"{registry.host}/p/all"
@@ -217,7 +219,7 @@ async def test_all_tags_are_pushed_when_none_is_named(
 
 
 async def test_what_cannot_be_pushed_is_told_in_dockers_words(
-    images: Images, registry: RegistryServer
+    images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
     """As the last line; nobody is left waiting."""
     name = f"{registry.host}/p/none"
@@ -236,19 +238,21 @@ async def test_what_cannot_be_pushed_is_told_in_dockers_words(
 
 
 async def test_another_platform_than_asked_for_is_not_pushed(
-    images: Images, registry: RegistryServer
+    images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
     """API 1.46: `platform` chooses among those that are here."""
     await tag(images.env, "busybox", f"{registry.host}/p/arm", "latest")
     wanted = OciPlatform(os="linux", architecture="arm64")
 
     stream = await push_lines(images.env, f"{registry.host}/p/arm", "latest", wanted, None)
-    lines = decoded(b"".join([line async for line in stream]))
+    lines = decode_lines(b"".join([line async for line in stream]))
 
     assert "wanted linux/arm64, actual: linux/amd64" in lines[-1]["error"]
 
 
-async def test_credentials_are_needed_where_they_are(images: Images, tmp_path: Path) -> None:
+async def test_credentials_are_needed_where_they_are(
+    images: ImageStoreHarness, tmp_path: Path
+) -> None:
     """None, wrong ones, good ones."""
     if shutil.which("htpasswd") is None:
         pytest.skip("needs htpasswd")
@@ -266,9 +270,11 @@ async def test_credentials_are_needed_where_they_are(images: Images, tmp_path: P
     assert "latest" == right[-1]["aux"]["Tag"]
 
 
-async def test_a_broken_connection_is_tried_again(images: Images, registry: RegistryServer) -> None:
+async def test_a_broken_connection_is_tried_again(
+    images: ImageStoreHarness, registry: RegistryServer
+) -> None:
     """From the beginning of the layer, with a new session."""
-    async with meddle(registry.host) as proxy:
+    async with run_faulty_proxy(registry.host) as proxy:
         proxy.cut_after, proxy.cuts = 700, 1
         name = f"{proxy.host}/p/broken"
         await tag(images.env, "busybox", name, "latest")
@@ -279,7 +285,7 @@ async def test_a_broken_connection_is_tried_again(images: Images, registry: Regi
 
 
 async def test_a_client_that_vanishes_ends_its_push(
-    images: Images, registry: RegistryServer
+    images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
     """Nothing is left half-done here, and a later push does it all."""
     await images.load(docker_archive([ImageSpec([f"{registry.host}/p/gone2:latest"], [BIG])]))
@@ -294,9 +300,11 @@ async def test_a_client_that_vanishes_ends_its_push(
     assert "aux" in (await run_push(images, f"{registry.host}/p/gone2", "latest"))[-1]
 
 
-async def test_two_pushes_of_a_layer_send_it_once(images: Images, registry: RegistryServer) -> None:
+async def test_two_pushes_of_a_layer_send_it_once(
+    images: ImageStoreHarness, registry: RegistryServer
+) -> None:
     """However many ask at the same time."""
-    async with meddle(registry.host) as proxy:
+    async with run_faulty_proxy(registry.host) as proxy:
         name = f"{proxy.host}/p/twice"
         await images.load(docker_archive([ImageSpec([f"{name}:a", f"{name}:b"], [BIG])]))
 

@@ -6,14 +6,14 @@ import secrets
 import sys
 
 from tests.integration.cluster.lan import run
-from tests.integration.node.systemd_machine import control_groups
+from tests.integration.node.systemd_machine import cgroup2_mount
 
 LEAVE = "from agent.startup.root_cgroup import leave_root_cgroup; leave_root_cgroup()"
 INSIDE = f'mount -t cgroup2 none /sys/fs/cgroup; "$0" -c "{LEAVE}"; grep ^0: /proc/$$/cgroup'
 
 
 def test_all_processes_of_the_container_leave_its_root_group() -> None:
-    group = control_groups() / f"skep-test-{secrets.token_hex(3)}"
+    group = cgroup2_mount() / f"skep-test-{secrets.token_hex(3)}"
     group.mkdir()
     enter = ("sh", "-ec", f'echo $$ >{group}/cgroup.procs; exec "$@"', "-")
     script = f"mount -t tmpfs none /sys/fs/cgroup; {INSIDE}"

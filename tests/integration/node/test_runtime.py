@@ -26,7 +26,7 @@ from engine.core.runtime.oci_spec import Namespaces, SpecInput, build_exec_proce
 from engine.core.runtime.users import User
 from engine.ports.runtime import ExecSpec, MonitoredProcess, MonitorSpec
 from engine.settings import LiveSettings, RuntimeBinary, Settings
-from tests.integration.node.node import PATIENCE
+from tests.integration.node.node import TIMEOUT_SCALE
 
 pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0, reason="containers need root"),
@@ -36,7 +36,7 @@ pytestmark = [
 ]
 RUNC = RuntimeBinary("runc")
 ROOT = User(0, 0, (0,))
-_WAIT_S = 20.0 * PATIENCE
+_WAIT_S = 20.0 * TIMEOUT_SCALE
 _APPLETS = "sh cat true sleep echo head yes stty ls env id wc dd seq kill tail".split()  # noqa: SIM905  (a command line's words)
 
 

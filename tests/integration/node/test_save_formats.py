@@ -16,7 +16,7 @@ import zstandard
 
 from engine.images.remove import remove
 from engine.images.save import save
-from tests.integration.node.image_store import NOTHING, Images
+from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness
 from tests.integration.node.images import ImageFile, ImageSpec, image_config, make_layer
 from tests.integration.node.registry import digest_of
 
@@ -32,8 +32,8 @@ OCI = "application/vnd.oci.image"
 
 
 @pytest.fixture
-async def images(tmp_path: Path) -> AsyncIterator[Images]:
-    store = Images(tmp_path)
+async def images(tmp_path: Path) -> AsyncIterator[ImageStoreHarness]:
+    store = ImageStoreHarness(tmp_path)
     yield store
     store.snapshotter.close()
 
@@ -75,7 +75,7 @@ def oci_archive(forms: Sequence[str]) -> tuple[bytes, str]:
     return pack({"index.json": index}, [CONFIG, manifest, *encode(forms)]), digest_of(manifest)
 
 
-async def save_app(images: Images) -> tuple[bytes, dict[str, bytes]]:
+async def save_app(images: ImageStoreHarness) -> tuple[bytes, dict[str, bytes]]:
     archive = b"".join([chunk async for chunk in save(images.env, ["app:1"])])
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
         return archive, {item.name: tar.extractfile(item).read() for item in tar if item.isfile()}
@@ -109,7 +109,7 @@ def oci_layers(members: dict[str, bytes]) -> list[bytes]:
     ],
 )
 async def test_layers_are_saved_once_and_in_one_form(
-    images: Images, stored: str, saved: str
+    images: ImageStoreHarness, stored: str, saved: str
 ) -> None:
     await images.load(docker_archive(stored.split()))
 
@@ -119,7 +119,9 @@ async def test_layers_are_saved_once_and_in_one_form(
     assert sum(name.startswith("blobs/") for name in members) == 4
 
 
-async def test_original_manifest_keeps_its_digest_beside_the_plain_layers(images: Images) -> None:
+async def test_original_manifest_keeps_its_digest_beside_the_plain_layers(
+    images: ImageStoreHarness,
+) -> None:
     archive, digest = oci_archive(["gzip", "zstd"])
     await images.load(archive)
 
@@ -130,7 +132,7 @@ async def test_original_manifest_keeps_its_digest_beside_the_plain_layers(images
     assert json.loads(members["index.json"])["manifests"][0]["digest"] == digest
 
 
-async def test_manifest_lists_the_layers_of_a_later_load(images: Images) -> None:
+async def test_manifest_lists_the_layers_of_a_later_load(images: ImageStoreHarness) -> None:
     await images.load(oci_archive(["gzip", "gzip"])[0])
     await images.load(docker_archive(["plain", "plain"]))
 
@@ -139,18 +141,18 @@ async def test_manifest_lists_the_layers_of_a_later_load(images: Images) -> None
     assert oci_layers(members) == LAYERS
 
 
-async def test_decompressed_archive_loads_as_the_same_image(images: Images) -> None:
+async def test_decompressed_archive_loads_as_the_same_image(images: ImageStoreHarness) -> None:
     await images.load(docker_archive(["gzip", "plain"]))
     archive, _ = await save_app(images)
     await remove(images.env, "app:1")
-    assert images.on_disk() == NOTHING
+    assert images.on_disk() == EMPTY_STORE
 
     await images.load(archive)
 
     assert images.env.store.resolve("app:1").id == digest_of(CONFIG)
 
 
-async def test_xz_layer_is_stored_plain_so_that_a_push_is_valid(images: Images) -> None:
+async def test_xz_layer_is_stored_plain_so_that_a_push_is_valid(images: ImageStoreHarness) -> None:
     await images.load(docker_archive(["xz", "gzip"]))
 
     layers = [digest_of(blob) for blob in encode(["plain", "gzip"])]

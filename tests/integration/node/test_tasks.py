@@ -36,9 +36,9 @@ from engine.wiring import start
 from process.clock import SystemClock
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.overlay_plane import idle_overlays
-from tests.integration.node.image_store import pieces
+from tests.integration.node.image_store import stream_chunks
 from tests.integration.node.images import ImageFile, busybox_archive, make_layer
-from tests.integration.node.node import PATIENCE, Node
+from tests.integration.node.node import TIMEOUT_SCALE, Node
 from tests.integration.node.registry import BINARY, run_registry
 
 SPEC = ContainerSpec(Image="busybox", Command=["sleep", "1000"], StopGracePeriod=0)
@@ -48,12 +48,12 @@ NAME = "web.1.t"
 
 async def until(condition: Callable[[], bool]) -> None:
     """Return when the condition holds."""
-    async with asyncio.timeout(20 * PATIENCE):
+    async with asyncio.timeout(20 * TIMEOUT_SCALE):
         while not condition():  # noqa: ASYNC110 - it is not ours to be told by
             await asyncio.sleep(0.005)
 
 
-class Bed:
+class WorkerHarness:
     """A worker on an engine, and the manager that it tells."""
 
     def __init__(self, engine: ContainersEnv, root: Path) -> None:
@@ -89,7 +89,7 @@ class Bed:
 
 
 @pytest.fixture
-async def bed() -> AsyncIterator[Bed]:
+async def harness() -> AsyncIterator[WorkerHarness]:
     """Lend a worker on an engine of its own."""
     root = Path(tempfile.mkdtemp(prefix="skep-tasks-"))
     node = Node(root, root.name[-6:].replace("_", "x"))
@@ -101,9 +101,9 @@ async def bed() -> AsyncIterator[Bed]:
     )
     engine = await start(LiveSettings(settings))
     try:
-        async for _ in load(engine.containers.images, pieces(busybox_archive())):
+        async for _ in load(engine.containers.images, stream_chunks(busybox_archive())):
             pass
-        made = Bed(engine.containers, root)
+        made = WorkerHarness(engine.containers, root)
         parts = [made.worker.run(), *made.worker.session_loops(made.manager, "s")]
         running = [asyncio.ensure_future(each) for each in parts]
         yield made
@@ -117,58 +117,58 @@ async def bed() -> AsyncIterator[Bed]:
         node._sweep()
 
 
-async def test_a_task_runs_and_is_shut_down(bed: Bed) -> None:
-    bed.assign(SPEC)
-    status = await bed.told(TaskState.RUNNING)
-    shown = await inspect(bed.engine, NAME)
+async def test_a_task_runs_and_is_shut_down(harness: WorkerHarness) -> None:
+    harness.assign(SPEC)
+    status = await harness.told(TaskState.RUNNING)
+    shown = await inspect(harness.engine, NAME)
     assert status.ContainerStatus is not None
     assert (shown.Id, shown.State.Pid) == (
         status.ContainerStatus.ContainerID,
         status.ContainerStatus.PID,
     )
 
-    bed.assign(SPEC, DesiredState=TaskState.SHUTDOWN)
+    harness.assign(SPEC, DesiredState=TaskState.SHUTDOWN)
 
-    status = await bed.told(TaskState.SHUTDOWN)
+    status = await harness.told(TaskState.SHUTDOWN)
     assert status.ContainerStatus is not None
     assert 137 == status.ContainerStatus.ExitCode
-    assert "exited" == (await inspect(bed.engine, NAME)).State.Status
+    assert "exited" == (await inspect(harness.engine, NAME)).State.Status
 
 
-async def test_a_program_that_is_not_there_fails_the_task(bed: Bed) -> None:
-    bed.assign(replace(SPEC, Command=["/no/such"]))
+async def test_a_program_that_is_not_there_fails_the_task(harness: WorkerHarness) -> None:
+    harness.assign(replace(SPEC, Command=["/no/such"]))
 
-    assert "/no/such" in (await bed.told(TaskState.FAILED)).Err
-
-
-async def test_an_image_that_cannot_be_had_rejects_the_task(bed: Bed) -> None:
-    bed.assign(replace(SPEC, Image="127.0.0.1:1/nothing:x"))
-
-    assert "127.0.0.1:1" in (await bed.told(TaskState.REJECTED)).Err
+    assert "/no/such" in (await harness.told(TaskState.FAILED)).Err
 
 
-async def test_a_published_port_of_the_host_is_told(bed: Bed) -> None:
+async def test_an_image_that_cannot_be_had_rejects_the_task(harness: WorkerHarness) -> None:
+    harness.assign(replace(SPEC, Image="127.0.0.1:1/nothing:x"))
+
+    assert "127.0.0.1:1" in (await harness.told(TaskState.REJECTED)).Err
+
+
+async def test_a_published_port_of_the_host_is_told(harness: WorkerHarness) -> None:
     port = PortConfig(Protocol="tcp", TargetPort=80, PublishMode="host")
 
-    bed.assign(SPEC, Ports=[port])
+    harness.assign(SPEC, Ports=[port])
 
-    status = await bed.told(TaskState.RUNNING)
+    status = await harness.told(TaskState.RUNNING)
     (given,) = status.PortStatus.Ports
     assert ("tcp", 80, "host") == (given.Protocol, given.TargetPort, given.PublishMode)
     assert given.PublishedPort > 0
 
 
 @pytest.mark.parametrize(("probe", "state"), [("true", "running"), ("false", "failed")])
-async def test_a_probe_decides(bed: Bed, probe: str, state: str) -> None:
+async def test_a_probe_decides(harness: WorkerHarness, probe: str, state: str) -> None:
     health = HealthConfig(Test=["CMD", probe], Interval=50_000_000, Retries=1)
 
-    bed.assign(replace(SPEC, Healthcheck=health))
+    harness.assign(replace(SPEC, Healthcheck=health))
 
-    status = await bed.told(TaskState(state))
+    status = await harness.told(TaskState(state))
     assert ("unhealthy container" in status.Err) is (state == "failed")
 
 
-async def test_a_secret_is_read_in_the_task_and_shown_nowhere(bed: Bed) -> None:
+async def test_a_secret_is_read_in_the_task_and_shown_nowhere(harness: WorkerHarness) -> None:
     """Owner and mode are as asked; nothing of it is on the disk, or in inspect."""
     target = FileTarget(Name="pw", UID="33", GID="34", Mode=0o440)
     reference = SecretReference(File=target, SecretID="s", SecretName="pw")
@@ -177,36 +177,38 @@ async def test_a_secret_is_read_in_the_task_and_shown_nowhere(bed: Bed) -> None:
         "stat -c %u:%g:%a /run/secrets/pw | grep -x 33:34:440"
     )
     secret = AssignedSecret(ID="s", Name="pw", Data=b"hunter2")
-    bed.manager.assignment_messages.put_nowait(AssignmentsMessage(items=(secret,)))
+    harness.manager.assignment_messages.put_nowait(AssignmentsMessage(items=(secret,)))
 
-    bed.assign(replace(SPEC, Command=["sh", "-c", script], Secrets=[reference]))
+    harness.assign(replace(SPEC, Command=["sh", "-c", script], Secrets=[reference]))
 
-    await bed.told(TaskState.COMPLETE)
-    shown = await inspect(bed.engine, NAME)
+    await harness.told(TaskState.COMPLETE)
+    shown = await inspect(harness.engine, NAME)
     assert [] == shown.Mounts
     assert "hunter2" not in str(shown)
 
 
 async def test_completed_task_loses_its_secrets_but_its_files_can_be_copied(
-    bed: Bed,
+    harness: WorkerHarness,
 ) -> None:
     reference = SecretReference(File=FileTarget(Name="pw", Mode=0), SecretID="s", SecretName="pw")
-    bed.manager.assignment_messages.put_nowait(
+    harness.manager.assignment_messages.put_nowait(
         AssignmentsMessage(items=(AssignedSecret(ID="s", Name="pw", Data=b"x"),))
     )
     script = "stat -c mode=%a. /run/secrets/pw > /result"
 
-    bed.assign(replace(SPEC, Command=["sh", "-c", script], Secrets=[reference]))
+    harness.assign(replace(SPEC, Command=["sh", "-c", script], Secrets=[reference]))
 
-    await bed.told(TaskState.COMPLETE)
-    assert await bed.files.tasks() == set()
-    _, chunks = await get_archive(bed.engine, NAME, "/result")
+    await harness.told(TaskState.COMPLETE)
+    assert await harness.files.tasks() == set()
+    _, chunks = await get_archive(harness.engine, NAME, "/result")
     assert b"mode=0." in b"".join([chunk async for chunk in chunks])
 
 
 @pytest.mark.skipif(BINARY is None, reason="needs docker-registry")
-async def test_moved_tag_is_pulled_and_the_local_image_outlasts_its_registry(bed: Bed) -> None:
-    executor, images = EngineExecutor(bed.engine, OverlayState()), bed.engine.images.store
+async def test_moved_tag_is_pulled_and_the_local_image_outlasts_its_registry(
+    harness: WorkerHarness,
+) -> None:
+    executor, images = EngineExecutor(harness.engine, OverlayState()), harness.engine.images.store
     with run_registry() as registry:
         name = f"{registry.host}/app:latest"
         for content in (b"first", b"second"):

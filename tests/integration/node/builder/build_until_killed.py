@@ -10,7 +10,7 @@ import sys
 from itertools import count
 from pathlib import Path
 
-from tests.integration.node.builder.harness import open_bed, settings_in
+from tests.integration.node.builder.harness import settings_in, start_builder
 
 DOCKERFILE = """FROM busybox
 RUN --mount=type=cache,target=/cache echo {0} >> /cache/log; echo {0} > /number
@@ -23,11 +23,11 @@ RUN cp /number /again
 
 async def main(root: Path) -> None:
     """Build one image after the other."""
-    bed = await open_bed(settings_in(root))
-    bed.client.secrets["s"] = b"secret"
-    bed.client.folders["context"] = root
+    harness = await start_builder(settings_in(root))
+    harness.client.secrets["s"] = b"secret"
+    harness.client.folders["context"] = root
     for number in count(1):
-        image = await bed.build(DOCKERFILE.format(f"{root.name}-{number}"), f"victim:{number}")
+        image = await harness.build(DOCKERFILE.format(f"{root.name}-{number}"), f"victim:{number}")
         sys.stdout.write(f"image {number} {image.id}\n")
         sys.stdout.flush()
 

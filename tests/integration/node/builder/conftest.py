@@ -14,7 +14,7 @@ import pytest
 
 from tests.docker_plugins import CONFIGS
 from tests.integration.node.conftest import new_node, with_busybox
-from tests.integration.node.node import PATIENCE, Node
+from tests.integration.node.node import TIMEOUT_SCALE, Node
 
 _NUMBER = re.compile(r"^\[[^]]*[0-9]+/[0-9]+\] ")
 
@@ -73,7 +73,7 @@ class Project:
         done = subprocess.run(
             ["docker", *arguments],
             cwd=self.folder, env=self._environment(), input=stdin or "",
-            text=True, capture_output=True, timeout=self.timeout_s * PATIENCE, check=False,
+            text=True, capture_output=True, timeout=self.timeout_s * TIMEOUT_SCALE, check=False,
         )  # fmt: skip
         return Printed(done.returncode, done.stdout, done.stderr)
 

@@ -18,7 +18,7 @@ from process.linux import mount
 PASSWD = "root:x:0:0::/:\nweb:x:33:44::/:\n"
 
 
-def fill(root: Path, files: Mapping[str, str | None]) -> Path:
+def write_files(root: Path, files: Mapping[str, str | None]) -> Path:
     """Make files with contents; None makes a directory, `->TARGET` a link."""
     root.mkdir(parents=True, exist_ok=True)
     for name, content in files.items():
@@ -33,13 +33,15 @@ def fill(root: Path, files: Mapping[str, str | None]) -> Path:
     return root
 
 
-class BuildTree:
+class FileOpsHarness:
     """A context to copy from, a tree to copy into, and `copy` as a COPY in a Dockerfile."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
-        self.context = fill(root / "context", {})
-        self.below = fill(root / "below", {"etc/passwd": PASSWD, "etc/group": "staff:x:50:\n"})
+        self.context = write_files(root / "context", {})
+        self.below = write_files(
+            root / "below", {"etc/passwd": PASSWD, "etc/group": "staff:x:50:\n"}
+        )
         self.upper = root / "step" / "upper"
         self.upper.mkdir(parents=True)
         self.files = FileOps(root / "memory")
@@ -105,7 +107,7 @@ def listing(root: Path) -> dict[str, str]:
     return found
 
 
-def facts(path: Path) -> tuple[str, int, int]:
+def mode_and_owner(path: Path) -> tuple[str, int, int]:
     """Return permission bits (octal), uid and gid."""
     found = path.lstat()
     return f"{stat.S_IMODE(found.st_mode):o}", found.st_uid, found.st_gid

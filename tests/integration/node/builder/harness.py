@@ -40,7 +40,7 @@ from engine.settings import LiveSettings, Settings
 from engine.wiring import Engine, start
 from tests import lane
 from tests.fakes.build_client import FakeBuildClient
-from tests.integration.node.image_store import pieces
+from tests.integration.node.image_store import stream_chunks
 from tests.integration.node.images import busybox_archive
 from tests.integration.node.network_harness import run
 
@@ -48,7 +48,7 @@ CONTEXT = LocalFiles("context")
 _MAKES_LAYER = re.compile(r"\] (RunCommand|CopyFiles|MakeDirectory|RUN|COPY|WORKDIR)")
 
 
-class Chain:
+class StageBuilder:
     """Steps one on another, as a stage has them; each is a line."""
 
     def __init__(self, chain_ids: tuple[str, ...], stage: str = "") -> None:
@@ -68,25 +68,27 @@ class Chain:
         """The id of the last step."""
         return self.steps[-1].id
 
-    def add(self, action: Action, **fields: Any) -> Chain:
+    def add(self, action: Action, **fields: Any) -> StageBuilder:
         """Add a step on the last one."""
         self.steps.append(self._step(action, self.last, **fields))
         return self
 
-    def run(self, script: str, *, new: bool = False, **fields: Any) -> Chain:
+    def run(self, script: str, *, new: bool = False, **fields: Any) -> StageBuilder:
         """Add a shell command."""
         fields.setdefault("environment", ("PATH=/bin",))
         command = RunCommand(arguments=("/bin/sh", "-c", script), **fields)
         return self.add(command, ignores_cache=new)
 
-    def copy(self, path: str, destination: str, source: Source = CONTEXT, **fields: Any) -> Chain:
+    def copy(
+        self, path: str, destination: str, source: Source = CONTEXT, **fields: Any
+    ) -> StageBuilder:
         """Add a copy of files."""
         part = CopyPart(source=source, paths=(path,))
         return self.add(CopyFiles(parts=(part,), destination=destination, **fields))
 
 
 @dataclass
-class Bed:
+class BuildHarness:
     """A builder in a directory of its own."""
 
     root: Path
@@ -98,7 +100,7 @@ class Bed:
 
     async def load_busybox(self) -> None:
         """Load the busybox image."""
-        async for _ in load(self.env.images, pieces(busybox_archive())):
+        async for _ in load(self.env.images, stream_chunks(busybox_archive())):
             pass
 
     async def stop(self) -> None:
@@ -119,10 +121,10 @@ class Bed:
         self.engine = await start(LiveSettings(self.settings))
         self.env = self.engine.build
 
-    def chain(self, stage: str = "") -> Chain:
+    def chain(self, stage: str = "") -> StageBuilder:
         """Return a stage on busybox."""
         image = self.env.images.store.resolve("busybox")
-        return Chain(tuple(image.chain_ids), stage)
+        return StageBuilder(tuple(image.chain_ids), stage)
 
     @asynccontextmanager
     async def job(self, **options: Any) -> AsyncIterator[BuildJob]:
@@ -137,7 +139,7 @@ class Bed:
         async with start_job(self.env, asked, self.client, self.journal, directory) as job:
             yield job
 
-    async def solve(self, *chains: Chain, **options: Any) -> dict[str, tuple[str, ...]]:
+    async def solve(self, *chains: StageBuilder, **options: Any) -> dict[str, tuple[str, ...]]:
         """Make all steps of some stages."""
         async with self.job(**options) as job:
             return await solve(job, [step for chain in chains for step in chain.steps])
@@ -232,20 +234,20 @@ def settings_in(root: Path, **settings: Any) -> Settings:
     )
 
 
-async def open_bed(settings: Settings) -> Bed:
+async def start_builder(settings: Settings) -> BuildHarness:
     """Start a builder; one that was killed in the same place is followed."""
     engine = await start(LiveSettings(settings))
-    return Bed(settings.data_root.parent, settings, engine, engine.build)
+    return BuildHarness(settings.data_root.parent, settings, engine, engine.build)
 
 
 @asynccontextmanager
-async def build_bed(**settings: Any) -> AsyncIterator[Bed]:
+async def running_builder(**settings: Any) -> AsyncIterator[BuildHarness]:
     """Lend a builder on an engine that has the busybox image; take all of it away in the end."""
     with tempfile.TemporaryDirectory(prefix="skep-build-") as folder:
         os.chmod(folder, 0o711)
-        bed = await open_bed(settings_in(Path(folder), **settings))
+        harness = await start_builder(settings_in(Path(folder), **settings))
         try:
-            await bed.load_busybox()
-            yield bed
+            await harness.load_busybox()
+            yield harness
         finally:
-            await bed.destroy()
+            await harness.destroy()

@@ -14,14 +14,14 @@ from pathlib import Path
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from tests.integration.node.builder.fileops_harness import fill
+from tests.integration.node.builder.fileops_harness import write_files
 from tests.ports import free_port
 
 CONTENT = os.urandom(300_000)
-MOMENT = "Wed, 21 Oct 2015 07:28:00 GMT"
+LAST_MODIFIED = "Wed, 21 Oct 2015 07:28:00 GMT"
 
 
-class Site:
+class FileServer:
     """A web server with one file, which counts how often it was sent."""
 
     def __init__(self) -> None:
@@ -50,7 +50,7 @@ class Site:
                 assert request.transport is not None
                 request.transport.close()
                 return response
-        headers = {"ETag": self.etag, "Last-Modified": MOMENT}
+        headers = {"ETag": self.etag, "Last-Modified": LAST_MODIFIED}
         if request.headers.get("If-None-Match") == self.etag:
             return web.Response(status=304, headers=headers)
         self.sent += 1
@@ -63,9 +63,9 @@ class Site:
 
 
 @asynccontextmanager
-async def serving() -> AsyncIterator[Site]:
+async def serve_file() -> AsyncIterator[FileServer]:
     """Lend a web server."""
-    made = Site()
+    made = FileServer()
     app = web.Application()
     app.router.add_get("/{path:.*}", made.answer)
     made.server = TestServer(app, host="127.0.0.1")
@@ -91,7 +91,7 @@ class GitServer:
 
     def commit(self, name: str, files: dict[str, str | None]) -> str:
         """Add files to a repository, made if need be; return the commit."""
-        fill(self.root / name, files)
+        write_files(self.root / name, files)
         self.git(name, "init", "-q", "-b", "main")
         self.git(name, "add", "-A")
         self.git(name, "commit", "-q", "-m", "some")
@@ -99,7 +99,7 @@ class GitServer:
 
 
 @asynccontextmanager
-async def serving_git(root: Path, login: str) -> AsyncIterator[str]:
+async def serve_git_http(root: Path, login: str) -> AsyncIterator[str]:
     """Serve repositories over HTTP to the user `name:password`; yield the host and port."""
     expected = f"Basic {base64.b64encode(login.encode()).decode()}"
 
@@ -128,7 +128,7 @@ async def serving_git(root: Path, login: str) -> AsyncIterator[str]:
 
 
 @contextmanager
-def listening(root: Path) -> Iterator[int]:
+def run_git_daemon(root: Path) -> Iterator[int]:
     """Serve repositories on a free port until the end of the block."""
     port = free_port()
     command = [

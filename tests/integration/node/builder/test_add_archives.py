@@ -18,9 +18,14 @@ import zstandard
 from api.errors import InvalidArgument
 from engine.builder.plan.steps import RemoteFile
 from engine.core.runtime.id_maps import IdMap, IdMaps
-from tests.integration.node.builder.fileops_harness import BuildTree, facts, fill, listing
+from tests.integration.node.builder.fileops_harness import (
+    FileOpsHarness,
+    listing,
+    mode_and_owner,
+    write_files,
+)
 from tests.integration.node.node import wait_until
-from tests.integration.node.test_images_unpack import entry, packed
+from tests.integration.node.test_images_unpack import entry, make_tar
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
@@ -35,30 +40,32 @@ COMPRESSORS: dict[str, Callable[[bytes], bytes]] = {
 
 
 @pytest.fixture
-def tree(tmp_path: Path) -> BuildTree:
+def tree(tmp_path: Path) -> FileOpsHarness:
     """Lend an empty context and a tree."""
-    return BuildTree(tmp_path)
+    return FileOpsHarness(tmp_path)
 
 
 @pytest.mark.parametrize("kind", COMPRESSORS)
 @pytest.mark.parametrize("below", [True, False])
 async def test_archive_is_unpacked_whatever_its_name(
-    tree: BuildTree, kind: str, below: bool
+    tree: FileOpsHarness, kind: str, below: bool
 ) -> None:
-    content = packed(entry("d", DIRECTORY, mode=0o750, uid=7, gid=8), (entry("d/x"), b"x"))
+    content = make_tar(entry("d", DIRECTORY, mode=0o750, uid=7, gid=8), (entry("d/x"), b"x"))
     (tree.context / "some").write_bytes(COMPRESSORS[kind](content))
 
     await tree.copy("some", "/new/", unpack=None, below=below)
 
     assert {"d": "/", "d/x": "x"} == listing(tree.upper / "new")
-    assert ("750", 7, 8) == facts(tree.upper / "new/d")
+    assert ("750", 7, 8) == mode_and_owner(tree.upper / "new/d")
     assert ["upper"] == os.listdir(tree.root / "step")
 
 
-async def test_archive_meets_what_is_below(tree: BuildTree) -> None:
+async def test_archive_meets_what_is_below(tree: FileOpsHarness) -> None:
     """Links in the tree are followed for parents; a file may take a directory's place."""
-    fill(tree.below, {"usr/lib/old": "old", "lib": "->usr/lib", "d/deep/er/x": "x", "d/y": "y"})
-    content = packed((entry("lib/new"), b"n"), (entry("d"), b"file"))
+    write_files(
+        tree.below, {"usr/lib/old": "old", "lib": "->usr/lib", "d/deep/er/x": "x", "d/y": "y"}
+    )
+    content = make_tar((entry("lib/new"), b"n"), (entry("d"), b"file"))
     (tree.context / "a.tar").write_bytes(content)
 
     await tree.copy("a.tar", "/", unpack=None)
@@ -69,17 +76,17 @@ async def test_archive_meets_what_is_below(tree: BuildTree) -> None:
         assert "file" == (root / "d").read_text()
 
 
-async def test_later_source_finds_what_an_archive_replaced(tree: BuildTree) -> None:
-    fill(tree.below, {"d/deep/x": "x"})
-    (tree.context / "1.tar").write_bytes(packed(entry("d", LINK, linkname="e")))
-    fill(tree.context, {"2/d/y": "y"})
+async def test_later_source_finds_what_an_archive_replaced(tree: FileOpsHarness) -> None:
+    write_files(tree.below, {"d/deep/x": "x"})
+    (tree.context / "1.tar").write_bytes(make_tar(entry("d", LINK, linkname="e")))
+    write_files(tree.context, {"2/d/y": "y"})
 
     with pytest.raises(InvalidArgument, match="cannot copy to non-directory: /d"):
         await tree.copy("1.tar", "2", "/", unpack=None)
 
 
-async def test_owner_is_that_of_all_entries(tree: BuildTree) -> None:
-    (tree.context / "a.tar").write_bytes(packed(entry("x", uid=7, gid=8)))
+async def test_owner_is_that_of_all_entries(tree: FileOpsHarness) -> None:
+    (tree.context / "a.tar").write_bytes(make_tar(entry("x", uid=7, gid=8)))
     ids = IdMap(((0, 100_000, 65_536),))
 
     await tree.copy("a.tar", "/own", unpack=None)
@@ -88,12 +95,14 @@ async def test_owner_is_that_of_all_entries(tree: BuildTree) -> None:
     await tree.copy("a.tar", "/mapped", unpack=None)
     await tree.copy("a.tar", "/both", unpack=None, owner="web")
 
-    found = [facts(tree.upper / name / "x")[1:] for name in ("own", "given", "mapped", "both")]
+    found = [
+        mode_and_owner(tree.upper / name / "x")[1:] for name in ("own", "given", "mapped", "both")
+    ]
     assert [(7, 8), (33, 44), (100_007, 100_008), (100_033, 100_044)] == found
 
 
-async def test_what_is_no_archive_is_copied(tree: BuildTree) -> None:
-    fill(tree.context, {"text": "text", "empty": ""})
+async def test_what_is_no_archive_is_copied(tree: FileOpsHarness) -> None:
+    write_files(tree.context, {"text": "text", "empty": ""})
     (tree.context / "text.gz").write_bytes(gzip.compress(b"text"))
     (tree.context / "none.tar").write_bytes(bytes(1024))
 
@@ -102,8 +111,8 @@ async def test_what_is_no_archive_is_copied(tree: BuildTree) -> None:
     assert ["empty", "none.tar", "text", "text.gz"] == sorted(os.listdir(tree.upper / "d"))
 
 
-async def test_downloaded_archive_is_unpacked_only_if_asked_for(tree: BuildTree) -> None:
-    (tree.context / "a.tar").write_bytes(packed(entry("x")))
+async def test_downloaded_archive_is_unpacked_only_if_asked_for(tree: FileOpsHarness) -> None:
+    (tree.context / "a.tar").write_bytes(make_tar(entry("x")))
     remote = RemoteFile("http://127.0.0.1/a.tar")
 
     await tree.copy("a.tar", "/kept", unpack=None, source=remote)
@@ -115,12 +124,12 @@ async def test_downloaded_archive_is_unpacked_only_if_asked_for(tree: BuildTree)
     assert (tree.upper / "local").is_file()
 
 
-async def test_nothing_leads_out_of_the_tree(tree: BuildTree) -> None:
+async def test_nothing_leads_out_of_the_tree(tree: FileOpsHarness) -> None:
     outside = tree.root / "outside"
     outside.mkdir()
-    (tree.context / "up.tar").write_bytes(packed(entry("../../x")))
+    (tree.context / "up.tar").write_bytes(make_tar(entry("../../x")))
     link = entry("way", LINK, linkname=str(outside))
-    (tree.context / "way.tar").write_bytes(packed(link, entry("way/x")))
+    (tree.context / "way.tar").write_bytes(make_tar(link, entry("way/x")))
 
     for name, words in (("up.tar", "outside"), ("way.tar", "way/x: No such file")):
         with pytest.raises(InvalidArgument, match=words):
@@ -129,8 +138,8 @@ async def test_nothing_leads_out_of_the_tree(tree: BuildTree) -> None:
     assert [] == os.listdir(outside)
 
 
-async def test_damaged_archive_is_an_error(tree: BuildTree) -> None:
-    content = packed((entry("x"), os.urandom(3 << 20)))
+async def test_damaged_archive_is_an_error(tree: FileOpsHarness) -> None:
+    content = make_tar((entry("x"), os.urandom(3 << 20)))
     (tree.context / "a.tar.gz").write_bytes(gzip.compress(content)[: 2 << 20])
 
     with pytest.raises(InvalidArgument, match="cannot unpack"):
@@ -139,9 +148,9 @@ async def test_damaged_archive_is_an_error(tree: BuildTree) -> None:
     assert ["upper"] == os.listdir(tree.root / "step")
 
 
-async def test_cancelled_copy_ends_its_process_and_leaves_no_scratch(tree: BuildTree) -> None:
+async def test_cancelled_copy_ends_its_process_and_leaves_no_scratch(tree: FileOpsHarness) -> None:
     """The archive has more zeros than any disk: it ends only because nobody waits any more."""
-    head = packed(entry("endless"))[:512]
+    head = make_tar(entry("endless"))[:512]
     header = tarfile.TarInfo.frombuf(head, "utf-8", "strict")
     header.size = 1 << 50
     zeros = gzip.compress(bytes(1 << 20))

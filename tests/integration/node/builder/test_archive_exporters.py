@@ -18,8 +18,8 @@ from engine.builder.requests import Export
 from engine.images.load import load
 from engine.images.remove import remove
 from tests.fakes.layout_store import LayoutStore
-from tests.integration.node.builder.harness import Bed, build_bed
-from tests.integration.node.image_store import pieces
+from tests.integration.node.builder.harness import BuildHarness, running_builder
+from tests.integration.node.image_store import stream_chunks
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -27,18 +27,18 @@ DOCKERFILE = "FROM busybox\nRUN echo a > /a\nENV B=c"
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def bed(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Bed]:
+async def harness(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[BuildHarness]:
     """Lend one builder to all these tests."""
-    async with build_bed() as made:
+    async with running_builder() as made:
         made.client.folders["context"] = tmp_path_factory.mktemp("context")
         yield made
 
 
-async def sent(bed: Bed, kind: str, **attributes: str) -> dict[str, str]:
+async def sent(harness: BuildHarness, kind: str, **attributes: str) -> dict[str, str]:
     """Build and export; return the exporter's response. What was sent is the client's."""
-    async with bed.built(DOCKERFILE) as built:
+    async with harness.built(DOCKERFILE) as built:
         wanted = Export(kind=kind, attributes=attributes, index=3)
-        return await export(bed.env, built, [wanted], bed.client, bed.journal)
+        return await export(harness.env, built, [wanted], harness.client, harness.journal)
 
 
 def documents(archive: bytes) -> dict[str, Any]:
@@ -51,31 +51,33 @@ def documents(archive: bytes) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("kind", ["docker", "oci"])
-async def test_archive_can_be_loaded_and_leaves_nothing_here(bed: Bed, kind: str) -> None:
-    blobs = bed.env.images.blobs.digests()
-    images = bed.env.images.store.all()
+async def test_archive_can_be_loaded_and_leaves_nothing_here(
+    harness: BuildHarness, kind: str
+) -> None:
+    blobs = harness.env.images.blobs.digests()
+    images = harness.env.images.store.all()
 
-    response = await sent(bed, kind, name="some:1,other", dest="x.tar")
+    response = await sent(harness, kind, name="some:1,other", dest="x.tar")
 
-    assert images == bed.env.images.store.all()
-    assert blobs == bed.env.images.blobs.digests()
-    archive = bed.client.tars[3]
+    assert images == harness.env.images.store.all()
+    assert blobs == harness.env.images.blobs.digests()
+    archive = harness.client.tars[3]
     [item] = documents(archive)["manifest.json"]
     assert ["some:1", "other:latest"] == item["RepoTags"]
-    async for _ in load(bed.env.images, pieces(archive)):
+    async for _ in load(harness.env.images, stream_chunks(archive)):
         pass
-    image = bed.env.images.store.resolve("some:1")
+    image = harness.env.images.store.resolve("some:1")
     assert response["containerimage.config.digest"] == image.id
     assert ["B=c"] == [each for each in image.config.Env or [] if each.startswith("B=")]
     for name in ("some:1", "other"):
-        await remove(bed.env.images, name)
+        await remove(harness.env.images, name)
 
 
-async def test_layers_are_packed_as_asked_for(bed: Bed) -> None:
-    await sent(bed, "oci", compression="gzip")
-    packed = bed.client.tars[3]
-    await sent(bed, "oci", compression="uncompressed")
-    plain = bed.client.tars[3]
+async def test_layers_are_packed_as_asked_for(harness: BuildHarness) -> None:
+    await sent(harness, "oci", compression="gzip")
+    packed = harness.client.tars[3]
+    await sent(harness, "oci", compression="uncompressed")
+    plain = harness.client.tars[3]
 
     kinds = [
         {layer["mediaType"].rpartition("+")[2] for layer in manifest_in(archive)["layers"]}
@@ -83,7 +85,7 @@ async def test_layers_are_packed_as_asked_for(bed: Bed) -> None:
     ]
     assert [{"gzip"}, {"application/vnd.oci.image.layer.v1.tar"}] == kinds
     with pytest.raises(Unsupported, match="unsupported layer compression type: lz4"):
-        await sent(bed, "oci", compression="lz4")
+        await sent(harness, "oci", compression="lz4")
 
 
 def manifest_in(archive: bytes) -> dict[str, Any]:
@@ -95,10 +97,12 @@ def manifest_in(archive: bytes) -> dict[str, Any]:
         return dict(json.load(file))
 
 
-async def test_blobs_go_to_a_folder_of_the_client_without_tar(bed: Bed, tmp_path: Path) -> None:
-    store = bed.client.stores["export"] = LayoutStore(tmp_path)
+async def test_blobs_go_to_a_folder_of_the_client_without_tar(
+    harness: BuildHarness, tmp_path: Path
+) -> None:
+    store = harness.client.stores["export"] = LayoutStore(tmp_path)
 
-    said = await sent(bed, "oci", tar="false")
+    said = await sent(harness, "oci", tar="false")
 
     manifest = json.loads(store.read(said["containerimage.digest"]))
     for blob in (manifest["config"], *manifest["layers"]):

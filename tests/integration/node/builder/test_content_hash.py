@@ -15,16 +15,16 @@ from engine.builder.fileops.content_hash import HashBudgetExceeded
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.fileops.files import FileOps
 from engine.builder.plan.steps import CopyPart, StepFiles
-from tests.integration.node.builder.fileops_harness import BuildTree, fill
+from tests.integration.node.builder.fileops_harness import FileOpsHarness, write_files
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 
 @pytest.fixture
-def tree(tmp_path: Path) -> BuildTree:
+def tree(tmp_path: Path) -> FileOpsHarness:
     """Lend a context with some files."""
-    made = BuildTree(tmp_path)
-    fill(made.context, {"a": "a", "d/b": "b", "d/e/c": "c", "link": "->a", "d/gone": "g"})
+    made = FileOpsHarness(tmp_path)
+    write_files(made.context, {"a": "a", "d/b": "b", "d/e/c": "c", "link": "->a", "d/gone": "g"})
     return made
 
 
@@ -50,7 +50,7 @@ CHANGES: dict[str, Callable[[Path], object]] = {
 
 
 @pytest.mark.parametrize("change", CHANGES)
-async def test_change_gives_another_digest(tree: BuildTree, change: str) -> None:
+async def test_change_gives_another_digest(tree: FileOpsHarness, change: str) -> None:
     before = await tree.digest()
 
     CHANGES[change](tree.context)
@@ -58,7 +58,7 @@ async def test_change_gives_another_digest(tree: BuildTree, change: str) -> None
     assert before != await tree.digest()
 
 
-async def test_times_do_not_count(tree: BuildTree) -> None:
+async def test_times_do_not_count(tree: FileOpsHarness) -> None:
     before = await tree.digest()
 
     for path in (tree.context / "a", tree.context / "d", tree.context):
@@ -67,7 +67,7 @@ async def test_times_do_not_count(tree: BuildTree) -> None:
     assert before == await tree.digest()
 
 
-async def test_files_beside_the_wanted_ones_do_not_count(tree: BuildTree) -> None:
+async def test_files_beside_the_wanted_ones_do_not_count(tree: FileOpsHarness) -> None:
     before = [await tree.digest("d/e"), await tree.digest("/", exclude=["a"])]
 
     replace(tree.context / "a", "other")
@@ -75,7 +75,7 @@ async def test_files_beside_the_wanted_ones_do_not_count(tree: BuildTree) -> Non
     assert before == [await tree.digest("d/e"), await tree.digest("/", exclude=["a"])]
 
 
-async def test_selection_by_patterns_counts_what_it_takes(tree: BuildTree) -> None:
+async def test_selection_by_patterns_counts_what_it_takes(tree: FileOpsHarness) -> None:
     by_parents = await tree.digest("**/c", keeps_parents=True)
     by_wildcard = await tree.digest("d/*")
 
@@ -85,12 +85,12 @@ async def test_selection_by_patterns_counts_what_it_takes(tree: BuildTree) -> No
     assert by_wildcard != await tree.digest("d/*")
 
 
-async def test_missing_path_is_named(tree: BuildTree) -> None:
+async def test_missing_path_is_named(tree: FileOpsHarness) -> None:
     with pytest.raises(NoSuchSource, match=r'^"/d/nope": not found$'):
         await tree.digest("d/nope")
 
 
-async def test_known_files_give_the_digest_that_reading_gives(tree: BuildTree) -> None:
+async def test_known_files_give_the_digest_that_reading_gives(tree: FileOpsHarness) -> None:
     """After each change: by a process that knows the files, and by one that reads them all."""
     for change in CHANGES.values():
         await tree.digest()
@@ -102,7 +102,7 @@ async def test_known_files_give_the_digest_that_reading_gives(tree: BuildTree) -
         assert known == await anew.digest(FileTree(tree.context), part)
 
 
-async def test_unchanged_directories_are_not_read_again(tree: BuildTree) -> None:
+async def test_unchanged_directories_are_not_read_again(tree: FileOpsHarness) -> None:
     """Only the changed directory's entries are looked at: a budget of a few is enough."""
     for number in range(2100):
         (tree.context / "d/e" / f"{number}").write_text(f"{number}")
@@ -121,7 +121,7 @@ async def test_unchanged_directories_are_not_read_again(tree: BuildTree) -> None
     assert found == await tree.digest()
 
 
-async def test_damaged_memory_is_forgotten(tree: BuildTree) -> None:
+async def test_damaged_memory_is_forgotten(tree: FileOpsHarness) -> None:
     before = await tree.digest()
     [known] = (tree.root / "memory").iterdir()
     known.write_bytes(known.read_bytes()[:-3])
@@ -129,7 +129,7 @@ async def test_damaged_memory_is_forgotten(tree: BuildTree) -> None:
     assert before == await tree.digest()
 
 
-async def test_memory_of_a_deleted_folder_is_deleted_at_the_start(tree: BuildTree) -> None:
+async def test_memory_of_a_deleted_folder_is_deleted_at_the_start(tree: FileOpsHarness) -> None:
     await tree.digest()
     tree.context.rename(tree.root / "elsewhere")
 
@@ -138,7 +138,7 @@ async def test_memory_of_a_deleted_folder_is_deleted_at_the_start(tree: BuildTre
     assert [] == list((tree.root / "memory").iterdir())
 
 
-async def test_owners_count_where_they_are_asked_for(tree: BuildTree) -> None:
+async def test_owners_count_where_they_are_asked_for(tree: FileOpsHarness) -> None:
     part = CopyPart(source=StepFiles("s"), paths=("/",))
 
     async def digests() -> list[str]:
@@ -164,7 +164,9 @@ def wait_for_the_next_tick(path: Path) -> None:
 
 
 @pytest.mark.parametrize("size", [(1 << 20) + 1, (24 << 20) + 1])
-async def test_large_file_counts_to_its_end_in_little_memory(tree: BuildTree, size: int) -> None:
+async def test_large_file_counts_to_its_end_in_little_memory(
+    tree: FileOpsHarness, size: int
+) -> None:
     """The daemon digests a few large files itself, in as many threads as there are processors."""
     replace(tree.context / "large", "a" * size)
     before = await tree.digest()

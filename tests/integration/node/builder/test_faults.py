@@ -18,24 +18,29 @@ from engine.core.runtime.id_maps import IdMap, IdMaps
 from engine.settings import BuilderSettings
 from process.tasks import cancel
 from tests.integration.node.builder.build_until_killed import DOCKERFILE
-from tests.integration.node.builder.harness import Bed, build_bed, open_bed, settings_in
+from tests.integration.node.builder.harness import (
+    BuildHarness,
+    running_builder,
+    settings_in,
+    start_builder,
+)
 from tests.integration.node.network_harness import run
-from tests.integration.node.node import PATIENCE
+from tests.integration.node.node import TIMEOUT_SCALE
 
 
-def left_by(bed: Bed) -> dict[str, list[str]]:
+def left_by(harness: BuildHarness) -> dict[str, list[str]]:
     """Return what a build left that it must not leave."""
-    return {name: found for name, found in bed.leftovers().items() if found}
+    return {name: found for name, found in harness.leftovers().items() if found}
 
 
-async def until_nothing_is_left(bed: Bed) -> None:
+async def until_nothing_is_left(harness: BuildHarness) -> None:
     """Return when all is gone: the kernel takes the links of a closed namespace away by itself."""
     try:
-        async with asyncio.timeout(10 * PATIENCE):
-            while left_by(bed):  # noqa: ASYNC110 - nobody tells of it
+        async with asyncio.timeout(10 * TIMEOUT_SCALE):
+            while left_by(harness):  # noqa: ASYNC110 - nobody tells of it
                 await asyncio.sleep(0.01)
     except TimeoutError:
-        assert {} == left_by(bed)
+        assert {} == left_by(harness)
 
 
 @pytest.fixture
@@ -50,7 +55,7 @@ async def killed(root: Path, after_s: float) -> dict[str, str]:
     process = await asyncio.create_subprocess_exec(
         sys.executable,
         "-m",
-        "tests.integration.node.build_victim",
+        "tests.integration.node.builder.build_until_killed",
         str(root),
         stdout=subprocess.PIPE,
     )
@@ -71,140 +76,142 @@ async def killed(root: Path, after_s: float) -> dict[str, str]:
 async def test_a_killed_builder_loses_no_image_and_leaves_nothing(
     root: Path, moment_s: float
 ) -> None:
-    bed = await open_bed(settings_in(root))
-    await bed.load_busybox()
-    await bed.stop()
+    harness = await start_builder(settings_in(root))
+    await harness.load_busybox()
+    await harness.stop()
 
     images = await killed(root, moment_s)
 
-    bed = await open_bed(settings_in(root))
+    harness = await start_builder(settings_in(root))
     try:
-        assert {} == left_by(bed)
-        bed.client.secrets["s"] = b"secret"
-        bed.client.folders["context"] = root
+        assert {} == left_by(harness)
+        harness.client.secrets["s"] = b"secret"
+        harness.client.folders["context"] = root
         for number, image_id in images.items():
-            again = await bed.build(DOCKERFILE.format(f"{root.name}-{number}"))
-            assert (image_id, True) == (again.id, all(bed.cached()))
-        store = bed.env.images
+            again = await harness.build(DOCKERFILE.format(f"{root.name}-{number}"))
+            assert (image_id, True) == (again.id, all(harness.cached()))
+        store = harness.env.images
         assert store.snapshotter.layers() <= store.store.chains_in_use() | store.store.held()
     finally:
-        await bed.destroy()
+        await harness.destroy()
 
 
 async def test_an_unrecorded_layer_goes_with_the_interrupted_step_above_it(root: Path) -> None:
     """A step begins before the record of the previous step is on disk."""
     layer = f"sha256:{'a' * 64}"
-    bed = await open_bed(settings_in(root))
-    await bed.env.snapshotter.create_snapshot("first", [])
-    await bed.env.snapshotter.commit("first", layer)
-    await bed.env.snapshotter.create_snapshot("second", [layer])
-    await bed.stop()
+    harness = await start_builder(settings_in(root))
+    await harness.env.snapshotter.create_snapshot("first", [])
+    await harness.env.snapshotter.commit("first", layer)
+    await harness.env.snapshotter.create_snapshot("second", [layer])
+    await harness.stop()
 
-    bed = await open_bed(settings_in(root))
+    harness = await start_builder(settings_in(root))
     try:
-        assert ({}, set()) == (left_by(bed), bed.env.images.snapshotter.layers())
+        assert ({}, set()) == (left_by(harness), harness.env.images.snapshotter.layers())
     finally:
-        await bed.destroy()
+        await harness.destroy()
 
 
 async def test_a_daemon_that_stops_ends_its_builds(root: Path) -> None:
-    bed = await open_bed(settings_in(root))
-    await bed.load_busybox()
-    building = asyncio.create_task(bed.solve(bed.chain().run("echo up; sleep 1000")))
+    harness = await start_builder(settings_in(root))
+    await harness.load_busybox()
+    building = asyncio.create_task(harness.solve(harness.chain().run("echo up; sleep 1000")))
     async with asyncio.timeout(60):
-        while "up" not in bed.output():  # noqa: ASYNC110 - it is not ours to be told by
+        while "up" not in harness.output():  # noqa: ASYNC110 - it is not ours to be told by
             await asyncio.sleep(0.01)
 
-    await bed.destroy()
+    await harness.destroy()
 
     with pytest.raises(asyncio.CancelledError):
         await building
-    assert {} == left_by(bed)
+    assert {} == left_by(harness)
 
 
 async def test_a_build_that_is_cancelled_at_any_moment_leaves_nothing(tmp_path: Path) -> None:
     """Moments are turns of the loop, closer together at the beginning."""
-    async with build_bed() as bed:
-        bed.client.folders["context"] = tmp_path
-        bed.client.secrets["s"] = b"secret"
+    async with running_builder() as harness:
+        harness.client.folders["context"] = tmp_path
+        harness.client.secrets["s"] = b"secret"
         (tmp_path / "f").write_text("f")
         for number in range(40):
             mounts = "--mount=type=secret,id=s --mount=type=cache,target=/c"
             lines = f"COPY f /{number}\nRUN {mounts} echo {number}; sleep 0.01"
-            building = asyncio.create_task(bed.build(f"FROM busybox\n{lines}"))
+            building = asyncio.create_task(harness.build(f"FROM busybox\n{lines}"))
             for _ in range(8 * number**2):
                 await asyncio.sleep(0)
 
             await cancel(building)
 
-            await until_nothing_is_left(bed)
-        assert (await bed.build(f"FROM busybox\nRUN {mounts} echo all is well")).id
+            await until_nothing_is_left(harness)
+        assert (await harness.build(f"FROM busybox\nRUN {mounts} echo all is well")).id
 
 
 async def test_a_command_that_runs_too_long_is_ended() -> None:
-    async with build_bed(builder=BuilderSettings(step_timeout_s=1)) as bed:
+    async with running_builder(builder=BuilderSettings(step_timeout_s=1)) as harness:
         with pytest.raises(DockerfileError, match="ran longer than 1 seconds"):
-            await bed.solve(bed.chain().run("sleep 1000"))
+            await harness.solve(harness.chain().run("sleep 1000"))
 
-        assert {} == left_by(bed)
+        assert {} == left_by(harness)
 
 
 async def test_a_build_that_runs_too_long_is_ended() -> None:
-    async with build_bed(builder=BuilderSettings(build_timeout_s=1)) as bed:
+    async with running_builder(builder=BuilderSettings(build_timeout_s=1)) as harness:
         with pytest.raises(Expired, match="the build ran longer than 1 seconds"):
-            await bed.solve(bed.chain("a").run("sleep 1000"), bed.chain("b").run("sleep 1001"))
+            await harness.solve(
+                harness.chain("a").run("sleep 1000"), harness.chain("b").run("sleep 1001")
+            )
 
-        await until_nothing_is_left(bed)
+        await until_nothing_is_left(harness)
 
 
 @asynccontextmanager
-async def small_bed() -> AsyncIterator[Bed]:
+async def small_disk_builder() -> AsyncIterator[BuildHarness]:
     """Lend a builder whose data root has 32 MiB."""
     with tempfile.TemporaryDirectory(prefix="skep-build-") as folder:
         root = Path(folder)
         (root / "data").mkdir()
         assert run("mount", "-t", "tmpfs", "-o", "size=32m", "small", root / "data").returncode == 0
-        bed = await open_bed(settings_in(root))
+        harness = await start_builder(settings_in(root))
         try:
-            await bed.load_busybox()
-            yield bed
+            await harness.load_busybox()
+            yield harness
         finally:
-            await bed.destroy()
+            await harness.destroy()
             run("umount", root / "data")
 
 
 async def test_a_full_disk_fails_the_build_and_leaves_nothing(tmp_path: Path) -> None:
-    async with small_bed() as bed:
-        bed.client.folders["context"] = tmp_path
+    async with small_disk_builder() as harness:
+        harness.client.folders["context"] = tmp_path
         (tmp_path / "big").write_bytes(bytes(40 << 20))
         fill = "FROM busybox\nRUN dd if=/dev/urandom of=/big bs=1M count={}"
 
         with pytest.raises(DockerfileError, match="exit code: 1"):
-            await bed.build(fill.format(40))
+            await harness.build(fill.format(40))
         with pytest.raises(DockerfileError, match="no space left on device"):
-            await bed.build("FROM busybox\nCOPY big /")
+            await harness.build("FROM busybox\nCOPY big /")
         with pytest.raises(Exception, match="no space left on device"):
-            await bed.build(fill.format(14))  # its layer fits, the image's tar does not
+            await harness.build(fill.format(14))  # its layer fits, the image's tar does not
 
-        left = left_by(bed)
+        left = left_by(harness)
         left.pop("mounts")  # the small disk itself
         assert {} == left
-        assert (await bed.build("FROM busybox\nRUN echo a > /a")).id
+        assert (await harness.build("FROM busybox\nRUN echo a > /a")).id
 
 
 async def test_files_belong_to_the_user_namespaces_own_users(tmp_path: Path) -> None:
     """On disk they have the host's numbers, in the image those of the namespace."""
     one = IdMap(((0, 400_000, 65_536),))
-    async with build_bed(userns_remap="x", id_maps=IdMaps(one, one)) as bed:
-        bed.client.folders["context"] = tmp_path
+    async with running_builder(userns_remap="x", id_maps=IdMaps(one, one)) as harness:
+        harness.client.folders["context"] = tmp_path
         (tmp_path / "f").write_text("f")
         lines = (
             "COPY f /f\nCOPY --chown=www f /g\nRUN touch /h; chown 7:8 /h; stat -c '%n %u:%g' /?"
         )
 
-        image = await bed.build(f"FROM busybox\n{lines}\nUSER www\nWORKDIR /w\nRUN id -u")
+        image = await harness.build(f"FROM busybox\n{lines}\nUSER www\nWORKDIR /w\nRUN id -u")
 
-        assert "/f 0:0\n/g 33:33\n/h 7:8\n33\n" == bed.output()
-        layer = bed.env.snapshotter.layer_path(image.chain_ids[3])
+        assert "/f 0:0\n/g 33:33\n/h 7:8\n33\n" == harness.output()
+        layer = harness.env.snapshotter.layer_path(image.chain_ids[3])
         assert 400_007 == (layer / "h").stat().st_uid
-        assert {} == left_by(bed)
+        assert {} == left_by(harness)

@@ -16,7 +16,7 @@ import pytest
 from engine.core.images.media_types import ACCEPTED_MANIFESTS
 from tests.docker_plugins import needs_plugins
 from tests.integration.node.builder.conftest import Project
-from tests.integration.node.builder.servers import GitServer, listening
+from tests.integration.node.builder.servers import GitServer, run_git_daemon
 from tests.integration.node.registry import BINARY, RegistryServer, run_registry
 
 pytestmark = needs_plugins
@@ -136,7 +136,7 @@ def test_linked_copy_with_chmod_leaves_parent_directories_to_root(project: Proje
 
 
 def test_git_context_keeps_its_git_directory_on_request(project: Project, tmp_path: Path) -> None:
-    with listening(tmp_path) as port:
+    with run_git_daemon(tmp_path) as port:
         server = GitServer(tmp_path, port)
         server.commit("r", {"Dockerfile": "FROM scratch\nCOPY . /\n"})
 

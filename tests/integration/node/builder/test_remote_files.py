@@ -9,7 +9,7 @@ from pathlib import Path
 
 from tests.docker_plugins import needs_plugins
 from tests.integration.node.builder.conftest import Project
-from tests.integration.node.builder.servers import GitServer, listening
+from tests.integration.node.builder.servers import GitServer, run_git_daemon
 
 pytestmark = needs_plugins
 
@@ -28,7 +28,7 @@ DOCKERFILE = "FROM busybox\nCOPY f /f\n"
 def test_repository_has_the_build_file_and_the_contexts(
     every_client: Project, tmp_path: Path
 ) -> None:
-    with listening(tmp_path) as port:
+    with run_git_daemon(tmp_path) as port:
         server = GitServer(tmp_path, port)
         other = "COPY --from=other f /other\n"
         files = {"f": "top", "sub/f": "below", "sub/Dockerfile": DOCKERFILE + other}

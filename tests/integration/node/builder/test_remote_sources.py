@@ -15,32 +15,38 @@ from engine.builder.attestations.core.options import ProvenanceOptions
 from engine.builder.attestations.core.provenance import build_provenance
 from engine.builder.build import build, release
 from engine.builder.dockerfile.errors import DockerfileError
-from tests.integration.node.builder.harness import Bed, build_bed
-from tests.integration.node.builder.servers import CONTENT, GitServer, Site, listening, serving
-from tests.integration.node.test_images_unpack import entry, packed
+from tests.integration.node.builder.harness import BuildHarness, running_builder
+from tests.integration.node.builder.servers import (
+    CONTENT,
+    FileServer,
+    GitServer,
+    run_git_daemon,
+    serve_file,
+)
+from tests.integration.node.test_images_unpack import entry, make_tar
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def bed(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Bed]:
+async def harness(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[BuildHarness]:
     """Lend one builder to all these tests."""
-    async with build_bed() as made:
+    async with running_builder() as made:
         made.client.folders["context"] = tmp_path_factory.mktemp("context")
         yield made
 
 
 @pytest_asyncio.fixture(loop_scope="module")
-async def site() -> AsyncIterator[Site]:
+async def site() -> AsyncIterator[FileServer]:
     """Lend a web server."""
-    async with serving() as made:
+    async with serve_file() as made:
         yield made
 
 
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[GitServer]:
     """Lend a git server with one repository, `repo.git`."""
-    with listening(tmp_path) as port:
+    with run_git_daemon(tmp_path) as port:
         made = GitServer(tmp_path, port)
         made.commit(
             "repo.git", {"Dockerfile": "FROM busybox\nCOPY docs /d\nRUN ls /d", "docs/b": "b"}
@@ -48,66 +54,72 @@ def server(tmp_path: Path) -> Iterator[GitServer]:
         yield made
 
 
-async def test_downloaded_file_is_added_again_only_when_it_changed(bed: Bed, site: Site) -> None:
+async def test_downloaded_file_is_added_again_only_when_it_changed(
+    harness: BuildHarness, site: FileServer
+) -> None:
     dockerfile = f"FROM busybox\nADD {site.url('/a.bin')} /d/\nRUN stat -c '%a %s %n' /d/*"
-    await bed.build(dockerfile)
-    assert f"600 {len(CONTENT)} /d/a.bin\n" == bed.output()
+    await harness.build(dockerfile)
+    assert f"600 {len(CONTENT)} /d/a.bin\n" == harness.output()
 
-    await bed.build(dockerfile)
-    assert all(bed.cached())
+    await harness.build(dockerfile)
+    assert all(harness.cached())
     assert 1 == site.sent
 
     site.content, site.etag = b"new", '"2"'
-    await bed.build(dockerfile)
-    assert "600 3 /d/a.bin\n" == bed.output()
+    await harness.build(dockerfile)
+    assert "600 3 /d/a.bin\n" == harness.output()
 
 
-async def test_repository_is_added_without_its_history(bed: Bed, server: GitServer) -> None:
-    await bed.build(f"FROM busybox\nADD {server.url}/repo.git#main /src\nRUN ls -A /src")
+async def test_repository_is_added_without_its_history(
+    harness: BuildHarness, server: GitServer
+) -> None:
+    await harness.build(f"FROM busybox\nADD {server.url}/repo.git#main /src\nRUN ls -A /src")
 
-    assert "Dockerfile\ndocs\n" == bed.output()
+    assert "Dockerfile\ndocs\n" == harness.output()
 
 
-async def test_failed_download_names_its_line(bed: Bed, site: Site) -> None:
+async def test_failed_download_names_its_line(harness: BuildHarness, site: FileServer) -> None:
     with pytest.raises(DockerfileError, match="404 Not Found") as failure:
-        await bed.build(f"FROM busybox\nADD {site.url('/missing')} /")
+        await harness.build(f"FROM busybox\nADD {site.url('/missing')} /")
 
     assert [2] == [each.first for each in failure.value.lines]
 
 
-async def output_of(bed: Bed, context: str) -> str:
+async def output_of(harness: BuildHarness, context: str) -> str:
     """Return what the commands of a remote context's Dockerfile print."""
-    request = replace(bed.request(""), context=context, dockerfile_dir="context")
-    release(bed.env, await build(bed.env, request, bed.client, bed.journal))
-    return bed.output()
+    request = replace(harness.request(""), context=context, dockerfile_dir="context")
+    release(harness.env, await build(harness.env, request, harness.client, harness.journal))
+    return harness.output()
 
 
-async def test_repository_is_a_context(bed: Bed, server: GitServer) -> None:
-    assert "b\n" == await output_of(bed, f"{server.url}/repo.git")
+async def test_repository_is_a_context(harness: BuildHarness, server: GitServer) -> None:
+    assert "b\n" == await output_of(harness, f"{server.url}/repo.git")
 
 
-async def test_archive_behind_an_address_is_a_context(bed: Bed, site: Site) -> None:
+async def test_archive_behind_an_address_is_a_context(
+    harness: BuildHarness, site: FileServer
+) -> None:
     dockerfile = b"FROM busybox\nCOPY f /f\nRUN cat /f"
-    files = packed((entry("Dockerfile"), dockerfile), (entry("f"), b"from the archive"))
+    files = make_tar((entry("Dockerfile"), dockerfile), (entry("f"), b"from the archive"))
     site.content = gzip.compress(files)
 
-    assert "from the archive" == await output_of(bed, site.url("/context"))
+    assert "from the archive" == await output_of(harness, site.url("/context"))
 
 
-async def test_dockerfile_alone_is_a_context(bed: Bed, site: Site) -> None:
+async def test_dockerfile_alone_is_a_context(harness: BuildHarness, site: FileServer) -> None:
     site.content = b"FROM busybox\nRUN echo alone"
 
-    assert "alone\n" == await output_of(bed, site.url("/some/Dockerfile"))
+    assert "alone\n" == await output_of(harness, site.url("/some/Dockerfile"))
 
 
 async def test_provenance_has_the_digests_of_what_came(
-    bed: Bed, server: GitServer, site: Site
+    harness: BuildHarness, server: GitServer, site: FileServer
 ) -> None:
     address, file = f"{server.url}/made.git", site.url("/a.bin")
     commit = server.commit("made.git", {"Dockerfile": f"FROM scratch\nADD {file} /\nCOPY . /\n"})
-    request = replace(bed.request(""), context=address, dockerfile_dir="context")
-    built = await build(bed.env, request, bed.client, bed.journal)
-    release(bed.env, built)
+    request = replace(harness.request(""), context=address, dockerfile_dir="context")
+    built = await build(harness.env, request, harness.client, harness.journal)
+    release(harness.env, built)
 
     [image] = built.images
     assert image.capture is not None

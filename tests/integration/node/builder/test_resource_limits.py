@@ -11,15 +11,15 @@ from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.builder.plan.options import StepLimits
 from engine.settings import BuilderSettings
-from tests.integration.node.builder.harness import Bed, Chain, build_bed
+from tests.integration.node.builder.harness import BuildHarness, StageBuilder, running_builder
 from tests.integration.node.conftest import new_node, with_busybox
 
 GROUPS = Path("/sys/fs/cgroup")
 
 
-def twins(bed: Bed, script: str) -> list[Chain]:
+def twins(harness: BuildHarness, script: str) -> list[StageBuilder]:
     """Return two stages that run a script side by side."""
-    return [bed.chain(name).run(f"{script} # {name}") for name in ("a", "b")]
+    return [harness.chain(name).run(f"{script} # {name}") for name in ("a", "b")]
 
 
 def groups(pattern: str) -> list[Path]:
@@ -30,31 +30,35 @@ def groups(pattern: str) -> list[Path]:
 async def test_steps_share_the_memory_of_their_build() -> None:
     hold = "dd if=/dev/zero of=/dev/shm/held bs=1M count=40"
     operator = BuilderSettings(build_limits=CgroupLimits(memory_bytes=64 << 20))
-    async with build_bed(builder=operator) as bed:
-        await bed.solve(bed.chain().run(hold))
+    async with running_builder(builder=operator) as harness:
+        await harness.solve(harness.chain().run(hold))
 
         with pytest.raises(DockerfileError, match="exit code: 137"):
-            await bed.solve(*twins(bed, f"{hold} && exec sleep 1000"))
+            await harness.solve(*twins(harness, f"{hold} && exec sleep 1000"))
 
-        assert [] == bed.leftovers()["cgroups"]
+        assert [] == harness.leftovers()["cgroups"]
 
 
 async def test_steps_share_the_processes_of_their_build() -> None:
     fork = "for n in $(seq 40); do sleep 1000 & done"
-    async with build_bed(builder=BuilderSettings(build_limits=CgroupLimits(pids=70))) as bed:
-        await bed.solve(bed.chain().run(fork))
+    async with running_builder(
+        builder=BuilderSettings(build_limits=CgroupLimits(pids=70))
+    ) as harness:
+        await harness.solve(harness.chain().run(fork))
 
         with pytest.raises(DockerfileError, match="exit code"):
-            await bed.solve(*twins(bed, f"{fork}; wait"))
+            await harness.solve(*twins(harness, f"{fork}; wait"))
 
-        assert "can't fork" in bed.output()
+        assert "can't fork" in harness.output()
 
 
 async def test_a_client_gets_no_more_processors_than_the_build_has() -> None:
-    async with build_bed(builder=BuilderSettings(build_limits=CgroupLimits(cpus=0.5))) as bed:
-        await bed.solve(bed.chain().run("true"), limits=StepLimits(cpu_quota_us=200_000))
+    async with running_builder(
+        builder=BuilderSettings(build_limits=CgroupLimits(cpus=0.5))
+    ) as harness:
+        await harness.solve(harness.chain().run("true"), limits=StepLimits(cpu_quota_us=200_000))
 
-        async with bed.job() as job:
+        async with harness.job() as job:
             group = job.executor.host_config.CgroupParent.lstrip("/")
             files = [*groups(f"{group}/cpu.max"), *groups(f"{group}/cpu.cfs_quota_us")]
             assert {"50000"} == {file.read_text().split()[0] for file in files}

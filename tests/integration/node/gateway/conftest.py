@@ -7,22 +7,22 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.node.gateway.harness import Bed, own_network
+from tests.integration.node.gateway.harness import GatewayHarness, enter_new_namespace
 
 
 @pytest.fixture
 def namespace(tmp_path: Path) -> Iterator[Path]:
-    with own_network(tmp_path / "namespace"):
+    with enter_new_namespace(tmp_path / "namespace"):
         yield tmp_path / "namespace"
 
 
 @pytest.fixture
-async def bed(namespace: Path, tmp_path: Path) -> AsyncIterator[Bed]:
+async def harness(namespace: Path, tmp_path: Path) -> AsyncIterator[GatewayHarness]:
     """Lend a bed with the tasks a, b, c and new. Its path is too long for a socket's."""
-    bed = Bed(tmp_path / ("long" * 30), namespace)
+    harness = GatewayHarness(tmp_path / ("long" * 30), namespace)
     try:
-        await bed.proxy.start(str(namespace))
-        await bed.start_tasks("a", "b", "c", "new")
-        yield bed
+        await harness.proxy.start(str(namespace))
+        await harness.start_tasks("a", "b", "c", "new")
+        yield harness
     finally:
-        await bed.close()
+        await harness.close()

@@ -28,7 +28,7 @@ TASK_PORT = 8000
 
 
 @contextmanager
-def own_network(path: Path) -> Iterator[None]:
+def enter_new_namespace(path: Path) -> Iterator[None]:
     """Move this thread, and the threads and processes that it starts, into a new namespace."""
     original = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
     try:
@@ -60,7 +60,7 @@ class SkippingClock(SystemClock):
         return super().now_s() + self.skipped_s
 
 
-class Bed:
+class GatewayHarness:
     """The proxy, a client that keeps one connection, and tasks that answer with their names.
 
     Paths of tasks: /status/N, /headers, /peer, /cookie, /upload, /hold (until `release`), /drop,
@@ -199,14 +199,14 @@ def new_client() -> ClientSession:
 
 
 @asynccontextmanager
-async def steady_load(bed: Bed, clients: int = 4) -> AsyncIterator[Counter[str]]:
+async def steady_load(harness: GatewayHarness, clients: int = 4) -> AsyncIterator[Counter[str]]:
     """Send requests throughout a block, and count their bodies; a failed connection raises."""
     answers: Counter[str] = Counter()
-    is_over, url = False, bed.url()
+    is_over, url = False, harness.url()
 
     async def send() -> None:
         while not is_over:
-            async with bed.client.get(url) as answer:
+            async with harness.client.get(url) as answer:
                 text = await answer.text()
             answers[text] += 1
 

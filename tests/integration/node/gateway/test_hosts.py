@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from api.types.gateway import HostCertificate, HostRule, Side, Split
-from tests.integration.node.gateway.harness import GATEWAY, Bed, raw_request
+from tests.integration.node.gateway.harness import GATEWAY, GatewayHarness, raw_request
 from tests.integration.node.gateway.tls import (
     new_certificate,
     served_certificate,
@@ -21,11 +21,11 @@ SHOP = (HostRule(name="shop.test"),)
 CHALLENGE = "/.well-known/acme-challenge/"
 
 
-async def test_exact_name_wins_and_then_the_longest_prefix(bed: Bed) -> None:
-    await bed.serve("a", service="shop", hosts=SHOP)
-    await bed.serve("b", service="api", hosts=(HostRule(name="shop.test", path="/api"),))
-    await bed.serve("c", service="any", hosts=(HostRule(name="*.test", path="/api/v2"),))
-    await bed.serve(service="empty", hosts=(HostRule(name="empty.test"),))
+async def test_exact_name_wins_and_then_the_longest_prefix(harness: GatewayHarness) -> None:
+    await harness.serve("a", service="shop", hosts=SHOP)
+    await harness.serve("b", service="api", hosts=(HostRule(name="shop.test", path="/api"),))
+    await harness.serve("c", service="any", hosts=(HostRule(name="*.test", path="/api/v2"),))
+    await harness.serve(service="empty", hosts=(HostRule(name="empty.test"),))
     expected = {
         ("shop.test", "/"): "a",
         ("SHOP.test.:80", "/apiary"): "a",
@@ -49,33 +49,35 @@ async def test_exact_name_wins_and_then_the_longest_prefix(bed: Bed) -> None:
     assert (await raw_request("shop.test/api", "/secret"))[1] != "b"
 
 
-async def test_dot_segments_cannot_leave_a_prefix(bed: Bed) -> None:
-    await bed.serve("a", hosts=(HostRule(name="shop.test", path="/api"),))
+async def test_dot_segments_cannot_leave_a_prefix(harness: GatewayHarness) -> None:
+    await harness.serve("a", hosts=(HostRule(name="shop.test", path="/api"),))
     escapes = ("../x", "..", "%2e%2E/x", ".%2e%2fx", "..;/x", "..\\x", "y%2f..%5c../x")
 
     assert {(await raw_request("shop.test", f"/api/{path}"))[0] for path in escapes} == {400}
     assert await raw_request("shop.test", "/api/..x/y../.z") == (200, "a")
 
 
-async def test_preview_host_leads_to_the_new_side_while_it_has_tasks(bed: Bed) -> None:
+async def test_preview_host_leads_to_the_new_side_while_it_has_tasks(
+    harness: GatewayHarness,
+) -> None:
     hosts = (*SHOP, HostRule(name="next.test", is_preview=True))
     split = Split(period="p", share=0, canaries=("new",))
-    await bed.serve("a", "new", hosts=hosts, split=split)
+    await harness.serve("a", "new", hosts=hosts, split=split)
 
     assert await raw_request("next.test") == (200, "new")
     assert await raw_request("shop.test") == (200, "a")
-    assert (await bed.counts()).keys() == {("p", Side.CANARY, True), ("p", Side.STABLE, False)}
-    await bed.serve("a", hosts=hosts, split=split)
+    assert (await harness.counts()).keys() == {("p", Side.CANARY, True), ("p", Side.STABLE, False)}
+    await harness.serve("a", hosts=hosts, split=split)
     assert await raw_request("next.test") == (200, "a")
 
 
-async def test_name_with_a_certificate_is_served_by_https_only(bed: Bed) -> None:
+async def test_name_with_a_certificate_is_served_by_https_only(harness: GatewayHarness) -> None:
     hosts = (HostRule(name="*.shop.test"), HostRule(name="plain.test"))
-    await bed.serve("a", hosts=hosts, certificates=(new_certificate("*.shop.test"),))
+    await harness.serve("a", hosts=hosts, certificates=(new_certificate("*.shop.test"),))
 
     assert await raw_request("w.shop.test:80", "/x?y") == (308, "https://w.shop.test/x?y")
     assert await raw_request("plain.test") == (200, "a")
-    async with bed.client.get(
+    async with harness.client.get(
         f"https://{GATEWAY}/headers",
         headers={"Host": "w.shop.test"},
         ssl=without_verification(),
@@ -84,46 +86,50 @@ async def test_name_with_a_certificate_is_served_by_https_only(bed: Bed) -> None
         assert json.loads(await answer.text())["x-forwarded-proto"] == ["https"]
 
 
-async def test_trusted_proxy_that_ended_tls_is_not_redirected(bed: Bed) -> None:
+async def test_trusted_proxy_that_ended_tls_is_not_redirected(harness: GatewayHarness) -> None:
     settings = {"hosts": SHOP, "certificates": (new_certificate("shop.test"),)}
-    await bed.serve("a", **settings)
+    await harness.serve("a", **settings)
     assert (await raw_request("shop.test", "/", "X-Forwarded-Proto: https"))[0] == 308
 
-    await bed.serve("a", trusted_proxies=(GATEWAY,), **settings)
+    await harness.serve("a", trusted_proxies=(GATEWAY,), **settings)
     assert (await raw_request("shop.test", "/", "X-Forwarded-Proto: https"))[0] == 200
     assert (await raw_request("shop.test"))[0] == 308
 
 
-async def test_challenge_is_answered_without_tasks_and_without_a_redirect(bed: Bed) -> None:
+async def test_challenge_is_answered_without_tasks_and_without_a_redirect(
+    harness: GatewayHarness,
+) -> None:
     hosts = (HostRule(name="shop.test", path="/api"),)
     certificates = (new_certificate("shop.test"),)
-    await bed.serve(hosts=hosts, certificates=certificates, acme_thumbprint="print")
-    await bed.serve("b", service="other", hosts=(HostRule(name="other.test"),))
+    await harness.serve(hosts=hosts, certificates=certificates, acme_thumbprint="print")
+    await harness.serve("b", service="other", hosts=(HostRule(name="other.test"),))
 
     assert await raw_request("shop.test", f"{CHALLENGE}to-k_3n") == (200, "to-k_3n.print")
     assert (await raw_request("shop.test", f"{CHALLENGE}<script>"))[0] == 404
     assert await raw_request("other.test", f"{CHALLENGE}token") == (200, "b")
 
 
-async def test_certificate_is_replaced_and_lives_as_long_as_any_route_has_it(bed: Bed) -> None:
+async def test_certificate_is_replaced_and_lives_as_long_as_any_route_has_it(
+    harness: GatewayHarness,
+) -> None:
     old, renewed = new_certificate("shop.test"), new_certificate("shop.test", is_large=True)
-    await bed.serve("a", hosts=SHOP, certificates=(old,))
-    instance = (await bed.proxy.report()).instance
+    await harness.serve("a", hosts=SHOP, certificates=(old,))
+    instance = (await harness.proxy.report()).instance
     assert await served_certificate("shop.test") in old.pem
 
-    await bed.serve("a", hosts=SHOP, certificates=(renewed,))
-    await bed.serve("b", service="api", certificates=(renewed,))
-    await bed.proxy.apply({"web": None})
+    await harness.serve("a", hosts=SHOP, certificates=(renewed,))
+    await harness.serve("b", service="api", certificates=(renewed,))
+    await harness.proxy.apply({"web": None})
     assert await served_certificate("shop.test") in renewed.pem
 
-    await bed.proxy.apply({"api": None})
+    await harness.proxy.apply({"api": None})
     with pytest.raises(ssl.SSLError):
         await served_certificate("shop.test")
-    assert list((bed.directory / "certificates").iterdir()) == []
-    assert (await bed.proxy.report()).instance == instance
+    assert list((harness.directory / "certificates").iterdir()) == []
+    assert (await harness.proxy.report()).instance == instance
 
 
-async def test_broken_certificates_are_named_and_harm_nothing(bed: Bed) -> None:
+async def test_broken_certificates_are_named_and_harm_nothing(harness: GatewayHarness) -> None:
     good, other = new_certificate("good.test"), new_certificate("other.test")
     marker = b"-----BEGIN CERTIFICATE"
     wrong_key = other.pem.partition(marker)[0] + marker + good.pem.partition(marker)[2]
@@ -133,18 +139,18 @@ async def test_broken_certificates_are_named_and_harm_nothing(bed: Bed) -> None:
         good,
     )
 
-    await bed.serve("a", hosts=SHOP, certificates=certificates)
+    await harness.serve("a", hosts=SHOP, certificates=certificates)
 
-    problem = (await bed.proxy.report()).problem
+    problem = (await harness.proxy.report()).problem
     assert [name in problem for name in ("shop.test", "text.test", "good")] == [True, True, False]
     assert await raw_request("shop.test") == (200, "a")
     assert await served_certificate("good.test") in good.pem
-    await bed.serve("a", hosts=SHOP, certificates=(good,))
-    assert (await bed.proxy.report()).problem == ""
+    await harness.serve("a", hosts=SHOP, certificates=(good,))
+    assert (await harness.proxy.report()).problem == ""
 
 
-async def test_private_keys_are_on_a_tmpfs_that_only_root_reads(bed: Bed) -> None:
+async def test_private_keys_are_on_a_tmpfs_that_only_root_reads(harness: GatewayHarness) -> None:
     mounts = await asyncio.to_thread(Path("/proc/self/mounts").read_text)
 
-    assert f"tmpfs {bed.directory} tmpfs" in mounts
-    assert bed.directory.stat().st_mode & 0o777 == 0o700
+    assert f"tmpfs {harness.directory} tmpfs" in mounts
+    assert harness.directory.stat().st_mode & 0o777 == 0o700

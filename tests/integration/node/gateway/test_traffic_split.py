@@ -7,49 +7,53 @@ from typing import Any
 import pytest
 
 from api.types.gateway import RequestField, Split
-from tests.integration.node.gateway.harness import Bed, steady_load
+from tests.integration.node.gateway.harness import GatewayHarness, steady_load
 
 OWN_COOKIE = RequestField(name="skep-rollout", is_cookie=True)
 
 
-async def split(bed: Bed, share: int, **settings: Any) -> None:
-    await bed.serve(
+async def split(harness: GatewayHarness, share: int, **settings: Any) -> None:
+    await harness.serve(
         "a", "b", "c", "new", split=Split(period="p", share=share, canaries=("new",), **settings)
     )
 
 
-async def test_tasks_take_turns_on_one_connection(bed: Bed) -> None:
-    await bed.serve("a", "b", "c")
+async def test_tasks_take_turns_on_one_connection(harness: GatewayHarness) -> None:
+    await harness.serve("a", "b", "c")
 
-    assert await bed.answers(30) == {"a": 10, "b": 10, "c": 10}
+    assert await harness.answers(30) == {"a": 10, "b": 10, "c": 10}
 
 
-async def test_share_is_exact_on_one_connection(bed: Bed) -> None:
+async def test_share_is_exact_on_one_connection(harness: GatewayHarness) -> None:
     for share in (5, 50):
-        await split(bed, share)
+        await split(harness, share)
 
-        assert (await bed.answers(600))["new"] == pytest.approx(6 * share, abs=3)
+        assert (await harness.answers(600))["new"] == pytest.approx(6 * share, abs=3)
     for share in (0, 100):
-        await split(bed, share)
+        await split(harness, share)
 
-        assert (await bed.answers(100))["new"] == share
-
-
-async def test_side_without_tasks_gets_no_requests_unless_share_is_zero(bed: Bed) -> None:
-    await bed.serve("a", split=Split(period="p", share=100, canaries=("gone",)))
-    assert await bed.answers(10) == {"a": 10}
-
-    await bed.serve("new", split=Split(period="p", share=1, canaries=("new",)))
-    assert await bed.answers(10) == {"new": 10}
-
-    await bed.serve("new", split=Split(period="p", share=0, canaries=("new",)))
-    assert await bed.answers(10) == {"503": 10}
+        assert (await harness.answers(100))["new"] == share
 
 
-async def test_header_and_cookie_choose_the_new_side_until_an_abort(bed: Bed) -> None:
+async def test_side_without_tasks_gets_no_requests_unless_share_is_zero(
+    harness: GatewayHarness,
+) -> None:
+    await harness.serve("a", split=Split(period="p", share=100, canaries=("gone",)))
+    assert await harness.answers(10) == {"a": 10}
+
+    await harness.serve("new", split=Split(period="p", share=1, canaries=("new",)))
+    assert await harness.answers(10) == {"new": 10}
+
+    await harness.serve("new", split=Split(period="p", share=0, canaries=("new",)))
+    assert await harness.answers(10) == {"503": 10}
+
+
+async def test_header_and_cookie_choose_the_new_side_until_an_abort(
+    harness: GatewayHarness,
+) -> None:
     value = "a b|c;%[src]\"'\\ #$x, <<"
     matches = (RequestField(name="X.Beta", value=value), RequestField(name="Try", is_cookie=True))
-    await split(bed, 0, matches=matches)
+    await split(harness, 0, matches=matches)
     chosen = [{"x.beta": value}, {"Cookie": "Try="}, {"Cookie": "a=1; Try=x; b=2"}]
     others = [
         {},
@@ -61,16 +65,18 @@ async def test_header_and_cookie_choose_the_new_side_until_an_abort(bed: Bed) ->
         {"Try": "1"},
     ]
 
-    assert {await bed.get(**headers) for headers in chosen} == {"new"}
-    assert {await bed.get(**headers) for headers in others} == {"a", "b", "c"}
-    await bed.serve("a")
-    assert {await bed.get(**headers) for headers in chosen} == {"a"}
+    assert {await harness.get(**headers) for headers in chosen} == {"new"}
+    assert {await harness.get(**headers) for headers in others} == {"a", "b", "c"}
+    await harness.serve("a")
+    assert {await harness.get(**headers) for headers in chosen} == {"a"}
 
 
-async def test_sticky_users_stay_as_the_share_grows_and_return_at_zero(bed: Bed) -> None:
+async def test_sticky_users_stay_as_the_share_grows_and_return_at_zero(
+    harness: GatewayHarness,
+) -> None:
     async def canary_users(share: int, salt: str = "one") -> set[int]:
-        await split(bed, share, sticky=RequestField(name="User"), salt=salt)
-        return {user for user in range(200) if await bed.get(User=f"u{user}") == "new"}
+        await split(harness, share, sticky=RequestField(name="User"), salt=salt)
+        return {user for user in range(200) if await harness.get(User=f"u{user}") == "new"}
 
     few, many = await canary_users(10), await canary_users(50)
 
@@ -80,43 +86,49 @@ async def test_sticky_users_stay_as_the_share_grows_and_return_at_zero(bed: Bed)
     assert await canary_users(0) == set()
 
 
-async def test_own_cookie_keeps_the_share_and_the_side(bed: Bed) -> None:
-    await split(bed, 20, sticky=OWN_COOKIE, sets_sticky_cookie=True)
+async def test_own_cookie_keeps_the_share_and_the_side(harness: GatewayHarness) -> None:
+    await split(harness, 20, sticky=OWN_COOKIE, sets_sticky_cookie=True)
     is_canary = {}
     for _ in range(200):
-        async with bed.client.get(bed.url("/cookie")) as answer:
+        async with harness.client.get(harness.url("/cookie")) as answer:
             assert answer.cookies["session"].value == "1"
             is_canary[answer.cookies["skep-rollout"].value] = await answer.text() == "new"
 
     assert sum(is_canary.values()) == pytest.approx(40, abs=3)
     for value, expected in is_canary.items():
-        async with bed.client.get(bed.url(), headers={"Cookie": f"skep-rollout={value}"}) as answer:
+        async with harness.client.get(
+            harness.url(), headers={"Cookie": f"skep-rollout={value}"}
+        ) as answer:
             assert (await answer.text() == "new", answer.cookies) == (expected, {})
 
 
-async def test_no_request_fails_in_canaries_aborts_promotions_and_updates(bed: Bed) -> None:
+async def test_no_request_fails_in_canaries_aborts_promotions_and_updates(
+    harness: GatewayHarness,
+) -> None:
     def canary(share: int, task: str) -> Split:
         return Split(period=f"p{share}", share=share, canaries=(task,))
 
-    await bed.serve("a")
-    async with steady_load(bed) as answers:
+    await harness.serve("a")
+    async with steady_load(harness) as answers:
         for _ in range(10):
-            await bed.serve("a", "new", split=canary(50, "new"))
-            await bed.serve("a")
-            await bed.serve("a", "new", split=canary(50, "new"))
-            await bed.serve("a", "b", split=canary(100, "b"))
-            await bed.serve("b")
-            await bed.serve("c")
-            await bed.serve("a")
+            await harness.serve("a", "new", split=canary(50, "new"))
+            await harness.serve("a")
+            await harness.serve("a", "new", split=canary(50, "new"))
+            await harness.serve("a", "b", split=canary(100, "b"))
+            await harness.serve("b")
+            await harness.serve("c")
+            await harness.serve("a")
 
     assert answers.keys() <= {"a", "b", "c", "new"}
-    assert await bed.answers(10) == {"a": 10}
+    assert await harness.answers(10) == {"a": 10}
 
 
-async def test_dead_task_fails_no_request_and_returns_when_it_listens(bed: Bed) -> None:
-    await bed.serve("a", "late")
-    assert await bed.answers(50) == {"a": 50}
+async def test_dead_task_fails_no_request_and_returns_when_it_listens(
+    harness: GatewayHarness,
+) -> None:
+    await harness.serve("a", "late")
+    assert await harness.answers(50) == {"a": 50}
 
-    await bed.start_tasks("late")
-    while (answer := await bed.get()) != "late":
+    await harness.start_tasks("late")
+    while (answer := await harness.get()) != "late":
         assert answer == "a"

@@ -7,7 +7,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from tests.integration.node.frame_kinds import kind_of, strays
+from tests.integration.node.frame_kinds import describe_frame, unexpected_frames
 
 _HOSTS = "10.231.0.11", "10.231.0.12"
 _LINK = "fe80::1", "ff02::16"
@@ -63,7 +63,7 @@ _WHO_HAS = bytes([135, 0, 0, 0, 0, 0, 0, 0]) + ip_address("10::7:3").packed
     ],
 )
 def test_a_frame_is_named_by_what_its_headers_say(frame: bytes, kind: str) -> None:
-    assert kind == kind_of(frame)
+    assert kind == describe_frame(frame)
 
 
 @pytest.mark.parametrize(
@@ -80,7 +80,7 @@ def test_a_frame_is_named_by_what_its_headers_say(frame: bytes, kind: str) -> No
     ],
 )
 def test_what_could_come_from_a_network_above_is_a_stray(kind: str) -> None:
-    assert {kind} == strays(["esp", kind])
+    assert {kind} == unexpected_frames(["esp", kind])
 
 
 def test_what_hosts_say_to_their_link_is_none() -> None:
@@ -94,4 +94,4 @@ def test_what_hosts_say_to_their_link_is_none() -> None:
         "icmpv6 136.0 for fd23:1::12 fd23:1::12 > fd23:1::11",
     ]
 
-    assert set() == strays(said)
+    assert set() == unexpected_frames(said)
