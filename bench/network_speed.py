@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeAlias
 
-from bench.network_bare import bare_forwarding, bare_tunnel
+from bench.network_baseline import bare_forwarding, bare_tunnel
 from bench.network_cluster import CLIENT, SERVER, Bed
 from bench.store import Report
 from tests.integration.cluster.lan import run

@@ -14,7 +14,7 @@ from functools import partial
 
 from bench.network_changes import changes
 from bench.network_cluster import Bed, swarm_bed
-from bench.network_names import names
+from bench.network_dns import names
 from bench.network_reach import reach
 from bench.network_speed import speed
 from bench.network_steady import steady

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 
-from bench.processor import Meter, meter
+from bench.cpu_meter import Meter, meter
 from bench.servers import Reference
 from tests.integration.cluster.docker_host import DockerHost
 from tests.integration.cluster.host import Host

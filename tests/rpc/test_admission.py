@@ -7,7 +7,7 @@ from manager.ports.outcomes import OutcomeUnknown
 from pki.certificates import CertificateRole
 from pki.join_channel import open_join_channel
 from pki.trust import Trust
-from tests.rpc.door import ask, opened
+from tests.rpc.auth_server import ask, opened
 
 
 @pytest.mark.parametrize("is_connected", [False, True])

@@ -30,7 +30,7 @@ from protos.errors import translate_rpc_errors
 from protos.skep.v1 import ca_pb2 as wire
 from protos.skep.v1.ca_pb2_grpc import CAStub
 from tests.authority import Authority
-from tests.rpc.authority_harness import Joiner, Managers, joiners, managers
+from tests.rpc.ca_harness import Joiner, Managers, joiners, managers
 
 CLUSTER = "c1"
 

@@ -17,7 +17,7 @@ from manager.adapters.issuer import LocalIssuer
 from manager.cluster.nodes.remove import remove_node
 from pki.handshake_errors import CertificateRejected, UntrustedManager, diagnose_handshake
 from tests.fakes.small_cluster import until
-from tests.rpc.authority_harness import Joiner, Managers, joiners, managers
+from tests.rpc.ca_harness import Joiner, Managers, joiners, managers
 
 
 @pytest_asyncio.fixture

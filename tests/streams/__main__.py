@@ -14,8 +14,8 @@ import time
 
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.node import wait_until
-from tests.lane import PORT
 from tests.streams.soak import Soak
+from tests.xdist_worker import PORT
 
 
 def main() -> int:

@@ -33,7 +33,7 @@ from engine.overlay.env import OverlayEnv
 from engine.overlay.state import OverlayState
 from engine.settings import LiveSettings, Settings
 from process.clock import SystemClock
-from tests import lane
+from tests import xdist_worker
 from tests.fakes.records import FakeRecords
 
 
@@ -116,7 +116,7 @@ async def create_harness(**changes: object) -> NetworkHarness:
         bridge=f"d-{name}",
         firewall_table=f"d-net-{name}",
         exec_root=root,
-        address_pools=(lane.POOL,),
+        address_pools=(xdist_worker.POOL,),
         **changes,  # type: ignore[arg-type]  # the caller names fields of Settings
     )
     records = FakeRecords()

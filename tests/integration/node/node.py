@@ -16,7 +16,7 @@ from pathlib import Path
 
 from docker.client import DockerClient
 
-from tests import lane
+from tests import xdist_worker
 
 # How many times longer than here things may take: more on an emulated machine.
 TIMEOUT_SCALE = float(os.environ.get("SKEP_TEST_PATIENCE", "1"))
@@ -87,7 +87,7 @@ class Node:
             "--pidfile", str(self.root / "skep.pid"),
             "--bridge", f"br-{self.name}",
             "--firewall-table", f"skep-{self.name}",
-            *lane.POOL_FLAG,
+            *xdist_worker.POOL_FLAG,
             *self.flags,
         ]  # fmt: skip
 

@@ -19,11 +19,11 @@ from engine.networks.close_sandbox import close_sandbox
 from engine.networks.create import create
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.publish import PublishingFailed
-from tests import lane
+from tests import xdist_worker
 from tests.integration.node.network_harness import NetworkHarness, create_harness, request, run
 from tests.integration.node.node import TIMEOUT_SCALE, wait_until
 
-_PORT = lane.PORT
+_PORT = xdist_worker.PORT
 _SERVER = """
 import selectors, socket
 wait = selectors.DefaultSelector()

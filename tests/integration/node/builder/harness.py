@@ -38,7 +38,7 @@ from engine.images.load import load
 from engine.images.record import ImageRecord
 from engine.settings import LiveSettings, Settings
 from engine.wiring import Engine, start
-from tests import lane
+from tests import xdist_worker
 from tests.fakes.build_client import FakeBuildClient
 from tests.integration.node.image_store import stream_chunks
 from tests.integration.node.images import busybox_archive
@@ -228,7 +228,7 @@ def settings_in(root: Path, **settings: Any) -> Settings:
         exec_root=root / "exec",
         bridge=f"br-{name}",
         firewall_table=f"skep-{name}",
-        address_pools=(lane.POOL,),
+        address_pools=(xdist_worker.POOL,),
         cgroup_parent=f"/skep-{name}",
         **settings,
     )

@@ -16,7 +16,7 @@ from pki.channels import Credentials
 from pki.handshake_errors import diagnose_handshake
 from pki.ssl_context import load_credentials
 from tests.authority import Authority
-from tests.rpc.door import MANAGER, WORKER
+from tests.rpc.auth_server import MANAGER, WORKER
 
 ROOT = Authority()
 CONTEXT = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

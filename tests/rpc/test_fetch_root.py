@@ -17,7 +17,7 @@ from pki.root import fetch_root
 from pki.tokens import new_join_token
 from pki.trust import Trust
 from tests.authority import DAY, Authority
-from tests.rpc.door import MANAGER, Door, opened
+from tests.rpc.auth_server import MANAGER, Door, opened
 
 
 @pytest_asyncio.fixture

@@ -20,7 +20,7 @@ from pki.join import derive_join_ca, join_credentials
 from pki.tokens import new_join_token
 from pki.trust import Trust
 from tests.authority import DAY, Authority, name
-from tests.rpc.door import CLUSTER, MANAGER, WORKER, Door, ask, ask_stream, opened
+from tests.rpc.auth_server import CLUSTER, MANAGER, WORKER, Door, ask, ask_stream, opened
 
 
 @pytest_asyncio.fixture
