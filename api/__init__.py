@@ -1,1 +1,1 @@
-"""The Docker Engine API as data, and the HTTP glue that serves it."""
+"""The types of the Docker Engine API, and the HTTP server for it."""

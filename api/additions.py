@@ -1,6 +1,6 @@
 """Fields that were added to the API's types after their first release.
 
-Older nodes ignore an added field with its default value; any other value would be lost on them.
+Older nodes can ignore an added field that has its default value, but would lose any other value.
 """
 
 from __future__ import annotations

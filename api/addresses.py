@@ -10,7 +10,7 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_add
 from api.errors import Forbidden, Internal, InvalidArgument
 from api.types.networks import SubnetStatus
 
-_MOST = 2**64 - 1
+_MAX_UINT64 = 2**64 - 1
 _WILDCARDS = frozenset({"", "0.0.0.0", "[::]"})  # noqa: S104  (recognised here, not bound)
 _INTERFACE = re.compile(r"[A-Za-z0-9_.-]{1,15}")
 
@@ -46,13 +46,13 @@ class PoolsExhausted(Internal):
 class Subnet:
     """The used addresses of one subnet, without their owners.
 
-    The network address, the broadcast address (IPv4) and `reserved` ones (the gateway) are never
-    allocated. `ip_range` limits `allocate`, but not `claim`.
+    The network address, the broadcast address (IPv4) and `reserved` addresses (the gateway) are
+    never allocated. `ip_range` limits `allocate`, but not `claim`.
     """
 
     def __init__(self, subnet: str, ip_range: str = "", reserved: Iterable[str] = ()) -> None:
         self.network = ip_network(subnet)
-        pick = ip_network(ip_range) if ip_range else self.network
+        dynamic_range = ip_network(ip_range) if ip_range else self.network
         first = int(self.network.network_address)
         last = int(self.network.broadcast_address)
         if self.network.version == 4 and self.network.num_addresses > 2:
@@ -60,10 +60,10 @@ class Subnet:
         if self.network.num_addresses > 2:
             first += 1
         self._bounds = first, last
-        self._first = max(first, int(pick.network_address))
-        self._last = min(last, int(pick.broadcast_address))
-        self._taken: set[int] = {int(ip_address(each)) for each in reserved}
-        self._reserved = frozenset(self._taken)
+        self._first = max(first, int(dynamic_range.network_address))
+        self._last = min(last, int(dynamic_range.broadcast_address))
+        self._used: set[int] = {int(ip_address(address)) for address in reserved}
+        self._reserved = frozenset(self._used)
         self._next = self._first
 
     @property
@@ -74,59 +74,61 @@ class Subnet:
     def allocate(self) -> str:
         """Allocate the lowest free address. Errors: SubnetFull."""
         candidate = self._next
-        while candidate in self._taken:
+        while candidate in self._used:
             candidate += 1
         if candidate > self._last:
             raise SubnetFull(self.version)
-        self._taken.add(candidate)
+        self._used.add(candidate)
         self._next = candidate + 1
-        return self._text(candidate)
+        return self._format(candidate)
 
     def claim(self, address: str) -> str:
         """Allocate this address.
 
         Errors:  AddressTaken, AddressOutside, InvalidArgument (malformed).
         """
-        number = _parse(address, self.version)
+        number = _parse_address(address, self.version)
         first, last = self._bounds
         if not first <= number <= last:
             raise AddressOutside(address, str(self.network))
-        if number in self._taken:
+        if number in self._used:
             raise AddressTaken
-        self._taken.add(number)
-        return self._text(number)
+        self._used.add(number)
+        return self._format(number)
 
     def release(self, address: str) -> None:
-        """Release an address, if it is in use. Reserved ones stay reserved."""
+        """Release an address, if it is in use. Reserved addresses stay reserved."""
         number = int(ip_address(address))
         if number in self._reserved:
             return
-        self._taken.discard(number)
+        self._used.discard(number)
         if self._first <= number < self._next:
             self._next = number
 
     def usage(self) -> tuple[int, int]:
-        """Return the number of unavailable addresses, and of those that `allocate` has left."""
+        """Return the numbers of unavailable addresses and of addresses left for `allocate`."""
         first, last = self._bounds
-        never = self.network.num_addresses - (last - first + 1)
-        taken = sum(self._first <= each <= self._last for each in self._taken)
-        return never + len(self._taken), self._last - self._first + 1 - taken
+        unusable = self.network.num_addresses - (last - first + 1)
+        used = sum(self._first <= number <= self._last for number in self._used)
+        return unusable + len(self._used), self._last - self._first + 1 - used
 
     def status(self) -> SubnetStatus:
         """Return `usage` as the API shows it, in 64 bits."""
         in_use, free = self.usage()
-        return SubnetStatus(IPsInUse=min(in_use, _MOST), DynamicIPsAvailable=min(free, _MOST))
+        return SubnetStatus(
+            IPsInUse=min(in_use, _MAX_UINT64), DynamicIPsAvailable=min(free, _MAX_UINT64)
+        )
 
     def is_assignable(self, address: str) -> bool:
-        """Return whether an endpoint can have the address. Errors: InvalidArgument (malformed)."""
+        """Return whether an endpoint may use the address. Errors: InvalidArgument (malformed)."""
         first, last = self._bounds
-        return first <= _parse(address, self.version) <= last
+        return first <= _parse_address(address, self.version) <= last
 
     def contains(self, address: str) -> bool:
         """Return whether the address belongs to the subnet."""
         return ip_address(address) in self.network
 
-    def _text(self, number: int) -> str:
+    def _format(self, number: int) -> str:
         return str(self.network.network_address + (number - int(self.network.network_address)))
 
 
@@ -156,7 +158,7 @@ def _without_zone(text: str) -> str:
 def local_address(listen: str) -> str:
     """Return the `host:port` at which this machine reaches its own gRPC server.
 
-    The advertised address is for others: behind NAT it may not lead back here.
+    The advertised address is for other nodes: behind NAT it may not lead back here.
     """
     host, _, port = listen.rpartition(":")
     # gRPC binds both IP families for either wildcard.
@@ -170,7 +172,7 @@ def first_address(subnet: str) -> str:
 
 
 def version_of(address: str) -> int:
-    """Return the IP version of a valid address, which other text may follow.
+    """Return the IP version of a valid address, which may have a suffix such as a prefix length.
 
     Does not parse the address, for speed with thousands of them.
     """
@@ -179,10 +181,10 @@ def version_of(address: str) -> int:
 
 def overlaps(subnet: str, others: Iterable[str]) -> bool:
     """Return whether a subnet shares an address with one of the others."""
-    mine = ip_network(subnet, strict=False)
+    network = ip_network(subnet, strict=False)
     for other in others:
-        theirs = ip_network(other, strict=False)
-        if mine.version == theirs.version and mine.overlaps(theirs):
+        other_network = ip_network(other, strict=False)
+        if network.version == other_network.version and network.overlaps(other_network):
             return True
     return False
 
@@ -190,22 +192,26 @@ def overlaps(subnet: str, others: Iterable[str]) -> bool:
 def find_free_subnet(pools: Iterable[tuple[str, int]], used: Iterable[str], after: str = "") -> str:
     """Return the first subnet from the pools (base, prefix length) that overlaps no used one.
 
-    after:   start the search behind this subnet, and wrap around at the end.
+    after:   start the search after this subnet, and wrap around at the end.
     Errors:  PoolsExhausted.
     """
-    taken = [ip_network(each, strict=False) for each in used]
-    for part in _parts([_Part(ip_network(base), size) for base, size in pools], after):
-        near = [each for each in taken if each.version == part.pool.version]
-        near = [each for each in near if each.overlaps(part.pool)]
-        for candidate in part.subnets():
-            if not any(candidate.overlaps(each) for each in near):
+    used_networks = [ip_network(subnet, strict=False) for subnet in used]
+    for pool_range in _search_order(
+        [_PoolRange(ip_network(base), size) for base, size in pools], after
+    ):
+        conflicts = [
+            network for network in used_networks if network.version == pool_range.pool.version
+        ]
+        conflicts = [network for network in conflicts if network.overlaps(pool_range.pool)]
+        for candidate in pool_range.subnets():
+            if not any(candidate.overlaps(network) for network in conflicts):
                 return str(candidate)
     raise PoolsExhausted
 
 
 @dataclass(frozen=True, slots=True)
-class _Part:
-    """Subnets of a pool, from the number `first` on and up to the number `end`, None for all."""
+class _PoolRange:
+    """The subnets of a pool from index `first` up to `end`; None means the end of the pool."""
 
     pool: IPv4Network | IPv6Network
     size: int
@@ -217,15 +223,15 @@ class _Part:
         return max(self.size, self.pool.prefixlen)
 
     def subnets(self) -> Iterator[IPv4Network | IPv6Network]:
-        """Yield them."""
+        """Yield the subnets in the range."""
         shift = self.pool.max_prefixlen - self._prefix
         base = int(self.pool.network_address)
         end = self.end if self.end is not None else 1 << (self._prefix - self.pool.prefixlen)
         for number in range(self.first, end):
             yield type(self.pool)((base + (number << shift), self._prefix))
 
-    def number_of(self, subnet: IPv4Network | IPv6Network) -> int | None:
-        """Return the number of the subnet in which another one begins; None if it is elsewhere."""
+    def index_of(self, subnet: IPv4Network | IPv6Network) -> int | None:
+        """Return the index of the subnet in which `subnet` starts; None outside the pool."""
         if subnet.version != self.pool.version or not subnet.overlaps(self.pool):
             return None
         shift = self.pool.max_prefixlen - self._prefix
@@ -233,17 +239,17 @@ class _Part:
         return max(distance, 0) >> shift
 
 
-def _parts(pools: list[_Part], after: str) -> list[_Part]:
-    """Return the pools in the order in which they are looked through."""
+def _search_order(pools: list[_PoolRange], after: str) -> list[_PoolRange]:
+    """Return the pools' ranges in search order, starting after the subnet `after`."""
     last = ip_network(after, strict=False) if after else None
-    for at, pool in enumerate(pools):
-        if last is not None and (number := pool.number_of(last)) is not None:
-            behind, before = replace(pool, first=number + 1), replace(pool, end=number + 1)
-            return [behind, *pools[at + 1 :], *pools[:at], before]
+    for index, pool in enumerate(pools):
+        if last is not None and (number := pool.index_of(last)) is not None:
+            tail, head = replace(pool, first=number + 1), replace(pool, end=number + 1)
+            return [tail, *pools[index + 1 :], *pools[:index], head]
     return pools
 
 
-def _parse(address: str, version: int) -> int:
+def _parse_address(address: str, version: int) -> int:
     try:
         parsed = parse_ip(address)
     except ValueError as error:

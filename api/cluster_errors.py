@@ -1,4 +1,4 @@
-"""Errors about a cluster's objects, in Docker's words.
+"""Errors about a cluster's objects, with Docker's messages.
 
 Messages of Docker's managers reach clients with gRPC's prefix, and clients match the whole text;
 `rpc_text` adds the prefix. `InvalidSpec` is for errors in the spec itself.
@@ -26,7 +26,7 @@ class InvalidSpec(InvalidArgument):
 
 
 class FailedPrecondition(SkepError):
-    """The cluster's state forbids it, whoever asks: 400."""
+    """The cluster's state does not allow the operation: 400."""
 
     http = 400
     grpc = "FAILED_PRECONDITION"
@@ -78,14 +78,14 @@ class NoSuchConfig(NotFound):
 
 
 class AmbiguousRef(InvalidArgument):
-    """A name or id prefix fits more than one object; `noun` is service, task, node, ..."""
+    """A name or id prefix matches more than one object; `noun` is service, task, node, ..."""
 
     def __init__(self, noun: str, ref: str, matches: int) -> None:
         super().__init__(f"{noun} {ref} is ambiguous ({matches} matches found)")
 
 
 class StaleVersion(Conflict):
-    """The object changed after the version that the update is based on. Docker answers 500."""
+    """The object changed after the version that the update is based on. Docker returns 500."""
 
     http = 500
 
@@ -94,7 +94,7 @@ class StaleVersion(Conflict):
 
 
 class NameConflict(Conflict):
-    """Another object of the kind has the name; `detail` says which, in Docker's words."""
+    """Another object of the same kind has the name; `detail` is Docker's message."""
 
     grpc = "ALREADY_EXISTS"
 
@@ -127,46 +127,46 @@ class UsedByServices(InvalidSpec):
     """A secret or a config (`noun`) that services use cannot be removed."""
 
     def __init__(self, noun: str, name: str, services: Sequence[str]) -> None:
-        following = "service" if len(services) == 1 else "services"
+        services_noun = "service" if len(services) == 1 else "services"
         super().__init__(
-            f"{noun} '{name}' is in use by the following {following}: {', '.join(services)}"
+            f"{noun} '{name}' is in use by the following {services_noun}: {', '.join(services)}"
         )
 
 
 class OnlyLabelsChange(InvalidSpec):
-    """Secrets and configs are what they were made."""
+    """Secrets and configs are immutable, except for their labels."""
 
     def __init__(self) -> None:
         super().__init__("only updates to Labels are allowed")
 
 
 class ReferencesMissing(InvalidSpec):
-    """A service names secrets or configs (`noun`) that are not there."""
+    """A service references secrets or configs (`noun`) that do not exist."""
 
     def __init__(self, noun: str, names: Sequence[str]) -> None:
-        found = noun if len(names) == 1 else f"{noun}s"
-        super().__init__(f"{found} not found: {', '.join(names)}")
+        subject = noun if len(names) == 1 else f"{noun}s"
+        super().__init__(f"{subject} not found: {', '.join(names)}")
 
 
 # Services and networks
 
 
 class ModeChange(Unimplemented):
-    """A service keeps its mode."""
+    """The mode of a service cannot be changed."""
 
     def __init__(self) -> None:
         super().__init__("service mode change is not allowed")
 
 
 class ServiceRename(Unimplemented):
-    """A service keeps its name."""
+    """A service cannot be renamed."""
 
     def __init__(self) -> None:
         super().__init__("renaming services is not supported")
 
 
 class OldNetworksChange(Unimplemented):
-    """The old field of a service's networks may only be emptied."""
+    """The deprecated field `ServiceSpec.Networks` may only be emptied."""
 
     def __init__(self) -> None:
         super().__init__("networks must be migrated to TaskSpec before being changed")
@@ -189,7 +189,7 @@ class PublishedPortTaken(InvalidSpec):
 
 
 class IngressAttachment(InvalidSpec):
-    """Services are on the ingress network by publishing ports, not by name."""
+    """A service joins the ingress network by publishing ports, and cannot name it."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f'Service cannot be explicitly attached to the ingress network "{name}"')
@@ -203,14 +203,14 @@ class IngressMissing(FailedPrecondition):
 
 
 class NetworkUsed(FailedPrecondition):
-    """A network that services or tasks (`noun`) are on cannot be removed."""
+    """A network that services or tasks (`noun`) use cannot be removed."""
 
     def __init__(self, network_id: str, noun: str, user_id: str) -> None:
         super().__init__(f"network {network_id} is in use by {noun} {user_id}")
 
 
 class IngressUsed(FailedPrecondition):
-    """The ingress network cannot go while a service publishes ports on it."""
+    """The ingress network cannot be removed while a service publishes ports on it."""
 
     def __init__(self, service_id: str) -> None:
         super().__init__(
@@ -222,14 +222,14 @@ class IngressUsed(FailedPrecondition):
 
 
 class NodeNotDown(FailedPrecondition):
-    """A node that is up leaves by itself, or is removed by force."""
+    """A node that is up must leave the swarm itself, or be removed by force."""
 
     def __init__(self, node_id: str) -> None:
         super().__init__(f"node {node_id} is not down and can't be removed")
 
 
 class ManagerNotDemoted(FailedPrecondition):
-    """A manager is made a worker first."""
+    """A manager must be demoted before it is removed."""
 
     def __init__(self, node_id: str) -> None:
         super().__init__(
@@ -239,14 +239,14 @@ class ManagerNotDemoted(FailedPrecondition):
 
 
 class LastManager(FailedPrecondition):
-    """A swarm keeps one manager."""
+    """The last manager of a swarm cannot be demoted."""
 
     def __init__(self) -> None:
         super().__init__("attempting to demote the last manager of the swarm")
 
 
 class NodeWithoutEngine(FailedPrecondition):
-    """Tasks on such a node would wait forever."""
+    """A node without an engine must stay drained: its tasks would never start."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -255,7 +255,7 @@ class NodeWithoutEngine(FailedPrecondition):
 
 
 class QuorumLoss(FailedPrecondition):
-    """Those who stay would be too few to decide."""
+    """The remaining managers would have no quorum."""
 
     def __init__(self) -> None:
         super().__init__("can't remove member from the raft: this would result in a loss of quorum")

@@ -1,6 +1,6 @@
-"""Placeholders in a service's containers: which parts may hold them, and what they stand for.
+"""Expand template placeholders in a service's container spec.
 
-Managers fill them with samples to see that they can be filled, agents with the task's own.
+Managers expand them with sample values to validate them; agents use the task's own values.
 Source: docker service create, `--hostname`, `--env` and `--mount` may hold placeholders.
 """
 
@@ -25,7 +25,7 @@ TEMPLATE_NAME = "expansion"
 
 
 class TemplateContext(Struct, frozen=True, kw_only=True):
-    """What placeholders stand for; a task of a global service has its node's id as slot."""
+    """The values of placeholders. A task of a global service has its node's id as its slot."""
 
     service_id: str
     service_name: str
@@ -67,13 +67,13 @@ class TemplateContext(Struct, frozen=True, kw_only=True):
 def expand_container(
     spec: ContainerSpec, context: TemplateContext, budget: Budget
 ) -> ContainerSpec:
-    """Return a spec with the placeholders of its hostname, environment and mounts filled in.
+    """Return a spec with the placeholders of its hostname, environment and mounts expanded.
 
     Errors:  TemplateError.
     """
     data = cache(context.to_record)
 
-    def fill(text: str) -> str:
+    def expand(text: str) -> str:
         if "{{" not in text:
             return text
         output = render(TEMPLATE_NAME, text.encode(), data(), PLACEHOLDER_FUNCTIONS, budget)
@@ -81,28 +81,28 @@ def expand_container(
 
     return replace(
         spec,
-        Hostname=fill(spec.Hostname),
-        Env=[fill(each) for each in spec.Env],
-        Mounts=[_mount(each, fill) for each in spec.Mounts],
+        Hostname=expand(spec.Hostname),
+        Env=[expand(variable) for variable in spec.Env],
+        Mounts=[_expand_mount(mount, expand) for mount in spec.Mounts],
     )
 
 
-def _mount(mount: Mount, fill: Expand) -> Mount:
-    source = mount.Source if isinstance(mount.Source, UnsetType) else fill(mount.Source)
+def _expand_mount(mount: Mount, expand: Expand) -> Mount:
+    source = mount.Source if isinstance(mount.Source, UnsetType) else expand(mount.Source)
     options = mount.VolumeOptions
     if isinstance(options, VolumeOptions):
-        options = _options(options, fill)
-    return replace(mount, Source=source, Target=fill(mount.Target), VolumeOptions=options)
+        options = _expand_volume_options(options, expand)
+    return replace(mount, Source=source, Target=expand(mount.Target), VolumeOptions=options)
 
 
-def _options(options: VolumeOptions, fill: Expand) -> VolumeOptions:
+def _expand_volume_options(options: VolumeOptions, expand: Expand) -> VolumeOptions:
     driver = options.DriverConfig
     if isinstance(driver, VolumeDriverConfig):
-        driver = replace(driver, Options=_values(driver.Options, fill))
-    return replace(options, Labels=_values(options.Labels, fill), DriverConfig=driver)
+        driver = replace(driver, Options=_expand_values(driver.Options, expand))
+    return replace(options, Labels=_expand_values(options.Labels, expand), DriverConfig=driver)
 
 
-def _values(
-    options: dict[str, str] | UnsetType | None, fill: Expand
+def _expand_values(
+    options: dict[str, str] | UnsetType | None, expand: Expand
 ) -> dict[str, str] | UnsetType | None:
-    return {key: fill(value) for key, value in options.items()} if options else options
+    return {key: expand(value) for key, value in options.items()} if options else options

@@ -9,8 +9,8 @@ _DOCKER_DATA_ROOT = PurePosixPath("/var/lib/docker")
 
 def data_root_hint(source: str, data_root: str = "/var/lib/skep") -> str:
     """Return the advice for a source inside Docker's data root; "" for any other source."""
-    path, own = PurePosixPath(source), PurePosixPath(data_root)
-    if not path.is_relative_to(_DOCKER_DATA_ROOT) or own.is_relative_to(_DOCKER_DATA_ROOT):
+    path, own_root = PurePosixPath(source), PurePosixPath(data_root)
+    if not path.is_relative_to(_DOCKER_DATA_ROOT) or own_root.is_relative_to(_DOCKER_DATA_ROOT):
         return ""
-    counterpart = own / path.relative_to(_DOCKER_DATA_ROOT)
+    counterpart = own_root / path.relative_to(_DOCKER_DATA_ROOT)
     return f"{source} is Docker's path and has none of Skep's data: mount {counterpart} instead"

@@ -1,6 +1,6 @@
-"""Managers without an engine: their nodes can run no tasks, and stay drained.
+"""Managers without an engine: their nodes cannot run tasks, and stay drained.
 
-Such a node says so in its description, among its plugins, where managers of any release keep it.
+Such a node lists a marker among its plugins, a field that managers of every release store.
 """
 
 from __future__ import annotations

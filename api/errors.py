@@ -1,7 +1,8 @@
-"""All errors that Skep answers with: HTTP status, gRPC code and message.
+"""The errors that Skep returns to clients: HTTP status, gRPC code and message.
 
-Clients match on messages, so each text exists only once, in the class that raises it. A class is
-beside its noun if only that noun raises it, else here.
+Clients match on messages, so each text exists only once, in its class. An error that only one
+feature raises is defined beside that feature; shared errors are defined here.
+
 Source of the statuses: Engine API 1.56, the responses of each operation.
 """
 
@@ -22,21 +23,21 @@ class SkepError(Exception):
 
 
 class InvalidArgument(SkepError):
-    """The request itself is wrong: 400."""
+    """The request is invalid: 400."""
 
     http = 400
     grpc = "INVALID_ARGUMENT"
 
 
 class Unauthenticated(SkepError):
-    """The sender is unknown: 401."""
+    """The client is not authenticated: 401."""
 
     http = 401
     grpc = "UNAUTHENTICATED"
 
 
 class Forbidden(SkepError):
-    """The sender has no permission: 403."""
+    """The client lacks permission: 403."""
 
     http = 403
     grpc = "PERMISSION_DENIED"
@@ -50,7 +51,7 @@ class NotFound(SkepError):
 
 
 class Conflict(SkepError):
-    """The object's state forbids it: in use, exists, stale: 409."""
+    """The request conflicts with the object's state (in use, exists, stale): 409."""
 
     http = 409
     grpc = "ABORTED"
@@ -64,11 +65,11 @@ class NotModified(SkepError):
 
 
 class Internal(SkepError):
-    """Something failed on our side: 500."""
+    """The server failed: 500."""
 
 
 class Expired(SkepError):
-    """A time limit ran out: 500."""
+    """An operation timed out: 500."""
 
     grpc = "DEADLINE_EXCEEDED"
 
@@ -123,7 +124,7 @@ class NoSuchExec(NotFound):
 
 
 class AmbiguousPrefix(InvalidArgument):
-    """An id prefix fits more than one object."""
+    """An id prefix matches more than one object."""
 
     def __init__(self, prefix: str) -> None:
         super().__init__(f"multiple IDs found with provided prefix: {prefix}")

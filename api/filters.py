@@ -21,7 +21,7 @@ class InvalidFilter(InvalidArgument):
 
 
 class Filters(Mapping[str, tuple[str, ...]]):
-    """Values by key, without missing keys. Values keep their order, without duplicates."""
+    """Filter values by key. The values of a key keep their order, without duplicates."""
 
     __slots__ = ("_disabled", "_values")
 
@@ -31,7 +31,9 @@ class Filters(Mapping[str, tuple[str, ...]]):
         disabled: Collection[tuple[str, str]] = (),
     ) -> None:
         """Create filters. `disabled` are the keys and values that a client marked as false."""
-        self._values = {key: tuple(dict.fromkeys(found)) for key, found in (values or {}).items()}
+        self._values = {
+            key: tuple(dict.fromkeys(key_values)) for key, key_values in (values or {}).items()
+        }
         self._disabled = frozenset(disabled)
 
     def __getitem__(self, key: str) -> tuple[str, ...]:
@@ -47,7 +49,7 @@ class Filters(Mapping[str, tuple[str, ...]]):
         return f"Filters({self._values!r})"
 
     def check(self, accepted: Collection[str]) -> None:
-        """Refuse unknown keys. Errors: InvalidFilter with the first one."""
+        """Reject unknown keys. Errors: InvalidFilter, naming the first such key."""
         for key in self._values:
             if key not in accepted:
                 raise InvalidFilter(key)
@@ -68,7 +70,7 @@ def parse_filters(text: str) -> Filters:
 
     One object may mix both forms. As in Docker, a value that is marked as false still filters, so
     that a prune never selects more because of it; only `flag` ignores it. "" means no filters.
-    Errors:  InvalidArgument for other JSON, or none.
+    Errors:  InvalidArgument for any other text.
     """
     if not text:
         return Filters()
@@ -82,34 +84,34 @@ def parse_filters(text: str) -> Filters:
     if not isinstance(decoded, dict):
         msg = "invalid filter: expected an object of lists"
         raise InvalidArgument(msg)
-    marks = {key: _marks(key, values) for key, values in decoded.items()}
-    disabled = [(key, value) for key in marks for value, is_on in marks[key].items() if not is_on]
-    return Filters(marks, disabled)
+    flags = {key: _parse_values(key, values) for key, values in decoded.items()}
+    disabled = [(key, value) for key in flags for value, is_on in flags[key].items() if not is_on]
+    return Filters(flags, disabled)
 
 
-def has_labels(labels: Mapping[str, str], wanted: Collection[str]) -> bool:
-    """Return whether all wanted labels exist, each given as "key" or "key=value"."""
-    parts = (text.partition("=") for text in wanted)
+def has_labels(labels: Mapping[str, str], selectors: Collection[str]) -> bool:
+    """Return whether the labels match all selectors, each "key" or "key=value"."""
+    parts = (text.partition("=") for text in selectors)
     return all(
         key in labels and (not equals or labels[key] == value) for key, equals, value in parts
     )
 
 
-def passes_label_filters(labels: Mapping[str, str], wanted: Mapping[str, Collection[str]]) -> bool:
+def passes_label_filters(labels: Mapping[str, str], filters: Mapping[str, Collection[str]]) -> bool:
     """Return whether an object has all labels of `label`, and not all labels of `label!`."""
-    return has_labels(labels, wanted.get("label", ())) and not (
-        "label!" in wanted and has_labels(labels, wanted["label!"])
+    return has_labels(labels, filters.get("label", ())) and not (
+        "label!" in filters and has_labels(labels, filters["label!"])
     )
 
 
-def _marks(key: str, values: Any) -> dict[str, bool]:
+def _parse_values(key: str, values: Any) -> dict[str, bool]:
     match values:
         case None:
             return {}
         case list() if all(isinstance(value, str | None) for value in values):
             return {value or "": True for value in values}
-        case dict() if all(isinstance(mark, bool | None) for mark in values.values()):
-            return {value: bool(mark) for value, mark in values.items()}
+        case dict() if all(isinstance(flag, bool | None) for flag in values.values()):
+            return {value: bool(flag) for value, flag in values.items()}
         case _:
             msg = f"invalid filter: '{key}' must be a list of strings"
             raise InvalidArgument(msg)

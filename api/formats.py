@@ -1,6 +1,6 @@
-"""The versions in which this release stores its files and the cluster's state.
+"""The format versions of this release's files and of the cluster's state.
 
-`docs/formats.md` tells of each. A release reads all earlier ones; tests hold that.
+`docs/formats.md` describes them. A release reads all earlier versions, and tests check that.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ CLUSTER_SCHEMA: Final = 3
 """The newest schema of the replicated state that managers of this release read."""
 
 FIRST_READERS: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0"}
-"""By schema of the replicated state: the first release that reads it."""
+"""The first release that reads each schema of the replicated state."""
 
 FILES: Final = {
     "engine.db": 1,
@@ -20,4 +20,4 @@ FILES: Final = {
     "swarm/tasks.db": 1,
     "swarm/raft.db": 1,
 }
-"""Below the data root: the newest version of each file that this release reads."""
+"""The newest version of each file that this release reads, by path below the data root."""

@@ -15,7 +15,7 @@ FRAME_LIMIT_BYTES = 1 << 32
 
 
 class Stream(IntEnum):
-    """The stream numbers; SYSTEM carries an error of the daemon in the midst of a stream."""
+    """The stream numbers; SYSTEM carries an error of the daemon in the middle of a stream."""
 
     STDIN = 0
     STDOUT = 1
@@ -24,11 +24,11 @@ class Stream(IntEnum):
 
 
 def frame_header(stream: int, length: int) -> bytes:
-    """Return the 8 bytes that go before a payload of so many bytes."""
+    """Return the 8-byte header for a payload of `length` bytes."""
     assert length < FRAME_LIMIT_BYTES
     return HEADER.pack(stream, length)
 
 
 def pack_frame(stream: int, payload: bytes) -> bytes:
-    """Return one whole frame."""
+    """Return a frame: header and payload."""
     return frame_header(stream, len(payload)) + payload

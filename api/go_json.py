@@ -50,7 +50,7 @@ _ZEROS: dict[type[Type], Callable[[], Any]] = {
 
 def go_cleaner(kind: Any) -> Clean:
     """Return the function that prepares decoded JSON for conversion to `kind`."""
-    return _Cleaners().of(type_info(kind))
+    return _CleanerFactory().for_type(type_info(kind))
 
 
 _cached_cleaner = cache(go_cleaner)
@@ -69,27 +69,27 @@ def decode_like_go(text: str, kind: Any) -> Any:
         raise msgspec.DecodeError("exceeded max depth") from error
 
 
-class _Cleaners:
-    """Makes one cleaner per struct, so that types that hold themselves come to an end."""
+class _CleanerFactory:
+    """Builds one cleaner per struct and reuses it, so that recursive types terminate."""
 
     def __init__(self) -> None:
         self._structs: dict[type, Clean] = {}
 
-    def of(self, kind: Type) -> Clean:
+    def for_type(self, kind: Type) -> Clean:
         match kind:
             case StructType():
-                return self._of_struct(kind)
+                return self._for_struct(kind)
             case DictType():
-                return self._of_map(kind.value_type)
+                return self._for_map(kind.value_type)
             case CollectionType():
-                return self._of_list(kind.item_type)
+                return self._for_list(kind.item_type)
             case Metadata(type=CollectionType() as plain, extra={"takes_string": True}):
-                return self._of_list(plain.item_type, takes_string=True)
+                return self._for_list(plain.item_type, takes_string=True)
             case UnionType():
-                return self._of_union(kind)
-        return _keep
+                return self._for_union(kind)
+        return _identity
 
-    def _of_struct(self, kind: StructType) -> Clean:
+    def _for_struct(self, kind: StructType) -> Clean:
         if kind.cls in self._structs:
             return self._structs[kind.cls]
         fields: dict[str, tuple[bool, Clean]] = {}
@@ -98,64 +98,68 @@ class _Cleaners:
         def clean(value: Any) -> Any:
             if not isinstance(value, dict):
                 return value
-            kept = {}
+            result = {}
             seen: dict[str, Any] = {}
-            for given, item in value.items():
-                key = given if given in fields else names.get(fold_key(given))
+            for raw_key, item in value.items():
+                key = raw_key if raw_key in fields else names.get(fold_key(raw_key))
                 if key is None:
-                    kept[given] = item
+                    result[raw_key] = item
                     continue
                 accepts_none, inner = fields[key]
                 cleaned = None if item is None else inner(item)
                 if key in seen and _canonical(seen[key]) != _canonical(cleaned):
-                    raise DuplicateKey(given)
+                    raise DuplicateKey(raw_key)
                 seen[key] = cleaned
                 if item is not None or accepts_none:
-                    kept[key] = cleaned
-            return kept
+                    result[key] = cleaned
+            return result
 
         self._structs[kind.cls] = clean
         for field in kind.fields:
-            fields[field.encode_name] = self._of_field(field)
+            fields[field.encode_name] = self._for_field(field)
             names.setdefault(fold_key(field.encode_name), field.encode_name)
         return clean
 
-    def _of_field(self, field: Field) -> tuple[bool, Clean]:
-        return _accepts_none(field.type), self.of(field.type)
+    def _for_field(self, field: Field) -> tuple[bool, Clean]:
+        return _accepts_none(field.type), self.for_type(field.type)
 
-    def _of_map(self, item: Type) -> Clean:
-        inner, zero = self.of(item), _zero(item)
+    def _for_map(self, item: Type) -> Clean:
+        inner, zero = self.for_type(item), _zero_factory(item)
 
         def clean(value: Any) -> Any:
             if not isinstance(value, dict):
                 return value
-            if inner is _keep and None not in value.values():
+            if inner is _identity and None not in value.values():
                 return value
-            return {key: zero() if held is None else inner(held) for key, held in value.items()}
+            return {
+                key: zero() if element is None else inner(element) for key, element in value.items()
+            }
 
         return clean
 
-    def _of_list(self, item: Type, *, takes_string: bool = False) -> Clean:
-        inner, zero = self.of(item), _zero(item)
+    def _for_list(self, item: Type, *, takes_string: bool = False) -> Clean:
+        inner, zero = self.for_type(item), _zero_factory(item)
 
         def clean(value: Any) -> Any:
             if takes_string and isinstance(value, str):
                 return [value]
             if not isinstance(value, list):
                 return value
-            return [zero() if held is None else inner(held) for held in value]
+            return [zero() if element is None else inner(element) for element in value]
 
         return clean
 
-    def _of_union(self, kind: UnionType) -> Clean:
-        cleaners = [cleaner for part in kind.types if (cleaner := self.of(part)) is not _keep]
+    def _for_union(self, kind: UnionType) -> Clean:
+        cleaners = [
+            cleaner for part in kind.types if (cleaner := self.for_type(part)) is not _identity
+        ]
 
         def clean(value: Any) -> Any:
             for cleaner in cleaners:
                 value = cleaner(value)
             return value
 
-        return clean if cleaners else _keep
+        return clean if cleaners else _identity
 
 
 def _canonical(value: Any) -> bytes:
@@ -163,7 +167,7 @@ def _canonical(value: Any) -> bytes:
     return msgspec.json.encode(value, order="deterministic")
 
 
-def _keep(value: Any) -> Any:
+def _identity(value: Any) -> Any:
     return value
 
 
@@ -175,13 +179,13 @@ def _accepts_none(kind: Type) -> bool:
     return isinstance(kind, (NoneType, msgspec.inspect.AnyType, msgspec.inspect.RawType))
 
 
-def _zero(kind: Type) -> Callable[[], Any]:
+def _zero_factory(kind: Type) -> Callable[[], Any]:
     if _accepts_none(kind) or isinstance(kind, CustomType):
         return lambda: None
     if isinstance(kind, CollectionType):
         return list
     if isinstance(kind, UnionType):
-        return _zero(kind.types[0])
+        return _zero_factory(kind.types[0])
     if isinstance(kind, Metadata):
-        return _zero(kind.type)
+        return _zero_factory(kind.type)
     return _ZEROS.get(type(kind), lambda: None)

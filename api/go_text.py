@@ -1,4 +1,4 @@
-"""Booleans and sizes in texts, as Go programs read them."""
+"""Parse booleans and sizes as Go programs do."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ _POWERS = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4, "p": 5}
 
 
 def parse_bool(text: str) -> bool | None:
-    """Return a boolean, None for any other text. Source: Go's `strconv.ParseBool`."""
+    """Parse a boolean as Go's `strconv.ParseBool` does; return None for any other text."""
     return _BOOLEANS.get(text)
 
 
 def parse_size(text: str, kilo: int = 1024) -> int | None:
-    """Return the bytes of "10m", "1.5 GB" and the like, None for any other text.
+    """Parse a size such as "10m" or "1.5 GB" into bytes; return None for any other text.
 
     `kilo` is the number of bytes that a k means: 1024 for memory, 1000 for log files.
     """
-    found = _SIZE.fullmatch(text)
-    return int(float(found[1]) * kilo ** _POWERS[found[2].lower()]) if found else None
+    match = _SIZE.fullmatch(text)
+    return int(float(match[1]) * kilo ** _POWERS[match[2].lower()]) if match else None

@@ -14,14 +14,14 @@ def new_id() -> str:
     An id whose short form is all decimal could be mistaken for a number, for example in a
     container's default host name.
     """
-    while (fresh := secrets.token_hex(32))[:12].isdecimal():
+    while (candidate := secrets.token_hex(32))[:12].isdecimal():
         pass
-    return fresh
+    return candidate
 
 
-def short_id(full: str) -> str:
+def short_id(full_id: str) -> str:
     """Return the first 12 digits, after any algorithm (`sha256:`)."""
-    return full.rpartition(":")[2][:12]
+    return full_id.rpartition(":")[2][:12]
 
 
 _OBJECT_DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
@@ -29,7 +29,7 @@ _OBJECT_LENGTH = 25
 
 
 def new_object_id() -> str:
-    """Return a fresh random identifier of a cluster's object: 25 lower-case letters and digits."""
+    """Return a new random identifier for a cluster object: 25 lower-case letters and digits."""
     number = secrets.randbits(128)
     digits = []
     for _ in range(_OBJECT_LENGTH):

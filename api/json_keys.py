@@ -1,8 +1,8 @@
 """Check the keys of a request's JSON: no conflicting duplicates, and the spelling of fields.
 
 Go's decoder ignores the case of field names, and of two keys for one field it takes the last. A
-filter in front of the daemon may have checked the other one, so duplicates whose values differ are
-refused. Equal values deceive no filter, and docker-java sends such a pair.
+proxy in front of the daemon may have checked the other key, so duplicates whose values differ are
+refused. Equal values cannot deceive it, and docker-java sends such a pair.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from api.errors import InvalidArgument
 VALUE_LIMIT = 25_000
 MEMBER_LIMIT = 110_000
 _TOO_DEEP = b"[" * 1000
-_MOST_FIELDS = 1000
+_MAX_FIELDS = 1000
 _FIELD_NAME_LIMIT = 100
 
 
@@ -57,16 +57,22 @@ def check_value_count(raw: bytes) -> None:
     if len(raw) <= VALUE_LIMIT:
         return
     # Count outside the strings. A member has at most two: its key, and its value.
-    most_quotes = 4 * MEMBER_LIMIT + 2 * VALUE_LIMIT
+    max_quotes = 4 * MEMBER_LIMIT + 2 * VALUE_LIMIT
     unescaped = raw.replace(b"\\\\", b"..").replace(b'\\"', b"..") if b'\\"' in raw else raw
-    if unescaped.count(b'"') > most_quotes:
+    if unescaped.count(b'"') > max_quotes:
         raise TooManyValues
-    signs = b"".join(unescaped.split(b'"')[::2])
-    if _TOO_DEEP in signs:
+    punctuation = b"".join(unescaped.split(b'"')[::2])
+    if _TOO_DEEP in punctuation:
         raise InvalidArgument("invalid JSON: exceeded max depth")
-    members, objects = signs.count(b":"), signs.count(b"{")
+    members, objects = punctuation.count(b":"), punctuation.count(b"{")
     # A member or an element follows each comma and each opening bracket.
-    elements = signs.count(b",") + signs.count(b"[") + objects - signs.count(b"{}") - members
+    elements = (
+        punctuation.count(b",")
+        + punctuation.count(b"[")
+        + objects
+        - punctuation.count(b"{}")
+        - members
+    )
     if members > MEMBER_LIMIT or objects + elements > VALUE_LIMIT:
         raise TooManyValues
 
@@ -81,32 +87,32 @@ def fold_key(key: str) -> str:
 
 
 class KeyScanner:
-    """Checks the keys of JSON for a `kind`."""
+    """Checks the keys of JSON documents against the field names of the type `kind`."""
 
     def __init__(self, kind: Any) -> None:
         names = set(_field_names(type_info(kind), set()))
         spellings = Counter(map(fold_key, names))
         # The scanner does not know which struct an object is. If one struct has `name` and
-        # another `Name`, either key may be misspelled where it stands.
+        # another `Name`, either key may be misspelled in this object.
         self._names = frozenset(name for name in names if spellings[fold_key(name)] == 1)
         self._folded_names = frozenset(spellings)
 
-    def are_plain(self, text: str) -> bool:
-        """Return whether all keys are spelled exactly like their fields. Any thread may call it.
+    def has_exact_keys(self, text: str) -> bool:
+        """Return whether all keys are spelled exactly like their fields. Thread-safe.
 
         Errors:  DuplicateKey; json.JSONDecodeError.
         """
-        is_plain = True
+        is_exact = True
 
         def check_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-            nonlocal is_plain
+            nonlocal is_exact
             members = dict(pairs)
             if len(members) != len(pairs):
-                is_plain = False
+                is_exact = False
                 for key, value in pairs:
                     if members[key] != value:
                         raise DuplicateKey(key)
-            is_plain = is_plain and self._has_plain_keys(members)
+            is_exact = is_exact and self._has_exact_members(members)
             return members
 
         # Numbers stay bytes: they are only compared, and 1 must differ from true and "1".
@@ -116,10 +122,10 @@ class KeyScanner:
             parse_float=str.encode,
             parse_constant=str.encode,
         ).decode(text)
-        return is_plain
+        return is_exact
 
-    def _has_plain_keys(self, members: dict[str, Any]) -> bool:
-        if len(members) > _MOST_FIELDS:  # a map: cleaning it is cheaper than folding its keys
+    def _has_exact_members(self, members: dict[str, Any]) -> bool:
+        if len(members) > _MAX_FIELDS:  # a map: cleaning it is cheaper than folding its keys
             return False
         return self._names.issuperset(members) or self._folded_names.isdisjoint(
             map(fold_key, members.keys() - self._names)

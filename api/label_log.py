@@ -1,4 +1,4 @@
-"""Check labels in requests whose answers have no place for warnings."""
+"""Check the labels of requests whose responses have no field for warnings."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ log = structlog.get_logger(__name__)
 
 
 def check_and_log_labels(
-    labels: Mapping[str, str], place: LabelScope, stored: Sequence[Mapping[str, str]] = ()
+    labels: Mapping[str, str], scope: LabelScope, stored: Sequence[Mapping[str, str]] = ()
 ) -> None:
     """Log the warnings of `check_labels`. Errors: MistypedLabel."""
-    for warning in check_labels(labels, place, stored):
+    for warning in check_labels(labels, scope, stored):
         log.warning("label.without_effect", reason=warning)

@@ -1,4 +1,4 @@
-"""Skep's own labels, the objects on which they have an effect, and labels that miss them."""
+"""Skep's own labels, the objects that they apply to, and checks for mistyped labels."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from api.types.networks import NetworkCreateRequest
 
 
 class LabelScope(StrEnum):
-    """A place for labels, in the words of messages."""
+    """The kind of object that carries a label. The values appear in messages."""
 
     SERVICE = "a service (--label, or deploy.labels in a stack file)"
     CONTAINER = "a container"
@@ -31,12 +31,12 @@ class LabelScope(StrEnum):
 class Label:
     """A label that Skep reads. is_switch: `auto` turns it on. is_internal: Skep also writes it."""
 
-    places: tuple[LabelScope, ...] = (LabelScope.SERVICE,)
+    scopes: tuple[LabelScope, ...] = (LabelScope.SERVICE,)
     is_switch: bool = False
     is_internal: bool = False
 
 
-_CHECK: Final = "skep.rollout.check."
+_CHECK_PREFIX: Final = "skep.rollout.check."
 
 LABELS: Final[Mapping[str, Label]] = {
     "skep.acme.ca": Label((LabelScope.SWARM,)),
@@ -57,7 +57,7 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.rebalance": Label((LabelScope.SERVICE, LabelScope.SWARM), is_switch=True),
     "skep.replaced-at": Label((LabelScope.NODE,), is_internal=True),
     "skep.rollout.bake": Label(),
-    f"{_CHECK}NAME": Label(),
+    f"{_CHECK_PREFIX}NAME": Label(),
     "skep.rollout.compare": Label(),
     "skep.rollout.cookie": Label(),
     "skep.rollout.deadline": Label(),
@@ -103,8 +103,8 @@ _UNINDEXED: Final = (LabelScope.CONTAINER, LabelScope.VOLUME, LabelScope.NETWORK
 _KEY_LIMIT: Final = 100
 _COMPARED_LIMIT: Final = 48
 _REPORT_LIMIT: Final = 20
-_EVIDENT: Final = 0.85
-_SIMILAR: Final = 0.7
+_TYPO_SIMILARITY: Final = 0.85
+_HINT_SIMILARITY: Final = 0.7
 
 
 class MistypedLabel(InvalidArgument):
@@ -112,27 +112,27 @@ class MistypedLabel(InvalidArgument):
 
 
 def check_labels(
-    labels: Mapping[str, str], place: LabelScope, stored: Sequence[Mapping[str, str]] = ()
+    labels: Mapping[str, str], scope: LabelScope, stored: Sequence[Mapping[str, str]] = ()
 ) -> list[str]:
-    """Return a warning for each label that begins like Skep's and has no effect in this place.
+    """Return a warning for each label that has Skep's prefix but no effect in this scope.
 
     stored: labels that the object has or had. They are never refused, so it can still be updated.
     Errors:  MistypedLabel, for a new label that is clearly a mistake; InvalidArgument for too many.
     """
-    if place not in _UNINDEXED and len(labels) > max([COUNT_LIMIT, *map(len, stored)]):
+    if scope not in _UNINDEXED and len(labels) > max([COUNT_LIMIT, *map(len, stored)]):
         raise InvalidArgument(f"{len(labels)} labels are too many: the limit is {COUNT_LIMIT}")
     suspects = [
-        key for key in labels if _PREFIX.match(key) and not _has_effect(key, labels[key], place)
+        key for key in labels if _PREFIX.match(key) and not _has_effect(key, labels[key], scope)
     ]
     if not suspects:
         return []
-    kept = {key for old in stored for key in suspects if old.get(key) == labels[key]}
-    suspects.sort(key=kept.__contains__)
+    unchanged = {key for old in stored for key in suspects if old.get(key) == labels[key]}
+    suspects.sort(key=unchanged.__contains__)
     warnings = []
     for key in suspects[:_REPORT_LIMIT]:
-        advice, is_evident = _diagnose(key, place)
+        advice, is_mistake = _diagnose(key, scope)
         message = f"label {json.dumps(key[:_KEY_LIMIT])} has no effect: {advice}"
-        if is_evident and key not in kept:
+        if is_mistake and key not in unchanged:
             raise MistypedLabel(message)
         if advice:
             warnings.append(message)
@@ -147,58 +147,60 @@ def check_network_labels(request: NetworkCreateRequest) -> str:
     return "; ".join(warnings + check_labels(request.Options or {}, LabelScope.NETWORK_OPTIONS))
 
 
-def _known_name(key: str) -> str:
-    return f"{_CHECK}NAME" if key.startswith(_CHECK) else key
+def _table_key(key: str) -> str:
+    return f"{_CHECK_PREFIX}NAME" if key.startswith(_CHECK_PREFIX) else key
 
 
-def _has_effect(key: str, value: str, place: LabelScope) -> bool:
-    label = LABELS.get(_known_name(key))
-    if label is None or place not in label.places:
+def _has_effect(key: str, value: str, scope: LabelScope) -> bool:
+    label = LABELS.get(_table_key(key))
+    if label is None or scope not in label.scopes:
         return False
     return not label.is_switch or value == "auto" or value.lower() in _OFF
 
 
-def _diagnose(key: str, place: LabelScope) -> tuple[str, bool]:
+def _diagnose(key: str, scope: LabelScope) -> tuple[str, bool]:
     """Return advice on a label without effect ("" for none), and whether it is a clear mistake."""
-    if label := LABELS.get(_known_name(key)):
-        if place in label.places:
+    if label := LABELS.get(_table_key(key)):
+        if scope in label.scopes:
             return "write the value auto or off", True
-        return f"Skep reads it only on {' or '.join(label.places)}", not label.is_internal
-    return _diagnose_unknown(key, place)
+        return f"Skep reads it only on {' or '.join(label.scopes)}", not label.is_internal
+    return _diagnose_unknown(key, scope)
 
 
-def _diagnose_unknown(key: str, place: LabelScope) -> tuple[str, bool]:
-    name, similarity = _closest(key[:_COMPARED_LIMIT])
-    places = LABELS[name].places
-    where = "" if place in places else f" on {' or '.join(places)}"
-    if similarity >= _EVIDENT:
-        return f"write {name}{where}", True
+def _diagnose_unknown(key: str, scope: LabelScope) -> tuple[str, bool]:
+    name, similarity = _closest_label(key[:_COMPARED_LIMIT])
+    scopes = LABELS[name].scopes
+    scope_hint = "" if scope in scopes else f" on {' or '.join(scopes)}"
+    if similarity >= _TYPO_SIMILARITY:
+        return f"write {name}{scope_hint}", True
     for family in _FAMILIES:
         if key.lower().startswith(family):
-            members = ", ".join(known for known in LABELS if known.startswith(family))
+            members = ", ".join(member for member in LABELS if member.startswith(family))
             return f"the labels of this kind are {members}", True
     prefix = _PREFIX.match(key)
     if prefix is None or prefix["separator"] != ".":
         return "", False  # `skep-demo` is the user's own
-    if similarity >= _SIMILAR:
-        # The answer for a secret or the swarm has no warnings that a client would show.
-        is_refused = place in places and place is not LabelScope.SERVICE
-        return f"Skep has no such label; did you mean {name}{where}?", is_refused
+    if similarity >= _HINT_SIMILARITY:
+        # The response for a secret or the swarm has no warnings that a client would show.
+        is_refused = scope in scopes and scope is not LabelScope.SERVICE
+        return f"Skep has no such label; did you mean {name}{scope_hint}?", is_refused
     return "Skep has no such label", False
 
 
-def _closest(key: str) -> tuple[str, float]:
-    """Return the label that is most like a key, apart from case and separators, and how alike."""
-    words = _SEPARATORS.split(key.lower().strip(" \t\"'"))[1:]
+def _closest_label(key: str) -> tuple[str, float]:
+    """Return the label most similar to a key, ignoring case and separators, and its score."""
+    key_parts = _SEPARATORS.split(key.lower().strip(" \t\"'"))[1:]
 
     def similarity(name: str) -> float:
-        is_check = name.startswith(_CHECK)
-        if is_check and "check" not in "".join(words[1:2]):
+        is_check = name.startswith(_CHECK_PREFIX)
+        if is_check and "check" not in "".join(key_parts[1:2]):
             return 0.0
-        known = _SEPARATORS.split(name)[1:]
+        name_parts = _SEPARATORS.split(name)[1:]
         count = 2 if is_check else None
-        return difflib.SequenceMatcher(None, "".join(words[:count]), "".join(known[:count])).ratio()
+        return difflib.SequenceMatcher(
+            None, "".join(key_parts[:count]), "".join(name_parts[:count])
+        ).ratio()
 
-    rated = {name: similarity(name) for name, label in LABELS.items() if not label.is_internal}
-    closest = max(rated, key=rated.__getitem__)
-    return closest, rated[closest]
+    scores = {name: similarity(name) for name, label in LABELS.items() if not label.is_internal}
+    closest = max(scores, key=scores.__getitem__)
+    return closest, scores[closest]

@@ -37,10 +37,10 @@ def _reset(value: Any, path: Sequence[str]) -> Any:
     if not isinstance(value, Struct):
         return value
     name, *rest = path
-    present = getattr(value, name)
-    if not present:
+    current = getattr(value, name)
+    if not current:
         return value
-    return replace(value, **{name: _reset(present, rest) if rest else _default(value, name)})
+    return replace(value, **{name: _reset(current, rest) if rest else _default(value, name)})
 
 
 def _default(value: Struct, name: str) -> Any:

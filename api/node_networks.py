@@ -1,7 +1,7 @@
-"""Networks that every node has by itself, with ids that are the same on every node.
+"""The predefined networks of every node, with ids that are the same on all nodes.
 
-The docker command replaces a network's name by its id on the node that it speaks with; by these ids
-managers know which of the nodes' own networks is meant, wherever the tasks will run.
+The Docker CLI replaces a network's name with its id on the node that it is connected to. Fixed ids
+let managers recognize a predefined network, whichever node runs the tasks.
 """
 
 from __future__ import annotations
@@ -19,5 +19,5 @@ _NAMES = {network_id: name for name, network_id in NODE_NETWORKS.items()}
 
 
 def node_network(ref: str) -> str | None:
-    """Return the name of the node's own network with this name or id; None if there is none."""
+    """Return the name of the predefined network with this name or id; None if there is none."""
     return ref if ref in NODE_NETWORKS else _NAMES.get(ref)

@@ -1,6 +1,6 @@
-"""Progress lines: the JSON objects, one a line, that long image operations answer with.
+"""Progress messages: the JSON objects, one per line, that long image operations stream.
 
-The docker command draws its bars from them. Field order is fixed: status, progressDetail,
+The Docker CLI draws its progress bars from them. Field order is fixed: status, progressDetail,
 progress, id.
 """
 
@@ -37,45 +37,45 @@ class _ErrorLine(Struct):
 
 
 def status_line(status: str, item: str = "") -> bytes:
-    """Return a line of plain words, about `item` if given."""
-    return _line(_Line(status, id=item or UNSET))
+    """Return a plain status message; `item` is the id that it refers to, if any."""
+    return _encode_line(_Line(status, id=item or UNSET))
 
 
 def step_line(status: str, item: str) -> bytes:
-    """Return a line that says what step a layer is at."""
-    return _line(_Line(status, _Detail(), id=item))
+    """Return a message with the current status of a layer."""
+    return _encode_line(_Line(status, _Detail(), id=item))
 
 
 def progress_line(status: str, item: str, current: int, total: int) -> bytes:
-    """Return a line that moves a layer's bar; sizes in bytes, `total` 0 when unknown."""
-    return _line(_Line(status, _Detail(current, total), render_bar(current, total), item))
+    """Return a message that updates a layer's bar; sizes in bytes, `total` 0 when unknown."""
+    return _encode_line(_Line(status, _Detail(current, total), render_bar(current, total), item))
 
 
 def stream_line(text: str) -> bytes:
-    """Return a line of output that is shown as it is."""
+    """Return a message with output that the client prints unchanged."""
     return _encoder.encode({"stream": text}) + b"\r\n"
 
 
 def aux_line(value: object) -> bytes:
-    """Return a line for programs: a value that the docker command does not show."""
+    """Return an `aux` message: machine-readable data that the Docker CLI does not print."""
     return _encoder.encode({"progressDetail": {}, "aux": value}) + b"\r\n"
 
 
 def build_aux_line(value: object, item: str = "") -> bytes:
-    """Return a line of a build for programs: a value, and what it is of."""
-    named = {"id": item} if item else {}
-    return _encoder.encode({**named, "aux": value}) + b"\r\n"
+    """Return a build's `aux` message; `item` is the id that names the kind of data."""
+    id_field = {"id": item} if item else {}
+    return _encoder.encode({**id_field, "aux": value}) + b"\r\n"
 
 
 def error_line(message: str, code: int = 0) -> bytes:
-    """Return the line that ends a stream that failed after it began.
+    """Return the message that ends a stream which failed after it started.
 
-    `code` is the exit code of the command that made it fail.
+    `code` is the exit code of the failed command.
     """
     return _encoder.encode(_ErrorLine(_ErrorDetail(code, message), message)) + b"\r\n"
 
 
-def _line(line: _Line) -> bytes:
+def _encode_line(line: _Line) -> bytes:
     return _encoder.encode(line) + b"\r\n"
 
 

@@ -1,6 +1,6 @@
-"""Image names: their grammar, their defaults, and the short form that people read.
+"""Image references: their grammar, their defaults, and their familiar short form.
 
-Source: the grammar of the distribution project's `reference` package, which the docker command
+Source: the grammar of the distribution project's `reference` package, which the Docker CLI
 and all registries follow.
 """
 
@@ -63,7 +63,7 @@ class Reference(Struct, frozen=True, order=True):
 
     @property
     def familiar_name(self) -> str:
-        """The repository as people write it: `busybox`."""
+        """The repository in its short form: `busybox`."""
         if self.domain != DEFAULT_DOMAIN:
             return self.name
         first, _, rest = self.path.partition("/")
@@ -71,7 +71,7 @@ class Reference(Struct, frozen=True, order=True):
 
     @property
     def familiar(self) -> str:
-        """The whole name as people write it: `busybox:latest`."""
+        """The whole reference in its short form: `busybox:latest`."""
         return self.familiar_name + self._suffix()
 
     def __str__(self) -> str:
@@ -96,14 +96,14 @@ class Reference(Struct, frozen=True, order=True):
         return replace(self, digest=check_digest(digest))
 
     def bare(self) -> Self:
-        """Return the repository alone."""
+        """Return the reference without tag and digest."""
         return replace(self, tag="", digest="")
 
 
 def parse_normalized(text: str) -> Reference:
-    """Return the complete name that a familiar one stands for; tag and digest only if given.
+    """Parse a familiar name into a complete reference, without adding a default tag.
 
-    Errors:  InvalidReference, in the words that the docker command shows.
+    Errors:  InvalidReference, with the Docker CLI's message.
     """
     if _IDENTIFIER.fullmatch(text):
         raise InvalidReference(
@@ -125,7 +125,7 @@ def parse_normalized(text: str) -> Reference:
 
 
 def _split_domain(text: str) -> tuple[str, str]:
-    """Tell the registry's domain from the rest, with `docker.io` and `library/` filled in."""
+    """Split off the registry's domain, filling in `docker.io` and `library/`."""
     first, slash, remainder = text.partition("/")
     is_domain = "." in first or ":" in first or first == "localhost" or first.lower() != first
     if slash and is_domain:
@@ -140,9 +140,9 @@ def _split_domain(text: str) -> tuple[str, str]:
 
 
 def check_digest(text: str) -> str:
-    """Return the digest if it is one: `algorithm:hex`, lower case, of the right length.
+    """Validate and return a digest: `algorithm:hex`, lower case, of the right length.
 
-    Errors:  InvalidReference, in the words that the docker command shows.
+    Errors:  InvalidReference, with the Docker CLI's message.
     """
     if not _WHOLE_DIGEST.fullmatch(text):
         raise InvalidReference("invalid checksum digest format")

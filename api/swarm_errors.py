@@ -1,4 +1,4 @@
-"""Errors about a node's place in a swarm, in Docker's words; managers and nodes raise them.
+"""Errors about swarm membership, with Docker's messages. Managers and nodes raise them.
 
 Source of the statuses: Engine API 1.56, the operations under /swarm and their 503s.
 """
@@ -50,7 +50,7 @@ class WorkerNode(Unavailable):
 
 
 class ManagerNotReady(Unavailable):
-    """The node's manager does not answer yet, or cannot reach the others."""
+    """The node's manager is not ready yet, or cannot reach the other managers."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -70,7 +70,7 @@ class SwarmLocked(Unavailable):
 
 
 class LeaveLocked(Unavailable):
-    """A locked manager could not inform the others."""
+    """A locked manager cannot leave, because it cannot inform the other managers."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -87,14 +87,14 @@ class SwarmNotLocked(Conflict):
 
 
 class InvalidUnlockKey(Unauthenticated):
-    """The key does not open the manager's data."""
+    """The key does not decrypt the manager's data."""
 
     def __init__(self) -> None:
         super().__init__("swarm could not be unlocked: invalid key provided")
 
 
 class CertificatesExpired(Unavailable):
-    """The node's certificate expired while it was off."""
+    """The node's certificate expired while the node was down."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -105,33 +105,33 @@ class CertificatesExpired(Unavailable):
 class JoinTimedOut(Unavailable):
     """The join takes longer than the client waits, and continues."""
 
-    def __init__(self, obstacle: str = "") -> None:
+    def __init__(self, last_error: str = "") -> None:
         super().__init__(
             "Timeout was reached before node joined. The attempt to join the swarm will continue "
             'in the background. Use the "docker info" command to see the current swarm status of '
-            "your node." + (f" So far: {obstacle}" if obstacle else "")
+            "your node." + (f" So far: {last_error}" if last_error else "")
         )
 
 
 class ManagerLeaves(Unavailable):
-    """A manager can leave only by force; `danger` is the reason."""
+    """A manager can leave only by force; `warning` is the reason."""
 
-    danger: ClassVar[str] = (
+    warning: ClassVar[str] = (
         "The only way to restore a swarm that has lost consensus is to reinitialize it with "
         "`--force-new-cluster`. Use `--force` to suppress this message."
     )
 
-    def __init__(self, danger: str = "") -> None:
+    def __init__(self, warning: str = "") -> None:
         super().__init__(
             "You are attempting to leave the swarm on a node that is participating as a manager. "
-            f"{danger}{self.danger}"
+            f"{warning}{self.warning}"
         )
 
 
 class LastManagerLeaves(ManagerLeaves):
-    """Without its last manager, the swarm would end."""
+    """The last manager cannot leave without destroying the swarm."""
 
-    danger = (
+    warning = (
         "Removing the last manager erases all current state of the swarm. Use `--force` to "
         "ignore this message. "
     )
@@ -148,21 +148,21 @@ class QuorumLeaves(ManagerLeaves):
 
 
 class CutOffManagerLeaves(ManagerLeaves):
-    """The manager does not know the state of the others."""
+    """The leaving manager does not know the state of the other managers."""
 
     def __init__(self) -> None:
         super().__init__("Doing so may lose the consensus of your cluster. ")
 
 
 class MalformedJoinToken(InvalidArgument):
-    """The text is no join token."""
+    """The text is not a join token."""
 
     def __init__(self) -> None:
         super().__init__("invalid join token")
 
 
 class InvalidJoinToken(InvalidSpec):
-    """The token is not valid in this cluster, or no longer."""
+    """The token belongs to another cluster, or has been rotated."""
 
     def __init__(self) -> None:
         super().__init__("A valid join token is necessary to join this cluster")
@@ -176,7 +176,7 @@ class FingerprintMismatch(InvalidArgument):
 
 
 class NoLeader(Unavailable):
-    """Too few managers are up to decide. Docker answers 500."""
+    """The managers have no quorum, and so no leader. Docker returns 500."""
 
     def __init__(self) -> None:
         super().__init__(

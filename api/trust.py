@@ -1,4 +1,4 @@
-"""Trust certificate authorities as Docker and other Go programs do."""
+"""Trust CA certificates as Docker and other Go programs do."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ _CERTIFICATE = re.compile(
 
 
 def allow_partial_chain(context: ssl.SSLContext) -> None:
-    """Accept each known certificate as the end of a chain, even an intermediate authority's.
+    """Accept every trusted certificate as a trust anchor, even an intermediate CA's.
 
     By default, OpenSSL requires a self-signed root, which users have no reason to provide. Newer
-    Python versions also reject authorities without an extension that `openssl req -x509` omits.
+    Python versions also reject CAs without an extension that `openssl req -x509` omits.
     """
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
@@ -26,9 +26,9 @@ def add_ca_certificates(context: ssl.SSLContext, document: bytes) -> int:
     Ignores other content, and broken certificates among valid ones.
     """
     count = 0
-    for found in _CERTIFICATE.finditer(document):
+    for match in _CERTIFICATE.finditer(document):
         try:
-            context.load_verify_locations(cadata=found[0].decode("ascii"))
+            context.load_verify_locations(cadata=match[0].decode("ascii"))
         except (ssl.SSLError, ValueError):
             continue
         count += 1

@@ -1,4 +1,4 @@
-"""Versions of the Engine API: the range we speak, and how a path names one."""
+"""Versions of the Engine API: the supported range, and the version prefix of paths."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _COMPOSE_MAX_VERSION = (1, 44)
 
 
 class VersionTooOld(InvalidArgument):
-    """The client speaks a version from before our range."""
+    """The client's API version is older than the supported range."""
 
     def __init__(self, version: Version) -> None:
         super().__init__(
@@ -36,7 +36,7 @@ class VersionTooOld(InvalidArgument):
 
 
 class VersionTooNew(InvalidArgument):
-    """The client speaks a version from after our range."""
+    """The client's API version is newer than the supported range."""
 
     def __init__(self, version: Version) -> None:
         super().__init__(
@@ -51,31 +51,31 @@ def format_version(version: Version) -> str:
 
 
 def split_version(path: str) -> tuple[Version, str]:
-    """Return the version that a path names and the path without it; the current one if none.
+    """Split a path into its API version and the rest. The default is the current version.
 
     Errors:  VersionTooOld, VersionTooNew.
     """
-    found = _PREFIX.match(path)
-    if found is None:
+    match = _PREFIX.match(path)
+    if match is None:
         return CURRENT, path
-    version = (int(found[1]), int(found[2] or 0))
+    version = (int(match[1]), int(match[2] or 0))
     if version < MINIMUM:
         raise VersionTooOld(version)
     if version > CURRENT:
         raise VersionTooNew(version)
-    return version, path[found.end() :]
+    return version, path[match.end() :]
 
 
 def version_of(request: Any) -> Version:
-    """Return the API version that a request (anything with an ASGI `scope`) was made in."""
+    """Return the API version of a request (any object with an ASGI `scope`)."""
     version: Version = request.scope["state"].get("api_version", CURRENT)
     return version
 
 
 def effective_version(version: Version, user_agent: str) -> Version:
-    """Return the newest version whose shapes a client understands.
+    """Return the newest API version whose responses a client understands.
 
-    docker-compose 1 asks for the newest version that there is, and reads `ContainerConfig` of
-    images, which 1.45 took away: with Docker itself it fails at the first service that changes.
+    docker-compose 1 requests the server's newest version, but reads `ContainerConfig` of images,
+    which 1.45 removed. Against Docker itself, it fails at the first service that changes.
     """
     return min(version, _COMPOSE_MAX_VERSION) if user_agent.startswith(_COMPOSE) else version

@@ -1,9 +1,9 @@
-"""The version of the API's types in which managers and nodes speak to one another.
+"""The version of the API's types that managers and nodes exchange.
 
-VERSION is the newest one that this release reads. A version only adds fields with a default. So a
-value goes out in the oldest version that holds all of it, and older readers take whatever uses
-nothing new. A node names what it reads in its description, among its plugins, where managers of any
-release keep it; tasks that need more go to other nodes.
+VERSION is the newest version that this release reads. A version only adds fields with a default. So
+a value is sent in the oldest version that can represent it, and older nodes accept every value that
+uses no new field. A node advertises its version among its plugins, a field that managers of every
+release store. Tasks that need a newer version are scheduled on other nodes.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ from api.types.nodes import NodeDescription, PluginDescription
 VERSION: Final = 1
 
 ADDED: Final[dict[type[Struct], dict[str, int]]] = {}
-"""By Struct: fields that came after version 1, and the version of each."""
+"""The fields added after version 1, by Struct, with the version that introduced them."""
 
 _PLUGIN_TYPE: Final = "Skep"
 _PLUGIN_NAME: Final = "tasks.v"
 
 
 def required_version(value: Any) -> int:
-    """Return the oldest version that holds all of a value."""
+    """Return the oldest version that can represent a value."""
     return version_needed(value, ADDED) if ADDED else 1
 
 
 def version_plugins(version: int = VERSION) -> list[PluginDescription]:
-    """Return how a node that reads a version names it; nothing for the first one."""
+    """Return the plugin entries that advertise a version; version 1 has none."""
     return [
         PluginDescription(_PLUGIN_TYPE, f"{_PLUGIN_NAME}{number}")
         for number in range(2, version + 1)

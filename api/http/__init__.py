@@ -1,1 +1,1 @@
-"""FastAPI on uvicorn with hijack, streams and Docker's error bodies."""
+"""FastAPI on uvicorn, with connection hijacking, streams and Docker's error bodies."""

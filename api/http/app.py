@@ -1,4 +1,4 @@
-"""The FastAPI application: API versions in paths, Docker's error bodies, limits for browsers."""
+"""The FastAPI application: API versions in paths, Docker's error bodies, checks on browsers."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ _BODILESS = frozenset({204, 304})
 class Api(FastAPI):
     """FastAPI's routing and injection, with our own errors, versions and limits.
 
-    The roots set `<noun>_env` on `state` and include the routers. A single layer lies between
-    server and routes, instead of FastAPI's five, since every request pays for each; most routes are
-    found and called through our own table.
+    The wiring sets `<noun>_env` on `state` and includes the routers. One middleware replaces
+    FastAPI's five, since each adds to the cost of every request. `Dispatcher` finds and calls most
+    routes without FastAPI.
     """
 
     def __init__(self) -> None:
@@ -54,7 +54,7 @@ class Api(FastAPI):
         await self.prepare()(scope, receive, send)
 
     def prepare(self) -> ASGIApp:
-        """Create the table of routes, if it is missing.
+        """Build the routing table, unless it exists.
 
         This takes 50 ms, so do it before the first request.
         """
@@ -64,7 +64,7 @@ class Api(FastAPI):
 
 
 def fixed_headers(version: str) -> list[tuple[bytes, bytes]]:
-    """Return the headers of every response of the daemon of this version."""
+    """Return the headers that a daemon of this version adds to every response."""
     return [
         (b"Api-Version", format_version(CURRENT).encode()),
         (b"Docker-Experimental", b"false"),
@@ -89,28 +89,30 @@ class ApiMiddleware:
             return
         started = False
 
-        async def watched_send(message: Message) -> None:
+        async def tracking_send(message: Message) -> None:
             nonlocal started
             started = True
             await send(message)
 
         try:
-            app = _admit(scope) or self._app
-            await app(scope, receive, watched_send)
+            app = _preprocess(scope) or self._app
+            await app(scope, receive, tracking_send)
         except (ClientDisconnect, ConnectionError, asyncio.CancelledError):
-            _cut(scope)
+            _abort_connection(scope)
         except Exception as error:
-            failure = _to_answer(error)
-            if failure.http >= HTTPStatus.INTERNAL_SERVER_ERROR and not _is_ours(error):
+            failure = _to_skep_error(error)
+            if failure.http >= HTTPStatus.INTERNAL_SERVER_ERROR and not isinstance(
+                error, SkepError
+            ):
                 path = scope["path"]
                 log.exception("request.failed", method=scope["method"], path=path)
             if started:
-                _cut(scope)
+                _abort_connection(scope)
             else:
                 await _send_error(send, failure)
 
 
-def _admit(scope: Scope) -> BufferedResponse | None:
+def _preprocess(scope: Scope) -> BufferedResponse | None:
     """Prepare a request for the routes; return the response if it needs no route."""
     if scope["client"] is not None:
         _check_browser(scope)
@@ -139,7 +141,7 @@ def _redirect_to_clean_path(path: str, query: bytes) -> BufferedResponse:
 def _check_browser(scope: Scope) -> None:
     """Refuse requests over TCP that a web page in a user's browser could send.
 
-    Pages send an Origin header for foreign servers. With DNS rebinding they use their own host name
+    Pages send an Origin header to other servers. With DNS rebinding they use their own host name
     instead, which always has a dot.
     """
     host = b""
@@ -148,14 +150,14 @@ def _check_browser(scope: Scope) -> None:
             raise Forbidden("requests from web pages are refused (Origin header)")
         if name == b"host":
             host = value
-    if scope["scheme"] != "https" and not _is_own_name(host.decode("latin-1")):
+    if scope["scheme"] != "https" and not _is_local_host(host.decode("latin-1")):
         raise Forbidden(
-            f"the Host header ({host.decode('latin-1')[:128]}) is no name of this host; "
+            f"the Host header ({host.decode('latin-1')[:128]}) is not a name of this host; "
             "use its address, or TLS"
         )
 
 
-def _is_own_name(host: str) -> bool:
+def _is_local_host(host: str) -> bool:
     name = re.sub(r":[0-9]*$", "", host).strip("[]").lower()
     if "." not in name and ":" not in name:
         return True
@@ -166,10 +168,6 @@ def _is_own_name(host: str) -> bool:
     return True
 
 
-def _is_ours(error: Exception) -> bool:
-    return isinstance(error, SkepError)
-
-
 class _PageNotFound(SkepError):
     http = 404
 
@@ -177,29 +175,29 @@ class _PageNotFound(SkepError):
         super().__init__("page not found")
 
 
-class _Foreign(SkepError):
-    """An error raised outside of our tree, with a status of its own."""
+class _FrameworkError(SkepError):
+    """An HTTP error raised by FastAPI or Starlette, with its status."""
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
-        self.http = status  # type: ignore[misc] # an instance's own status, as it came
+        self.http = status  # type: ignore[misc] # this status varies by instance
 
 
-def _to_answer(error: Exception) -> SkepError:
+def _to_skep_error(error: Exception) -> SkepError:
     match error:
         case SkepError():
             return error
         case HTTPException(status_code=404 | 405):
             return _PageNotFound()
         case HTTPException():
-            return _Foreign(error.status_code, str(error.detail))
+            return _FrameworkError(error.status_code, str(error.detail))
         case RequestValidationError():
-            return InvalidArgument(_first_complaint(error))
+            return InvalidArgument(_first_validation_error(error))
         case _:
             return SkepError(f"internal error: {type(error).__name__}: {error}")
 
 
-def _first_complaint(error: RequestValidationError) -> str:
+def _first_validation_error(error: RequestValidationError) -> str:
     first = error.errors()[0]
     return f"invalid {'.'.join(map(str, first['loc']))}: {first['msg']}"
 
@@ -217,7 +215,7 @@ async def _send_error(send: Send, error: SkepError) -> None:
     await send({"type": "http.response.body", "body": content, "more_body": False})
 
 
-def _cut(scope: Scope) -> None:
+def _abort_connection(scope: Scope) -> None:
     connection = connection_of(scope)
     if connection is not None:
         connection.abort()

@@ -1,6 +1,6 @@
-"""The sender of a request: the user of a unix socket, or the name in a client's certificate.
+"""The author of a request: the user of a unix socket, or the name in a client's certificate.
 
-The daemon, or the front of a manager without one, puts it in a header before the client's own.
+The daemon or standalone manager inserts it as a header, ahead of any that the client sent.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def author_header(author: str) -> tuple[bytes, bytes]:
 
 
 def with_author(request: bytes, author: str) -> bytes:
-    """Return a request with that header before its own."""
+    """Return a raw request with the author's header inserted as the first header."""
     line, end, rest = request.partition(b"\r\n")
     return b"%b%b%b: %b\r\n%b" % (line, end, *author_header(author), rest)
 
@@ -47,7 +47,7 @@ def peer_identity(transport: Any) -> str:
         return str((transport.get_extra_info("peername") or ("",))[0])
     credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
     _, user_id, _ = _CREDENTIALS.unpack(credentials)
-    return f"{_user(user_id)}@{socket.gethostname()}"
+    return f"{_user_name(user_id)}@{socket.gethostname()}"
 
 
 def peer_process_name(transport: Any) -> str:
@@ -58,12 +58,12 @@ def peer_process_name(transport: Any) -> str:
     try:
         raw = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
         name = Path(f"/proc/{_CREDENTIALS.unpack(raw)[0]}/comm").read_text(errors="replace")
-    except OSError:  # it has ended, or runs in another PID namespace
+    except OSError:  # it has exited, or runs in another PID namespace
         return ""
     return name.strip()
 
 
-def _user(user_id: int) -> str:
+def _user_name(user_id: int) -> str:
     try:
         return pwd.getpwuid(user_id).pw_name
     except KeyError:

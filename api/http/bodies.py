@@ -1,4 +1,4 @@
-"""Bodies: requests decoded into the API's types, answers encoded from them, streams of bytes."""
+"""Decode request bodies into the API's types; encode JSON responses, and stream bytes."""
 
 from __future__ import annotations
 
@@ -71,16 +71,16 @@ def json_decoder(kind: type[Any]) -> Callable[[bytes], Any]:
     """Return the function that decodes requests' JSON into `kind`. Errors: InvalidArgument."""
 
     @cache
-    def parts() -> tuple[msgspec.json.Decoder[Any], Callable[[Any], Any], KeyScanner]:
-        """Return what decodes; made at the first call: together all kinds take long to make."""
+    def build_decoders() -> tuple[msgspec.json.Decoder[Any], Callable[[Any], Any], KeyScanner]:
+        """Build the decoders lazily: building them for all types would slow the start."""
         return msgspec.json.Decoder(kind), go_cleaner(kind), KeyScanner(kind)
 
     def decode(raw: bytes) -> Any:
         check_value_count(raw)
-        decoder, clean, keys = parts()
+        decoder, clean, keys = build_decoders()
         try:
-            if _are_plain(keys, raw) and b"null" not in raw:
-                return _decode_plain(decoder, clean, raw)
+            if _has_exact_keys(keys, raw) and b"null" not in raw:
+                return _decode_exact(decoder, clean, raw)
             return msgspec.convert(clean(msgspec.json.decode(raw) or {}), kind)
         except RecursionError as error:
             raise InvalidArgument("invalid JSON: exceeded max depth") from error
@@ -90,7 +90,7 @@ def json_decoder(kind: type[Any]) -> Callable[[bytes], Any]:
     return decode
 
 
-def _decode_plain(decoder: msgspec.json.Decoder[T], clean: Callable[[Any], Any], raw: bytes) -> T:
+def _decode_exact(decoder: msgspec.json.Decoder[T], clean: Callable[[Any], Any], raw: bytes) -> T:
     """Return the value of JSON with correctly spelled keys; clean it only if decoding fails."""
     try:
         return decoder.decode(raw)
@@ -100,11 +100,11 @@ def _decode_plain(decoder: msgspec.json.Decoder[T], clean: Callable[[Any], Any],
         raise error from None
 
 
-def _are_plain(keys: KeyScanner, raw: bytes) -> bool:
+def _has_exact_keys(keys: KeyScanner, raw: bytes) -> bool:
     try:
-        return keys.are_plain(raw.decode())
+        return keys.has_exact_keys(raw.decode())
     except json.JSONDecodeError:
-        msgspec.json.decode(raw)  # what is no JSON is refused in one decoder's words
+        msgspec.json.decode(raw)  # so that all syntax errors have msgspec's message
         raise
 
 
@@ -115,7 +115,7 @@ async def read_json(request: Request) -> bytes:
     """
     raw = await read_body(request)
     if raw:
-        _check_type(request.headers.get("content-type", ""))
+        _check_content_type(request.headers.get("content-type", ""))
     return raw
 
 
@@ -136,7 +136,7 @@ async def read_body(request: Request, limit_bytes: int = JSON_LIMIT_BYTES) -> by
     return b"".join(chunks)
 
 
-def _check_type(media_type: str) -> None:
+def _check_content_type(media_type: str) -> None:
     if not _JSON_TYPE.fullmatch(media_type):
         raise InvalidArgument(
             f"unsupported Content-Type header ({media_type[:128]}): must be 'application/json'"
@@ -146,50 +146,50 @@ def _check_type(media_type: str) -> None:
 class BufferedResponse(Response):
     """A response with known content, sent in one piece by our own server.
 
-    `lines` are the encoded headers, each with its line end.
+    `header_lines` are the encoded headers, each ending in CRLF.
     """
 
-    def __init__(self, status: int, lines: bytes, content: bytes) -> None:
+    def __init__(self, status: int, header_lines: bytes, content: bytes) -> None:
         self.status_code = status
         self.background = None
         self.body = content
-        self._lines = lines
+        self._header_lines = header_lines
 
     @property
-    def raw_headers(self) -> list[tuple[bytes, bytes]]:  # type: ignore[override] # made when asked
+    def raw_headers(self) -> list[tuple[bytes, bytes]]:  # type: ignore[override] # computed on demand
         """Return the headers in ASGI's form."""
-        pairs = [line.split(b": ", 1) for line in self._lines.split(b"\r\n") if line]
+        pairs = [line.split(b": ", 1) for line in self._header_lines.split(b"\r\n") if line]
         return [(name.lower(), value) for name, value in pairs]
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Send it."""
+        """Send the response."""
         connection = connection_of(scope)
         if connection is None:
             await super().__call__(scope, receive, send)
         else:
-            connection.send_response(self.status_code, self._lines, bytes(self.body))
+            connection.send_response(self.status_code, self._header_lines, bytes(self.body))
 
 
-_JSON_LINES = b"Content-Type: application/json\r\nContent-Length: %d\r\n"
+_JSON_HEADERS = b"Content-Type: application/json\r\nContent-Length: %d\r\n"
 
 
 class JsonResponse(BufferedResponse):
-    """A value of the API's types as JSON."""
+    """A response with a value of the API's types, encoded as JSON."""
 
     def __init__(self, value: Any, status: int = 200) -> None:
         content = _ENCODER.encode(value) + b"\n"
-        super().__init__(status, _JSON_LINES % len(content), content)
+        super().__init__(status, _JSON_HEADERS % len(content), content)
 
 
 class EncodedJsonResponse(BufferedResponse):
-    """JSON that is already encoded, including the line end."""
+    """A response with JSON that is already encoded, including the final newline."""
 
     def __init__(self, content: bytes, status: int = 200) -> None:
-        super().__init__(status, _JSON_LINES % len(content), content)
+        super().__init__(status, _JSON_HEADERS % len(content), content)
 
 
 class EmptyResponse(BufferedResponse):
-    """A status without a body."""
+    """A response without a body."""
 
     def __init__(self, status: int = 204) -> None:
         has_length = status not in {204, 304}
@@ -201,7 +201,7 @@ class StreamResponse(Response):
 
     Status and headers are sent before the first chunk exists. If the client disconnects, the
     iterator is cancelled and closed. If the iterator raises, the connection is aborted, so that the
-    client notices the incomplete answer.
+    client notices the incomplete response.
     """
 
     def __init__(
@@ -224,7 +224,7 @@ class StreamResponse(Response):
             if connection is None:
                 await self._pump(send)
             else:
-                await _until_gone(self._pump(send), connection.disconnected)
+                await _run_until_disconnect(self._pump(send), connection.disconnected)
         finally:
             await _close(self._chunks)
 
@@ -239,21 +239,21 @@ async def while_connected(request: Request, work: Awaitable[T]) -> T:
     """Return the result of `work`; cancel it if the client disconnects.
 
     For work that only this client needs and that waits for others, such as a registry.
-    Errors:  ClientDisconnect, which the gate handles; those of `work`.
+    Errors:  ClientDisconnect, which `ApiMiddleware` handles; any error of `work`.
     """
     connection = connection_of(request.scope)
     task = asyncio.ensure_future(work)
     if connection is None:
         return await task
-    await _until_gone(task, connection.disconnected)
+    await _run_until_disconnect(task, connection.disconnected)
     if task.cancelled():
         raise ClientDisconnect
     return task.result()
 
 
-async def _until_gone(work: Awaitable[Any], gone: asyncio.Event) -> None:
+async def _run_until_disconnect(work: Awaitable[Any], disconnected: asyncio.Event) -> None:
     """Run `work`; cancel it, without an error, when the client disconnects."""
-    async with race(work, gone.wait()) as (task, _):
+    async with race(work, disconnected.wait()) as (task, _):
         pass
     if not task.cancelled() and (error := task.exception()) is not None:
         raise error

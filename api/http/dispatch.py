@@ -1,4 +1,4 @@
-"""Call routes faster than FastAPI, by preparing its decisions once.
+"""Dispatch requests faster than FastAPI does, by analyzing each route once.
 
 For each request, FastAPI tries one pattern after another and prepares for all kinds of
 dependencies. This module finds routes by method, first and last path segment, and calls only the
@@ -48,15 +48,15 @@ class Route:
 
 
 class Dispatcher:
-    """An ASGI application that serves simple routes from a table, and all others by `otherwise`."""
+    """An ASGI application that serves simple routes from a table, and the rest by `fallback`."""
 
-    def __init__(self, contexts: Iterable[RouteContext], otherwise: ASGIApp) -> None:
-        self._otherwise = otherwise
+    def __init__(self, contexts: Iterable[RouteContext], fallback: ASGIApp) -> None:
+        self._fallback = fallback
         self._exact: dict[tuple[str, str], Route] = {}
         self._by_ends: dict[tuple[str, str, str], list[Route]] = {}
         self._open_ended: dict[tuple[str, str], list[Route]] = {}
         for context in contexts:
-            route = _simple(context)
+            route = _to_simple_route(context)
             if route is None:
                 continue
             for method in context.methods or ():
@@ -76,12 +76,12 @@ class Dispatcher:
             self._open_ended.get((method, first), ()),
         ):
             for route in routes:
-                if found := route.pattern.match(path):
-                    arguments = found.groupdict()
+                if match := route.pattern.match(path):
+                    arguments = match.groupdict()
                     scope["path_params"] = arguments
                     await route.serve(dict(arguments), scope, receive, send)
                     return
-        await self._otherwise(scope, receive, send)
+        await self._fallback(scope, receive, send)
 
     def _add(self, method: str, route: Route) -> None:
         if "{" not in route.path:
@@ -97,34 +97,42 @@ class Dispatcher:
             self._by_ends.setdefault((method, first, last), []).append(route)
 
 
-def _simple(context: RouteContext) -> Route | None:
-    """Return the route if all of its arguments are of the simple kinds."""
+def _to_simple_route(context: RouteContext) -> Route | None:
+    """Return the route if it needs only path arguments and simple dependencies, else None."""
     endpoint, path = context.endpoint, context.path
-    if endpoint is None or path is None or not _gives_response(endpoint):
+    if endpoint is None or path is None or not _returns_response(endpoint):
         return None
     pattern, _, convertors = compile_path(path)
-    if any(type(each) not in {StringConvertor, PathConvertor} for each in convertors.values()):
+    if any(
+        type(convertor) not in {StringConvertor, PathConvertor} for convertor in convertors.values()
+    ):
         return None
     dependant: Dependant | None = getattr(context, "dependant", None)
     if dependant is None:  # a plain route of Starlette's
         return None if convertors else Route(path, pattern, endpoint, "request", ())
-    resolvers = [(each.name or "", _resolver(each)) for each in dependant.dependencies]
-    known = tuple((name, resolve) for name, resolve in resolvers if resolve is not None)
-    names = {each.name for each in dependant.path_params if each.field_info.annotation is str}
-    if not _is_simple(dependant) or names != {*convertors} or len(known) < len(resolvers):
+    resolvers = [
+        (dependency.name or "", _to_resolver(dependency)) for dependency in dependant.dependencies
+    ]
+    supported = tuple((name, resolve) for name, resolve in resolvers if resolve is not None)
+    names = {
+        parameter.name
+        for parameter in dependant.path_params
+        if parameter.field_info.annotation is str
+    }
+    if not _is_simple(dependant) or names != {*convertors} or len(supported) < len(resolvers):
         return None
-    return Route(path, pattern, endpoint, dependant.request_param_name, known)
+    return Route(path, pattern, endpoint, dependant.request_param_name, supported)
 
 
-def _gives_response(endpoint: Callable[..., Any]) -> bool:
+def _returns_response(endpoint: Callable[..., Any]) -> bool:
     """Return whether an endpoint is a coroutine function that returns a response, not a value."""
     if not iscoroutinefunction(endpoint):
         return False
-    returned = get_type_hints(endpoint).get("return")
-    return isinstance(returned, type) and issubclass(returned, Response)
+    return_type = get_type_hints(endpoint).get("return")
+    return isinstance(return_type, type) and issubclass(return_type, Response)
 
 
-def _resolver(dependant: Dependant) -> Resolve | None:
+def _to_resolver(dependant: Dependant) -> Resolve | None:
     """Return the dependency if it is a coroutine function of the request alone."""
     call = dependant.call
     is_plain = not (dependant.dependencies or dependant.path_params)

@@ -1,4 +1,4 @@
-"""Distinguish a disconnected client from one that only ended its sending direction."""
+"""Distinguish a disconnected client from one that has only half-closed its connection."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ class HangupWatch:
     waits until that epoll is readable.
     """
 
-    def __init__(self, transport: asyncio.BaseTransport, call: Callable[[], None]) -> None:
+    def __init__(self, transport: asyncio.BaseTransport, on_hangup: Callable[[], None]) -> None:
         self._loop = asyncio.get_running_loop()
-        self._call = call
+        self._on_hangup = on_hangup
         self._epoll = select.epoll()
         self._epoll.register(transport.get_extra_info("socket").fileno(), 0)
         self._loop.add_reader(self._epoll.fileno(), self._on_event)
 
     def _on_event(self) -> None:
         self.close()
-        self._call()
+        self._on_hangup()
 
     def close(self) -> None:
-        """Stop watching; may be called again."""
+        """Stop watching. Idempotent."""
         if not self._epoll.closed:
             self._loop.remove_reader(self._epoll.fileno())
             self._epoll.close()

@@ -1,4 +1,4 @@
-"""Spell header names as Docker does: `Api-Version`, where ASGI uses lower case.
+"""Capitalize header names as Docker does: `Api-Version`, where ASGI uses lower case.
 
 Header names ignore case, but scripts search for them with grep.
 """
@@ -29,16 +29,16 @@ def canonical_name(name: bytes) -> bytes:
 
 
 class CanonicalHeaderTransport:
-    """The transport of one response, as uvicorn's cycle uses it; the head is written first."""
+    """Wraps the transport of one response, and capitalizes the header names in its head."""
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport
-        self._is_head_due = True
+        self._is_head_pending = True
 
     def write(self, data: bytes) -> None:
         """Send bytes of the response."""
-        if self._is_head_due and not data.startswith(_INTERIM):
-            self._is_head_due = False
+        if self._is_head_pending and not data.startswith(_INTERIM):
+            self._is_head_pending = False
             data = canonicalize_head(data)
         self._transport.write(data)
 

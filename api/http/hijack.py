@@ -1,4 +1,4 @@
-"""Raw connections taken over from HTTP, for attach and exec."""
+"""Hijacked connections: raw streams taken over from HTTP, for attach and exec."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Duplex(Protocol):
         ...
 
     async def write(self, data: bytes) -> None:
-        """Send data, waiting while the client is slow. Errors: ConnectionError if it is gone."""
+        """Send data, waiting while the client is slow. Errors: ConnectionError."""
         ...
 
     async def flush(self) -> None:
@@ -30,11 +30,11 @@ class Duplex(Protocol):
         ...
 
     def write_eof(self) -> None:
-        """End our direction; the client may still send."""
+        """Half-close the connection; the client may still send."""
         ...
 
     async def closed(self) -> None:
-        """Wait until the client has disconnected; ending one direction does not count."""
+        """Wait until the client has disconnected; a half-close does not count."""
         ...
 
     def close(self) -> None:
@@ -43,7 +43,7 @@ class Duplex(Protocol):
 
 
 class Connection(Protocol):
-    """Our server's functions for a response beyond ASGI, as an extension of the scope."""
+    """The server's functions beyond ASGI, which a response finds among the scope's extensions."""
 
     @property
     def wants_upgrade(self) -> bool:
@@ -52,12 +52,12 @@ class Connection(Protocol):
 
     @property
     def author(self) -> str:
-        """The peer of the connection."""
+        """The identity of the connection's peer."""
         ...
 
     @property
     def peer_process(self) -> str:
-        """The name of the peer's program; "" unless it runs on this machine."""
+        """The name of the peer's process; "" unless it runs on this machine."""
         ...
 
     @property
@@ -66,7 +66,7 @@ class Connection(Protocol):
         ...
 
     def send_response(self, status: int, headers: bytes, content: bytes) -> None:
-        """Send a complete response; `headers` are lines, each with its end."""
+        """Send a complete response; `headers` are lines that end in CRLF."""
         ...
 
     async def hijack(self, head: bytes) -> Duplex:
@@ -74,7 +74,7 @@ class Connection(Protocol):
         ...
 
     def abort(self) -> None:
-        """Abort the connection, so that the client notices the incomplete answer."""
+        """Abort the connection, so that the client notices the incomplete response."""
         ...
 
 
@@ -112,7 +112,7 @@ class UpgradeResponse(Response):
         try:
             await self._serve(duplex)
         except ConnectionError:
-            return  # The client left: nobody is there to be told.
+            return  # The client has disconnected, so no error can be sent.
         finally:
             duplex.close()
 

@@ -83,7 +83,7 @@ class TlsFiles:
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """Who may connect: the group of unix sockets, TLS files, and plain TCP.
+    """Access control for listeners: the group of unix sockets, TLS files, and plain TCP.
 
     Plain TCP beyond this machine must be permitted explicitly.
     """
@@ -119,12 +119,12 @@ def parse_address(text: str) -> Address:
         return UnixAddress(Path(path))
     if text.startswith("fd://"):
         return InheritedAddress(text.removeprefix("fd://"))
-    found = _TCP.fullmatch(text)
-    if found is None or int(found[2] or 0) > 65535:
+    match = _TCP.fullmatch(text)
+    if match is None or int(match[2] or 0) > 65535:
         raise InvalidArgument(
             f"invalid host {text}: expected unix:///path, tcp://host:port or fd://"
         )
-    return TcpAddress(found[1].strip("[]"), None if found[2] is None else int(found[2]))
+    return TcpAddress(match[1].strip("[]"), None if match[2] is None else int(match[2]))
 
 
 def listen(addresses: Sequence[Address], access: Access) -> list[Listener]:
@@ -137,12 +137,12 @@ def listen(addresses: Sequence[Address], access: Access) -> list[Listener]:
         for address in addresses:
             match address:
                 case UnixAddress():
-                    passed = _passed_at(address.path, access.group)
-                    listeners.append(passed or _listen_unix(address.path, access.group))
+                    inherited = _inherit_by_path(address.path, access.group)
+                    listeners.append(inherited or _listen_unix(address.path, access.group))
                 case TcpAddress():
                     listeners.extend(_listen_tcp(address, access))
                 case InheritedAddress():
-                    listeners.extend(_inherit(address.name, access))
+                    listeners.extend(_inherit_by_name(address.name, access))
     except BaseException:
         for listener in listeners:
             listener.socket.close()
@@ -175,16 +175,16 @@ def _listen_unix(path: Path, group: str) -> Listener:
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         _remove_stale(path)
-        bound = socket.socket(socket.AF_UNIX)
-        before = os.umask(0o777 & ~_SOCKET_MODE)
+        sock = socket.socket(socket.AF_UNIX)
+        old_umask = os.umask(0o777 & ~_SOCKET_MODE)
         try:
-            bound.bind(str(path))
+            sock.bind(str(path))
         finally:
-            os.umask(before)
-        _give_to_group(path, group)
+            os.umask(old_umask)
+        _chown_to_group(path, group)
     except OSError as error:
         raise CannotListen(f"cannot listen on unix://{path}: {error.strerror or error}") from error
-    return Listener(bound, path=path)
+    return Listener(sock, path=path)
 
 
 def _remove_stale(path: Path) -> None:
@@ -204,11 +204,11 @@ def _remove_stale(path: Path) -> None:
     raise CannotListen(f"cannot listen on unix://{path}: another process listens there")
 
 
-def _give_to_group(path: Path, group: str) -> None:
-    """Give the socket to the group, which must exist unless it is the usual `docker`."""
+def _chown_to_group(path: Path, group: str) -> None:
+    """Set the socket's group, which must exist unless it is the default, `docker`."""
     name = group or "docker"
     try:
-        number = int(name) if name.isdecimal() else grp.getgrnam(name).gr_gid
+        gid = int(name) if name.isdecimal() else grp.getgrnam(name).gr_gid
     except KeyError:
         if group:
             path.unlink(missing_ok=True)
@@ -219,7 +219,7 @@ def _give_to_group(path: Path, group: str) -> None:
             reason=f"there is no group {name}: make it, and add the users who may be root here",
         )
         return
-    os.chown(path, -1, number)
+    os.chown(path, -1, gid)
 
 
 def _listen_tcp(address: TcpAddress, access: Access) -> list[Listener]:
@@ -229,55 +229,58 @@ def _listen_tcp(address: TcpAddress, access: Access) -> list[Listener]:
 def _resolve_tcp(
     address: TcpAddress, access: Access
 ) -> tuple[Sequence[tuple[Any, ...]], str, ssl.SSLContext | None]:
-    """Return the socket addresses, their name in messages, and the TLS. Errors: CannotListen."""
+    """Return the socket addresses, their display name, and the TLS context.
+
+    Errors:  CannotListen.
+    """
     context = None if access.tls is None else tls_context(access.tls)
     port = address.port
     if port is None:
         port = PLAIN_PORT if context is None else TLS_PORT
-    spelled = f"tcp://{address.host}:{port}"
+    display_name = f"tcp://{address.host}:{port}"
     try:
-        found = socket.getaddrinfo(
+        address_infos = socket.getaddrinfo(
             address.host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )
     except OSError as error:
-        raise CannotListen(f"cannot listen on {spelled}: {error.strerror or error}") from error
+        raise CannotListen(f"cannot listen on {display_name}: {error.strerror or error}") from error
     if context is None:
-        for *_, where in found:
-            _refuse_plain(str(where[0]), spelled, access)
-    return found, spelled, context
+        for *_, sockaddr in address_infos:
+            _check_plain_tcp(str(sockaddr[0]), display_name, access)
+    return address_infos, display_name, context
 
 
-def _refuse_plain(host: str, spelled: str, access: Access) -> None:
+def _check_plain_tcp(host: str, display_name: str, access: Access) -> None:
     """Refuse an address beyond this machine without TLS. Errors: CannotListen."""
     if not access.allow_plain_tcp and not ip_address(host.partition("%")[0]).is_loopback:
         raise CannotListen(
-            f"refusing to listen on {spelled} without TLS: whoever reaches it is root "
+            f"refusing to listen on {display_name} without TLS: whoever reaches it is root "
             "here. Use --tlsverify with certificates, or --allow-plain-tcp if you must"
         )
 
 
 def _bind_all(
-    found: Sequence[tuple[Any, ...]], spelled: str, context: ssl.SSLContext | None
+    address_infos: Sequence[tuple[Any, ...]], display_name: str, context: ssl.SSLContext | None
 ) -> list[Listener]:
     listeners: list[Listener] = []
-    for family, kind, protocol, _, where in found:
+    for family, kind, protocol, _, sockaddr in address_infos:
         try:
-            bound = socket.socket(family, kind, protocol)
-            bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            sock = socket.socket(family, kind, protocol)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             if family == socket.AF_INET6:
-                bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-            bound.bind(where)
+                sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            sock.bind(sockaddr)
         except OSError as error:
-            if error.errno in (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL) and len(found) > 1:
+            if error.errno in (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL) and len(address_infos) > 1:
                 continue
             for listener in listeners:
                 listener.socket.close()
-            raise CannotListen(f"cannot listen on {spelled}: {error.strerror}") from error
-        listeners.append(Listener(bound, context))
+            raise CannotListen(f"cannot listen on {display_name}: {error.strerror}") from error
+        listeners.append(Listener(sock, context))
     return listeners
 
 
-def _passed() -> list[tuple[int, str]]:
+def _systemd_fds() -> list[tuple[int, str]]:
     """Return the descriptors of sockets that systemd passed, and their names (sd_listen_fds(3))."""
     if os.environ.get("LISTEN_PID") != str(os.getpid()):
         return []
@@ -286,34 +289,34 @@ def _passed() -> list[tuple[int, str]]:
     return [(_FIRST_INHERITED_FD + index, names[index]) for index in range(count)]
 
 
-def _passed_at(path: Path, group: str) -> Listener | None:
-    """Return the passed socket that is bound to a path: clients wait at it during a restart."""
-    wanted = os.path.realpath(path)
-    for number, _ in _passed():
-        inherited = socket.socket(fileno=number)
+def _inherit_by_path(path: Path, group: str) -> Listener | None:
+    """Return systemd's socket at a path, if any. It queues clients during a restart."""
+    real_path = os.path.realpath(path)
+    for fd, _ in _systemd_fds():
+        inherited = socket.socket(fileno=fd)
         is_unix = inherited.family == socket.AF_UNIX
-        if is_unix and os.path.realpath(inherited.getsockname()) == wanted:
+        if is_unix and os.path.realpath(inherited.getsockname()) == real_path:
             inherited.set_inheritable(False)
             if group:
-                _give_to_group(path, group)
+                _chown_to_group(path, group)
             return Listener(inherited)
         inherited.detach()
     return None
 
 
-def _inherit(name: str, access: Access) -> list[Listener]:
-    """Return the sockets that systemd passed, by their names if asked."""
+def _inherit_by_name(name: str, access: Access) -> list[Listener]:
+    """Return the sockets that systemd passed: all, or those with the name or number `name`."""
     listeners = []
-    for number, own in _passed():
-        if name and name not in (str(number), own):
+    for fd, fd_name in _systemd_fds():
+        if name and name not in (str(fd), fd_name):
             continue
-        inherited = socket.socket(fileno=number)
+        inherited = socket.socket(fileno=fd)
         inherited.set_inheritable(False)
         is_tcp = inherited.family != socket.AF_UNIX
         context = tls_context(access.tls) if is_tcp and access.tls else None
         if is_tcp and context is None:
             host, port = inherited.getsockname()[:2]
-            _refuse_plain(str(host), f"fd://{name} ({host}:{port})", access)
+            _check_plain_tcp(str(host), f"fd://{name} ({host}:{port})", access)
         listeners.append(Listener(inherited, context))
     if not listeners:
         raise CannotListen(f"cannot listen on fd://{name}: no such socket was passed by systemd")
@@ -321,7 +324,7 @@ def _inherit(name: str, access: Access) -> list[Listener]:
 
 
 def tls_context(files: TlsFiles) -> ssl.SSLContext:
-    """Return the server's TLS: 1.2 or newer. Errors: CannotListen naming the files."""
+    """Return the server's context for TLS 1.2 or newer. Errors: CannotListen naming the files."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.options |= ssl.OP_NO_RENEGOTIATION

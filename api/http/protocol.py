@@ -1,6 +1,6 @@
 """HTTP/1.1 by uvicorn, extended by hijacking and half-closed connections.
 
-uvicorn's parser treats all bytes as HTTP. So it gets only a request's head and body. Bytes behind
+uvicorn's parser treats all bytes as HTTP. So it gets only a request's head and body. Bytes after
 them wait until the response is complete, and then start the next request, or until the connection
 is hijacked, and then start the raw stream. The `Upgrade` header is removed before parsing, so that
 the body of an upgrading request is read like any other.
@@ -28,7 +28,7 @@ from api.http.raw_stream import RawStream
 HEAD_LIMIT_BYTES = 64 << 10
 AHEAD_LIMIT_BYTES = 256 << 10
 DRAIN_LIMIT_BYTES = 1 << 20
-# The same limit for a connection that will be closed: clients that read their answer stop long
+# The same limit for a connection that will be closed: clients that read a response stop long
 # before it.
 DROP_LIMIT_BYTES = 32 << 20
 HEAD_TIMEOUT_S = 300.0
@@ -36,8 +36,8 @@ HEAD_TIMEOUT_S = 300.0
 _END_OF_HEAD = b"\r\n\r\n"
 _LAST_CHUNK = b"0\r\n\r\n"
 # The preface with which gRPC's clients may start a connection since API 1.53.
-_HTTP2 = b"PRI * HTTP/2.0\r\n\r\n"
-_ASKED_HTTP2 = b"POST /grpc HTTP/1.1\r\nConnection: Upgrade\r\n\r\n"
+_HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\n"
+_GRPC_UPGRADE_REQUEST = b"POST /grpc HTTP/1.1\r\nConnection: Upgrade\r\n\r\n"
 _UPGRADE = re.compile(rb"\r\nupgrade:[ \t]*([^\r\n]*)", re.IGNORECASE)
 _CONNECTION_UPGRADE = re.compile(rb"\r\nconnection:[^\r\n]*\bupgrade\b", re.IGNORECASE)
 
@@ -58,9 +58,9 @@ class RequestPhase(Enum):
 
 
 class HijackProtocol(HttpToolsProtocol):
-    """One connection.
+    """One client connection.
 
-    It fulfils hijack.Connection, as `skep.connection` in a scope's extensions.
+    It implements `hijack.Connection`, as `skep.connection` in a scope's extensions.
     """
 
     def __init__(
@@ -73,57 +73,57 @@ class HijackProtocol(HttpToolsProtocol):
         super().__init__(config, server_state, app_state, _loop)
         self.disconnected = asyncio.Event()
         self.wants_upgrade = False
-        self.stage = RequestPhase.HEAD
-        self.begun = b""
+        self.phase = RequestPhase.HEAD
+        self.partial_request = b""
         self._body_left = 0
         self._drained = 0
         self._chunked = False
         self._complete = False
-        self._ahead = bytearray()
+        self._read_ahead = bytearray()
         self._eof = False
         self._has_http2 = False
-        self._has_left = False
+        self._is_closing = False
         self._watch: HangupWatch | None = None
         self._head_timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override] # as uvicorn's own
-        """Start the time limit for the client's first head."""
+        """Start the timeout for the client's first request head."""
         super().connection_made(transport)
         self._head_timer = self.loop.call_later(HEAD_TIMEOUT_S, transport.abort)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Notify all who wait for the client."""
+        """Wake the tasks that wait for a disconnect."""
         self.disconnected.set()
         self._stop_watches()
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
-        """Pass the present request's bytes to the parser, and keep the rest."""
+        """Pass the current request's bytes to the parser, and buffer the rest."""
         self._unset_keepalive_if_required()
-        while data and not self._has_left and not self.transport.is_closing():
-            match self.stage:
+        while data and not self._is_closing and not self.transport.is_closing():
+            match self.phase:
                 case RequestPhase.HEAD:
-                    data = self.take_head(data)
+                    data = self.consume_head(data)
                 case RequestPhase.SIZED:
                     self._limit_drain(len(data))
-                    data = self._take_sized(data)
+                    data = self._consume_sized(data)
                 case RequestPhase.CHUNKED:
                     self._limit_drain(len(data))
-                    data = self._take_chunked(data)
+                    data = self._consume_chunked(data)
                 case RequestPhase.AHEAD:
-                    self._ahead += data
-                    if len(self._ahead) > AHEAD_LIMIT_BYTES:
+                    self._read_ahead += data
+                    if len(self._read_ahead) > AHEAD_LIMIT_BYTES:
                         self.flow.pause_reading()
                     return
 
     def eof_received(self) -> bool | None:  # type: ignore[override] # uvicorn's always closes
         """Keep the connection open if a response is still being sent to the client.
 
-        Over TCP, a client that only ended its sending looks like one that disconnected. If it
+        Over TCP, a client that has half-closed looks like one that has disconnected. If it
         requested an upgrade, it counts as connected; otherwise as disconnected, as in Go.
         """
         unix = self.client is None
-        if self.stage is not RequestPhase.AHEAD or (not unix and not self.wants_upgrade):
+        if self.phase is not RequestPhase.AHEAD or (not unix and not self.wants_upgrade):
             return None
         self._eof = True
         self._watch = HangupWatch(self.transport, self.transport.abort)
@@ -133,7 +133,7 @@ class HijackProtocol(HttpToolsProtocol):
         """Start the request, with this connection in its scope."""
         self.scope["extensions"] = {EXTENSION: self}  # type: ignore[dict-item] # an extension of ours
         super().on_headers_complete()
-        self.cycle.transport = CanonicalHeaderTransport(self.transport)  # type: ignore[assignment] # what it uses of one
+        self.cycle.transport = CanonicalHeaderTransport(self.transport)  # type: ignore[assignment] # it has the methods that uvicorn calls
         if self.wants_upgrade:
             # After a refused upgrade, the remaining bytes were meant as raw data, and must not
             # become a request.
@@ -146,12 +146,12 @@ class HijackProtocol(HttpToolsProtocol):
 
     @cached_property
     def author(self) -> str:
-        """Who is behind the connection."""
+        """The identity of the connection's peer."""
         return peer_identity(self.transport)
 
     @cached_property
     def peer_process(self) -> str:
-        """The name of the peer's program; "" unless it runs on this machine."""
+        """The name of the peer's process; "" unless it runs on this machine."""
         return peer_process_name(self.transport)
 
     def on_message_begin(self) -> None:
@@ -168,24 +168,26 @@ class HijackProtocol(HttpToolsProtocol):
     def on_response_complete(self) -> None:
         """Continue with the bytes that the client sent meanwhile."""
         super().on_response_complete()
-        if self.stage is not RequestPhase.AHEAD or self.transport.is_closing():
+        if self.phase is not RequestPhase.AHEAD or self.transport.is_closing():
             return
-        self.stage = RequestPhase.HEAD
-        if self._ahead:
-            ahead, self._ahead = bytes(self._ahead), bytearray()
+        self.phase = RequestPhase.HEAD
+        if self._read_ahead:
+            ahead, self._read_ahead = bytes(self._read_ahead), bytearray()
             self.data_received(ahead)
         elif self._eof:
             self.transport.close()
 
     def send_response(self, status: int, headers: bytes, content: bytes) -> None:
-        """Send a complete response; `headers` are lines, each with its end."""
+        """Send a complete response; `headers` are lines that end in CRLF."""
         cycle = self.cycle
         if cycle.disconnected or self.transport.is_closing():
             return
         end = b"\r\n" if cycle.keep_alive else b"Connection: close\r\n\r\n"
         if self.scope["method"] == "HEAD":
             content = b""
-        self.transport.write(STATUS_LINE[status] + self.fixed_lines() + headers + end + content)
+        self.transport.write(
+            STATUS_LINE[status] + self.default_header_lines() + headers + end + content
+        )
         cycle.response_started = cycle.response_complete = True
         cycle.message_event.set()
         if not cycle.keep_alive:
@@ -200,15 +202,15 @@ class HijackProtocol(HttpToolsProtocol):
         self._unset_keepalive_if_required()
         stream = RawStream(self.transport, self.disconnected)
         if not self._has_http2:
-            self.transport.write(head + self.fixed_lines() + b"\r\n")
+            self.transport.write(head + self.default_header_lines() + b"\r\n")
         self.cycle.response_started = self.cycle.response_complete = True
         self.cycle.message_event.set()
         self.connections.discard(self)
         self.transport.set_protocol(stream)
         if self._has_http2:
-            stream.data_received(_HTTP2)
-        if self._ahead:
-            stream.data_received(bytes(self._ahead))
+            stream.data_received(_HTTP2_PREFACE)
+        if self._read_ahead:
+            stream.data_received(bytes(self._read_ahead))
         if self._eof:
             stream.eof_received()
         self.flow.resume_reading()
@@ -219,53 +221,53 @@ class HijackProtocol(HttpToolsProtocol):
         self.cycle.disconnected = True
         self.transport.abort()
 
-    def fixed_lines(self) -> bytes:
-        """Return the headers of every answer, as lines."""
+    def default_header_lines(self) -> bytes:
+        """Return the headers of every response, as lines."""
         return header_lines(tuple(self.server_state.default_headers))
 
-    def take_head(self, data: bytes) -> bytes:
-        """Process a request's head once it is complete; return the bytes behind it."""
-        buffered = self.begun + data if self.begun else data
+    def consume_head(self, data: bytes) -> bytes:
+        """Process a request's head once it is complete; return the bytes after it."""
+        buffered = self.partial_request + data if self.partial_request else data
         end = buffered.find(_END_OF_HEAD)
         size = len(buffered) if end < 0 else end
         if size > HEAD_LIMIT_BYTES:
-            self._refuse("431 Request Header Fields Too Large")
+            self._reject("431 Request Header Fields Too Large")
             return b""
         if end < 0:
-            self.wait_for_more(buffered)
+            self.buffer_partial(buffered)
             return b""
-        self.wait_for_more(b"")
+        self.buffer_partial(b"")
         end += len(_END_OF_HEAD)
         head, rest = buffered[:end], buffered[end:]
-        if head == _HTTP2 and self.cycle is None:
-            head, self._has_http2 = _ASKED_HTTP2, True
+        if head == _HTTP2_PREFACE and self.cycle is None:
+            head, self._has_http2 = _GRPC_UPGRADE_REQUEST, True
         self.wants_upgrade = _CONNECTION_UPGRADE.search(head) is not None
         self._feed(_UPGRADE.sub(b"", head))
-        self._enter_body()
+        self._start_body()
         return rest
 
-    def wait_for_more(self, begun: bytes) -> None:
-        """Keep the start of a request, and limit the time for the rest; b"" once it is complete."""
-        self.begun = begun
-        if begun and self._head_timer is None:
+    def buffer_partial(self, partial_request: bytes) -> None:
+        """Buffer a partial request and start its timeout; b"" marks the request as complete."""
+        self.partial_request = partial_request
+        if partial_request and self._head_timer is None:
             self._head_timer = self.loop.call_later(HEAD_TIMEOUT_S, self.transport.abort)
-        elif not begun and self._head_timer is not None:
+        elif not partial_request and self._head_timer is not None:
             self._head_timer.cancel()
             self._head_timer = None
 
-    def _enter_body(self) -> None:
+    def _start_body(self) -> None:
         if self._complete:
             self._finish_request()
         elif self._chunked:
-            self.stage = RequestPhase.CHUNKED
+            self.phase = RequestPhase.CHUNKED
         elif self._body_left:
-            self.stage = RequestPhase.SIZED
+            self.phase = RequestPhase.SIZED
         else:
             # The parser waits for more data after another protocol's start, such as the preface of
             # HTTP/2.
-            self._refuse("400 Bad Request")
+            self._reject("400 Bad Request")
 
-    def _take_sized(self, data: bytes) -> bytes:
+    def _consume_sized(self, data: bytes) -> bytes:
         body = data[: self._body_left] if len(data) > self._body_left else data
         self._body_left -= len(body)
         self._feed(body)
@@ -273,8 +275,8 @@ class HijackProtocol(HttpToolsProtocol):
             self._finish_request()
         return data[len(body) :]
 
-    def _take_chunked(self, data: bytes) -> bytes:
-        """Feed the parser only up to a possible end of the body, and never any bytes behind it."""
+    def _consume_chunked(self, data: bytes) -> bytes:
+        """Feed the parser only up to a possible end of the body, and never any bytes after it."""
         end = data.find(_LAST_CHUNK)
         cut = len(data) if end < 0 else end + len(_LAST_CHUNK)
         self._feed(data[:cut] if cut < len(data) else data)
@@ -287,37 +289,37 @@ class HijackProtocol(HttpToolsProtocol):
         if self.cycle.response_complete:
             self._drained += size
             if self._drained > DRAIN_LIMIT_BYTES:
-                self._leave()
+                self._close_gracefully()
 
     def _finish_request(self) -> None:
-        self.stage = RequestPhase.HEAD if self.cycle.response_complete else RequestPhase.AHEAD
+        self.phase = RequestPhase.HEAD if self.cycle.response_complete else RequestPhase.AHEAD
 
     def _feed(self, data: bytes) -> None:
         try:
             self.parser.feed_data(data)
         except (httptools.HttpParserError, httptools.HttpParserUpgrade):
-            self._refuse("400 Bad Request")
+            self._reject("400 Bad Request")
 
-    def _refuse(self, status: str) -> None:
-        """Answer invalid HTTP in a form that its sender may understand, and close."""
-        if self._has_left or self.transport.is_closing():
+    def _reject(self, status: str) -> None:
+        """Respond to invalid HTTP in plain text, and close the connection."""
+        if self._is_closing or self.transport.is_closing():
             return
         content = status.encode()
         self.transport.write(
             b"HTTP/1.1 " + content + b"\r\nContent-Type: text/plain; charset=utf-8\r\n"
             b"Connection: close\r\n\r\n" + content
         )
-        self._leave()
+        self._close_gracefully()
 
-    def _leave(self) -> None:
-        """Close the connection, but let a client that still sends read its answer first."""
+    def _close_gracefully(self) -> None:
+        """Close the connection, but let a client that is still sending read the response first."""
         self._stop_watches()
         self._unset_keepalive_if_required()
         self.connections.discard(self)
         if self.cycle is not None:
             self.cycle.disconnected = not self.cycle.response_complete
             self.cycle.message_event.set()
-        self._has_left = True
+        self._is_closing = True
         stream = RawStream(self.transport, self.disconnected)
         self.transport.set_protocol(stream)
         if self._eof:

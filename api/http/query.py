@@ -14,7 +14,7 @@ from api.filters import Filters, parse_filters
 from api.http.bodies import read_body
 from api.versions import Version
 
-_NO = frozenset({"", "0", "no", "false", "none"})
+_FALSY = frozenset({"", "0", "no", "false", "none"})
 _TRUE = frozenset({"1", "t", "T", "true", "True", "TRUE"})
 _FALSE = frozenset({"0", "f", "F", "false", "False", "FALSE"})
 _INTEGER = re.compile(r"[+-]?[0-9]{1,19}")
@@ -25,41 +25,43 @@ _INT64 = 1 << 63
 
 
 class Arguments:
-    """The query arguments of a request. Of a repeated name the first value counts, as in Go."""
+    """The query arguments of a request. As in Go, the first value of a repeated name wins."""
 
-    __slots__ = ("_first", "_found")
+    __slots__ = ("_first", "_params")
 
-    def __init__(self, found: QueryParams) -> None:
-        self._found = found
-        self._first = dict(reversed(found.multi_items()))
+    def __init__(self, params: QueryParams) -> None:
+        self._params = params
+        self._first = dict(reversed(params.multi_items()))
 
     def __contains__(self, name: str) -> bool:
-        return name in self._found
+        return name in self._params
 
     def in_version(self, version: Version, added: Mapping[str, Version]) -> Arguments:
         """Return the arguments that an API version has; `added` has the first version by name."""
         newer = {name for name, since in added.items() if version < since and name in self._first}
         if not newer:
             return self
-        return Arguments(QueryParams([p for p in self._found.multi_items() if p[0] not in newer]))
+        return Arguments(
+            QueryParams([item for item in self._params.multi_items() if item[0] not in newer])
+        )
 
     def text(self, name: str, default: str = "") -> str:
-        """Return an argument as it stands; `default` where it is not given."""
+        """Return an argument unparsed; `default` if it is absent."""
         return self._first.get(name, default)
 
     def texts(self, name: str) -> list[str]:
         """Return all values of an argument that may be repeated."""
-        return self._found.getlist(name)
+        return self._params.getlist(name)
 
     def boolean(self, name: str, default: bool = False) -> bool:
-        """Return true for all but "", 0, no, false and none; `default` where it is not given."""
+        """Return true for all but "", 0, no, false and none; `default` if it is absent."""
         value = self._first.get(name)
-        return default if value is None else value.strip().lower() not in _NO
+        return default if value is None else value.strip().lower() not in _FALSY
 
     def strict_boolean(self, name: str) -> bool:
-        """Return a boolean as Go's ParseBool reads it; false where it is not given or empty.
+        """Return a boolean as Go's ParseBool reads it; false if it is absent or empty.
 
-        Errors:  InvalidArgument for other words.
+        Errors:  InvalidArgument for any other value.
         """
         value = self._first.get(name, "")
         if value and value not in _TRUE | _FALSE:
@@ -67,7 +69,7 @@ class Arguments:
         return value in _TRUE
 
     def integer(self, name: str, default: int = 0) -> int:
-        """Return a decimal number of 64 bits; `default` where it is not given or empty.
+        """Return a decimal number of 64 bits; `default` if it is absent or empty.
 
         Errors:  InvalidArgument for anything else.
         """
@@ -82,17 +84,17 @@ class Arguments:
         return number
 
     def timestamp_ns(self, name: str) -> int | None:
-        """Return nanoseconds since the epoch of `seconds[.fraction]`; None where not given.
+        """Return nanoseconds since the epoch of `seconds[.fraction]`; None if absent.
 
         Errors:  InvalidArgument for anything else.
         """
         value = self._first.get(name)
         if not value:
             return None
-        found = _TIME.fullmatch(value)
-        if found is None:
-            raise InvalidArgument(f'invalid value for "{name}": "{value[:64]}" is no unix time')
-        seconds, fraction = found.groups()
+        match = _TIME.fullmatch(value)
+        if match is None:
+            raise InvalidArgument(f'invalid value for "{name}": "{value[:64]}" is not a Unix time')
+        seconds, fraction = match.groups()
         nanoseconds = int((fraction or "").ljust(9, "0"))
         whole = int(seconds) * 1_000_000_000
         return whole - nanoseconds if seconds.startswith("-") else whole + nanoseconds
@@ -102,23 +104,23 @@ class Arguments:
         return parse_filters(self._first.get(name, ""))
 
 
-_NONE = Arguments(QueryParams())
+_NO_ARGUMENTS = Arguments(QueryParams())
 
 
-async def _arguments(request: Request) -> Arguments:
+async def _parse_query(request: Request) -> Arguments:
     if not request.scope["query_string"]:
-        return _NONE
+        return _NO_ARGUMENTS
     return Arguments(request.query_params)
 
 
-async def _arguments_with_form(request: Request) -> Arguments:
+async def _parse_query_and_form(request: Request) -> Arguments:
     media_type = request.headers.get("content-type", "").partition(";")[0].strip().lower()
     if media_type != _FORM_TYPE:
-        return await _arguments(request)
+        return await _parse_query(request)
     form = await read_body(request, _FORM_LIMIT_BYTES)
     return Arguments(QueryParams(form + b"&" + request.scope["query_string"]))
 
 
-Query = Annotated[Arguments, Depends(_arguments)]
+Query = Annotated[Arguments, Depends(_parse_query)]
 # For POST routes without a body of their own: Go also reads arguments from a form (`curl -d`).
-Form = Annotated[Arguments, Depends(_arguments_with_form)]
+Form = Annotated[Arguments, Depends(_parse_query_and_form)]

@@ -1,4 +1,4 @@
-"""A raw connection with flow control, after the end of HTTP."""
+"""A hijacked connection as a byte stream with flow control."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from api.http.hangup import HangupWatch
 
 READ_AHEAD_BYTES = 512 << 10
 WRITE_AHEAD_BYTES = 512 << 10
-# How long a client may take to end its direction after it has received everything.
+# How long a client may take to close its side after it has received everything.
 LINGER_S = 60.0
 # The same limit for a client that sends more than is discarded.
-STOPPED_S = 1.0
+OVERFLOW_LINGER_S = 1.0
 
 
 class RawStream(asyncio.Protocol):
-    """Fulfils hijack.Duplex on a transport; received data is not copied."""
+    """Implements `hijack.Duplex` on a transport, without copying received data."""
 
-    def __init__(self, transport: asyncio.Transport, gone: asyncio.Event) -> None:
+    def __init__(self, transport: asyncio.Transport, disconnected: asyncio.Event) -> None:
         self._loop = asyncio.get_running_loop()
         self._transport = transport
-        self._gone = gone
+        self._disconnected = disconnected
         self._watch: HangupWatch | None = None
         self._chunks: deque[bytes] = deque()
         self._offset = 0
@@ -32,14 +32,14 @@ class RawStream(asyncio.Protocol):
         self._waiting_reader: asyncio.Future[None] | None = None
         self._writable = asyncio.Event()
         self._writable.set()
-        self._is_leaving = False
-        self._droppable = math.inf
+        self._is_closing = False
+        self._drop_budget_bytes = math.inf
         self._linger: asyncio.TimerHandle | None = None
         transport.set_write_buffer_limits(high=WRITE_AHEAD_BYTES)
 
     def data_received(self, data: bytes) -> None:
         """Queue received data; pause the client if too much is unread."""
-        if self._is_leaving:
+        if self._is_closing:
             self._drop(len(data))
             return
         self._chunks.append(data)
@@ -50,27 +50,27 @@ class RawStream(asyncio.Protocol):
         self._wake_reader()
 
     def eof_received(self) -> bool:
-        """Keep our direction open after the client's end of stream, unless we have ended it."""
+        """Keep our side open after the client's half-close, unless we are closing."""
         self._eof = True
         self._wake_reader()
-        return not self._is_leaving
+        return not self._is_closing
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Notify all who wait."""
+        """Wake all waiting readers and writers."""
         self._eof = True
-        self._gone.set()
+        self._disconnected.set()
         self._writable.set()
         self._wake_reader()
-        self._stop_waiting()
+        self._stop_watch_and_timer()
 
     def pause_writing(self) -> None:
         """Make writers wait: the client is slow."""
         self._writable.clear()
 
     def resume_writing(self) -> None:
-        """Let writers continue; after `close`, everything is sent."""
+        """Let writers continue. After `close`, this means that all output has been sent."""
         self._writable.set()
-        if self._is_leaving and self._linger is None:
+        if self._is_closing and self._linger is None:
             self._linger = self._loop.call_later(LINGER_S, self._transport.close)
 
     async def read(self, limit: int = 65536) -> bytes:
@@ -104,14 +104,14 @@ class RawStream(asyncio.Protocol):
 
     async def write(self, data: bytes) -> None:
         """Send, waiting while the client is slow. Errors: ConnectionResetError."""
-        self._check()
+        self._check_open()
         self._transport.write(data)
         if not self._writable.is_set():
             await self._writable.wait()
-            self._check()
+            self._check_open()
 
     async def flush(self) -> None:
-        """Return when the kernel has all that was written, or the client is gone."""
+        """Wait until the kernel has all written data, or the client has disconnected."""
         if self._transport.is_closing():
             return
         self._transport.set_write_buffer_limits(high=0)
@@ -121,29 +121,29 @@ class RawStream(asyncio.Protocol):
             self._transport.set_write_buffer_limits(high=WRITE_AHEAD_BYTES)
 
     def write_eof(self) -> None:
-        """End our direction; the client may go on sending."""
+        """Half-close the connection; the client may still send."""
         if not self._transport.is_closing() and self._transport.can_write_eof():
             self._transport.write_eof()
 
     async def closed(self) -> None:
-        """Return when the client is fully gone."""
+        """Wait until the client has disconnected; a half-close does not count."""
         if self._watch is None and not self._transport.is_closing():
             self._watch = HangupWatch(self._transport, self._transport.abort)
-        await self._gone.wait()
+        await self._disconnected.wait()
 
     def close(self, drop_bytes: float = math.inf) -> None:
-        """End our direction after all data is sent, and close when the client ends its own.
+        """Half-close once all data is sent, and close when the client closes its side.
 
         Data that the client still sends is discarded. Otherwise, the kernel would answer with a
         reset, and the client would lose unread output. A slow client has unlimited time for the
         output, and LINGER_S after it.
         drop_bytes: how much is discarded; a client that sends more is paused, then disconnected.
         """
-        if self._is_leaving or self._gone.is_set():
+        if self._is_closing or self._disconnected.is_set():
             return
-        self._is_leaving = True
-        self._droppable = drop_bytes
-        self._stop_waiting()
+        self._is_closing = True
+        self._drop_budget_bytes = drop_bytes
+        self._stop_watch_and_timer()
         if self._eof or self._transport.is_closing() or not self._transport.can_write_eof():
             self._transport.close()
             return
@@ -155,20 +155,20 @@ class RawStream(asyncio.Protocol):
             self.resume_writing()
 
     def _drop(self, size: int) -> None:
-        self._droppable -= size
-        if self._droppable < 0:
-            self._stop_waiting()
+        self._drop_budget_bytes -= size
+        if self._drop_budget_bytes < 0:
+            self._stop_watch_and_timer()
             self._transport.pause_reading()
-            self._linger = self._loop.call_later(STOPPED_S, self._transport.close)
+            self._linger = self._loop.call_later(OVERFLOW_LINGER_S, self._transport.close)
 
-    def _stop_waiting(self) -> None:
+    def _stop_watch_and_timer(self) -> None:
         if self._watch is not None:
             self._watch.close()
         if self._linger is not None:
             self._linger.cancel()
 
-    def _check(self) -> None:
-        if self._gone.is_set() or self._is_leaving or self._transport.is_closing():
+    def _check_open(self) -> None:
+        if self._disconnected.is_set() or self._is_closing or self._transport.is_closing():
             raise ConnectionResetError("the client is gone")
 
     def _wake_reader(self) -> None:

@@ -23,7 +23,7 @@ BACKLOG = 1024
 
 
 class ApiServer:
-    """Accepts on the listeners from `start` to `stop`."""
+    """Accepts connections on the listeners between `start` and `stop`."""
 
     def __init__(
         self,
@@ -55,7 +55,7 @@ class ApiServer:
         self._config.load()
 
     async def start(self) -> None:
-        """Begin to accept on every listener."""
+        """Start accepting connections on every listener."""
         loop = asyncio.get_running_loop()
         for listener in self._listeners:
             is_local = listener.socket.family == socket.AF_UNIX

@@ -1,7 +1,7 @@
-"""Forward requests to another server, and its answers to clients, as raw bytes.
+"""Forward requests to another server, and its responses to clients, as raw bytes.
 
-This saves parsing, a task and a scope for each request. Requests that a shortcut does not accept
-take the usual way.
+This saves parsing, a task and a scope for each request. Requests that the shortcut does not accept
+go through the ASGI application.
 """
 
 from __future__ import annotations
@@ -22,18 +22,18 @@ _END_OF_HEAD = b"\r\n\r\n"
 
 
 class Downstream(Protocol):
-    """The client's connection, from the relay's side."""
+    """The client's connection, as a relay sees it."""
 
     def relay(self, data: bytes) -> None:
-        """Send bytes of the answer."""
+        """Send bytes of the response."""
         ...
 
     def end_relay(self, *, keep_alive: bool) -> None:
-        """Finish the answer; keep the connection for more requests, or close it."""
+        """Finish the response; keep the connection for more requests, or close it."""
         ...
 
     def fail_relay(self, error: SkepError) -> None:
-        """Report that the answer, or its rest, will not come."""
+        """Report that the response is missing or incomplete."""
         ...
 
 
@@ -41,11 +41,11 @@ class Relay(Protocol):
     """A forwarded request."""
 
     def pause(self) -> None:
-        """Pause the answer: its reader is slow."""
+        """Pause the response: its reader is slow."""
         ...
 
     def resume(self) -> None:
-        """Continue the answer."""
+        """Continue the response."""
         ...
 
     def abandon(self) -> None:
@@ -63,7 +63,7 @@ class Shortcut(Protocol):
     def forward(self, request: bytes, downstream: Downstream) -> Relay | None:
         """Forward a complete request; return None, without any effect, if no connection is idle.
 
-        Calls the asker only after returning.
+        Calls `downstream` only after returning.
         """
         ...
 
@@ -81,92 +81,94 @@ class ShortcutProtocol(HijackProtocol):
         super().__init__(config, server_state, app_state)
         self._shortcut = shortcut
         self._relay: Relay | None = None
-        self._relayed: asyncio.Future[None] | None = None
-        self._has_answer_begun = False
-        self._closes_afterwards = False
+        self._relay_done: asyncio.Future[None] | None = None
+        self._response_started = False
+        self._close_after_response = False
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Also notify the relay."""
+        """Also abandon the relay."""
         if self._relay is not None:
             relay = self._relay
-            self._forget_relay()
+            self._clear_relay()
             relay.abandon()
         super().connection_lost(exc)
 
     def pause_writing(self) -> None:
-        """Pause the answer while the client is slow."""
+        """Pause the response while the client is slow."""
         super().pause_writing()
         if self._relay is not None:
             self._relay.pause()
 
     def resume_writing(self) -> None:
-        """Continue the answer."""
+        """Continue the response."""
         super().resume_writing()
         if self._relay is not None:
             self._relay.resume()
 
     def shutdown(self) -> None:
-        """Close the connection after the present answer."""
+        """Close the connection after the current response."""
         if self._relay is None:
             super().shutdown()
-        self._closes_afterwards = True
+        self._close_after_response = True
 
     def relay(self, data: bytes) -> None:
-        """Send bytes of the answer."""
-        self._has_answer_begun = True
+        """Send bytes of the response."""
+        self._response_started = True
         self.transport.write(data)
 
     def end_relay(self, *, keep_alive: bool) -> None:
         """Continue with the bytes that the client sent meanwhile, or close."""
-        self._forget_relay()
-        if not keep_alive or self._closes_afterwards:
+        self._clear_relay()
+        if not keep_alive or self._close_after_response:
             self.transport.close()
         self.on_response_complete()
 
     def fail_relay(self, error: SkepError) -> None:
-        """Send the error; if the answer has started, abort the connection instead."""
-        if self._has_answer_begun:
-            self._forget_relay()
+        """Send the error; if the response has started, abort the connection instead."""
+        if self._response_started:
+            self._clear_relay()
             self.transport.abort()
             return
         content = msgspec.json.encode({"message": error.message}) + b"\n"
         lines = b"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n" % len(content)
-        self.transport.write(STATUS_LINE[error.http] + self.fixed_lines() + lines + content)
+        self.transport.write(
+            STATUS_LINE[error.http] + self.default_header_lines() + lines + content
+        )
         self.end_relay(keep_alive=True)
 
-    def take_head(self, data: bytes) -> bytes:
-        """Forward a complete request if it is simple; return the bytes behind it."""
-        buffered = self.begun + data if self.begun else data
+    def consume_head(self, data: bytes) -> bytes:
+        """Forward a complete request if it is simple; return the bytes after it."""
+        buffered = self.partial_request + data if self.partial_request else data
         end = buffered.find(_END_OF_HEAD) + len(_END_OF_HEAD)
         length = self._shortcut.body_length(buffered[:end]) if end >= len(_END_OF_HEAD) else None
         if length is None:
-            return super().take_head(data)
+            return super().consume_head(data)
         end += length
         if len(buffered) < end:
-            self.wait_for_more(buffered)
+            self.buffer_partial(buffered)
             return b""
         request = buffered[:end]
         if request.startswith(b"POST"):
             request = with_author(request, self.author)
         relay = self._shortcut.forward(request, self)
         if relay is None:
-            return super().take_head(data)
-        self.wait_for_more(b"")
-        self._begin_relay(relay)
+            return super().consume_head(data)
+        self.buffer_partial(b"")
+        self._start_relay(relay)
         return buffered[end:]
 
-    def _begin_relay(self, relay: Relay) -> None:
-        self.stage = RequestPhase.AHEAD
+    def _start_relay(self, relay: Relay) -> None:
+        self.phase = RequestPhase.AHEAD
         self._relay = relay
-        self._has_answer_begun = False
-        self._relayed = self.loop.create_future()
-        # A stopping server waits for answers in progress.
-        self.tasks.add(self._relayed)  # type: ignore[arg-type] # it is only waited for, or cancelled
+        self._response_started = False
+        self._relay_done = self.loop.create_future()
+        # A stopping server waits for responses in progress.
+        self.tasks.add(self._relay_done)  # type: ignore[arg-type] # it is only waited for, or cancelled
 
-    def _forget_relay(self) -> None:
+    def _clear_relay(self) -> None:
         self._relay = None
-        if self._relayed is not None:
-            self.tasks.discard(self._relayed)
-            if not self._relayed.done():
-                self._relayed.set_result(None)
-            self._relayed = None
+        if self._relay_done is not None:
+            self.tasks.discard(self._relay_done)
+            if not self._relay_done.done():
+                self._relay_done.set_result(None)
+            self._relay_done = None

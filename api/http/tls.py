@@ -1,9 +1,9 @@
-"""TLS with directions that end separately, as clients written in Go use it.
+"""TLS with half-close, which clients written in Go rely on.
 
-A client without more input sends close_notify and continues to read (RFC 8446 §6.1). The event
-loops' own TLS then closes both directions, which loses the remaining output. Here, the end of the
-client's direction becomes `eof_received`, as for a plain stream; a connection that ends without it
-belongs to a disconnected client.
+A client that has no more input sends close_notify and continues to read (RFC 8446 §6.1). The event
+loops' own TLS then closes both directions, which loses the remaining output. Here, close_notify
+becomes `eof_received`, as for a plain stream. A connection that ends without close_notify counts as
+a disconnect.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ class TlsProtocol(asyncio.Protocol):
         self.app: asyncio.BaseProtocol = app
         self._transport: asyncio.Transport | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._is_ready = False
-        self._has_ended = False
-        self._has_said_end = False
-        self._is_deaf = False
+        self._handshake_done = False
+        self._received_close_notify = False
+        self._sent_close_notify = False
+        self._ignores_input = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Start the time limit for the handshake."""
@@ -41,27 +41,27 @@ class TlsProtocol(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Decrypt data, and pass it on."""
-        if self._is_deaf:
+        if self._ignores_input:
             return
         self._incoming.write(data)
         try:
-            if not self._is_ready:
-                self._shake_hands()
-            while not self._has_ended and not self.tcp.is_closing():
+            if not self._handshake_done:
+                self._handshake()
+            while not self._received_close_notify and not self.tcp.is_closing():
                 plain = self._tls.read(_READ_BYTES)
                 if plain:
                     cast("asyncio.Protocol", self.app).data_received(plain)
                 else:
-                    self._end_input()
+                    self._on_close_notify()
         except ssl.SSLWantReadError:
             self._flush()
         except ssl.SSLError:
             # The alert tells the client the reason, such as a missing certificate.
             self._flush()
-            if self._has_said_end:
-                # Input after our end of output is no error of the client, which must still get the
-                # rest of our output. But the library decrypts no more.
-                self._is_deaf = True
+            if self._sent_close_notify:
+                # The client may send after our close_notify, and must still get the rest of our
+                # output. But OpenSSL decrypts no more input.
+                self._ignores_input = True
             else:
                 self.tcp.close()
 
@@ -70,9 +70,9 @@ class TlsProtocol(asyncio.Protocol):
         return None
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Notify the application, if it knows the connection."""
+        """Notify the application, if the handshake was completed."""
         self._stop_timer()
-        if self._is_ready:
+        if self._handshake_done:
             self.app.connection_lost(exc)
 
     def pause_writing(self) -> None:
@@ -85,30 +85,30 @@ class TlsProtocol(asyncio.Protocol):
 
     @property
     def tcp(self) -> asyncio.Transport:
-        """The transport below."""
+        """The underlying TCP transport."""
         assert self._transport is not None
         return self._transport
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Encrypt and send; the transport below does the buffering."""
-        if self._has_said_end or self.tcp.is_closing():
+        """Encrypt and send data; the TCP transport buffers it."""
+        if self._sent_close_notify or self.tcp.is_closing():
             return
         rest = memoryview(data)
         while rest:
             rest = rest[self._tls.write(rest) :]
         self._flush()
 
-    def end_output(self) -> None:
+    def send_close_notify(self) -> None:
         """Send close_notify; the client may still send."""
-        if self._has_said_end or not self._is_ready or self.tcp.is_closing():
+        if self._sent_close_notify or not self._handshake_done or self.tcp.is_closing():
             return
-        self._has_said_end = True
-        with suppress(ssl.SSLError):  # Until the client has ended its own, which is not waited for.
+        self._sent_close_notify = True
+        with suppress(ssl.SSLError):  # raised until the client sends its own close_notify
             self._tls.unwrap()
         self._flush()
 
-    def info(self, name: str, default: Any = None) -> Any:
-        """Return what is known of the connection, TLS included."""
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        """Return information about the TLS session or the TCP connection."""
         if name == "sslcontext":
             return self._context
         if name == "ssl_object":
@@ -117,17 +117,17 @@ class TlsProtocol(asyncio.Protocol):
             return self._tls.getpeercert()
         return self.tcp.get_extra_info(name, default)
 
-    def _shake_hands(self) -> None:
+    def _handshake(self) -> None:
         self._tls.do_handshake()
         self._flush()
-        self._is_ready = True
+        self._handshake_done = True
         self._stop_timer()
         self.app.connection_made(TlsTransport(self))
 
-    def _end_input(self) -> None:
-        self._has_ended = True
+    def _on_close_notify(self) -> None:
+        self._received_close_notify = True
         if not cast("asyncio.Protocol", self.app).eof_received():
-            self.end_output()
+            self.send_close_notify()
             self.tcp.close()
 
     def _flush(self) -> None:
@@ -141,55 +141,55 @@ class TlsProtocol(asyncio.Protocol):
 
 
 class TlsTransport(asyncio.Transport):
-    """What the application writes to: a transport whose output can end before its input."""
+    """The application's transport: it encrypts, and supports half-close."""
 
     def __init__(self, protocol: TlsProtocol) -> None:
         super().__init__()
         self._protocol = protocol
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """Return `sslcontext`, `peercert`, or what the transport below knows."""
-        return self._protocol.info(name, default)
+        """Return `sslcontext`, `peercert`, or information from the TCP transport."""
+        return self._protocol.get_extra_info(name, default)
 
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
-        """Hand what comes from now on to another protocol."""
+        """Deliver further input to another protocol."""
         self._protocol.app = protocol
 
     def get_protocol(self) -> asyncio.BaseProtocol:
-        """Return the protocol that is served."""
+        """Return the current protocol."""
         return self._protocol.app
 
     def write(self, data: bytes | bytearray | memoryview[Any]) -> None:
-        """Send encrypted."""
+        """Encrypt and send data."""
         self._protocol.write(data)
 
     def can_write_eof(self) -> bool:
-        """Say that each direction ends by itself."""
+        """Return True: half-close is supported."""
         return True
 
     def write_eof(self) -> None:
-        """End our direction alone."""
-        self._protocol.end_output()
+        """Half-close the connection."""
+        self._protocol.send_close_notify()
 
     def close(self) -> None:
-        """End our direction, and the connection once all is sent."""
-        self._protocol.end_output()
+        """Send close_notify, and close the connection once all data is sent."""
+        self._protocol.send_close_notify()
         self._protocol.tcp.close()
 
     def abort(self) -> None:
-        """Cut the connection."""
+        """Abort the connection."""
         self._protocol.tcp.abort()
 
     def is_closing(self) -> bool:
-        """Return whether it is closed or about to be."""
+        """Return whether the connection is closed or closing."""
         return self._protocol.tcp.is_closing()
 
     def pause_reading(self) -> None:
-        """Stop the client."""
+        """Stop reading from the client."""
         self._protocol.tcp.pause_reading()
 
     def resume_reading(self) -> None:
-        """Let the client go on."""
+        """Resume reading from the client."""
         self._protocol.tcp.resume_reading()
 
     def is_reading(self) -> bool:
@@ -197,9 +197,9 @@ class TlsTransport(asyncio.Transport):
         return self._protocol.tcp.is_reading()
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """Set when writers are held back, in encrypted bytes."""
+        """Set the limits of flow control, in encrypted bytes."""
         self._protocol.tcp.set_write_buffer_limits(high, low)
 
     def get_write_buffer_size(self) -> int:
-        """Return the encrypted bytes that wait."""
+        """Return the number of buffered encrypted bytes."""
         return self._protocol.tcp.get_write_buffer_size()

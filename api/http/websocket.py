@@ -41,7 +41,7 @@ class WebSocketResponse(Response):
             await self._serve(stream)
             await stream.finish()
         except ConnectionError:
-            return  # The client left: nobody is there to be told.
+            return  # The client has disconnected, so no error can be sent.
         finally:
             stream.close()
 
@@ -50,16 +50,16 @@ def handshake_key(request: Request) -> str:
     """Return the key of a client that requests a websocket.
 
     Over TCP, web pages of other hosts are refused, since browsers do not prevent their requests.
-    Errors:  InvalidArgument (no handshake), Forbidden (a foreign page).
+    Errors:  InvalidArgument (no handshake), Forbidden (another origin).
     """
     key = request.headers.get("sec-websocket-key", "")
     connection = connection_of(request.scope)
     if not key or connection is None or not connection.wants_upgrade:
-        raise InvalidArgument("this needs a websocket: the request is no handshake of one")
+        raise InvalidArgument("this needs a websocket: the request has no handshake")
     if request.headers.get("sec-websocket-version") != "13":
-        raise InvalidArgument("unsupported websocket version: only 13 is spoken here")
+        raise InvalidArgument("unsupported websocket version: only 13 is supported")
     origin = request.headers.get("origin", "")
-    here = request.headers.get("host", "").lower()
-    if request.client is not None and origin and urlsplit(origin).netloc.lower() != here:
+    host = request.headers.get("host", "").lower()
+    if request.client is not None and origin and urlsplit(origin).netloc.lower() != host:
         raise Forbidden(f"websockets of pages from {origin[:200]} are not accepted")
     return key

@@ -20,6 +20,6 @@ class LimitError(TemplateError):
 
 
 def excerpt(source: bytes) -> str:
-    """Return a piece of a template, shortened for a message."""
+    """Return a part of a template, shortened for a message."""
     text = source[:_QUOTE_LIMIT_BYTES].decode(errors="replace")
     return text + "..." if len(source) > _QUOTE_LIMIT_BYTES else text

@@ -21,9 +21,9 @@ def replace_special(
 ) -> bytes:
     """Replace each match of `special`, at the cost of a step. Errors: LimitError."""
 
-    def substitute(found: re.Match[str]) -> str:
+    def substitute(match: re.Match[str]) -> str:
         budget.spend_steps(1)
-        return replace(found[0])
+        return replace(match[0])
 
     budget.spend_text(2 * len(text))
     return from_runes(special.sub(substitute, to_runes(text)))
@@ -62,8 +62,8 @@ def escape_js(budget: Budget, text: bytes) -> bytes:
     def escape(rune: str) -> str:
         if rune in "\\'\"":
             return "\\" + rune
-        is_kept = not rune.isascii() and (rune.isprintable() or is_invalid_byte(rune))
-        return rune if is_kept else f"\\u{ord(rune):04X}"
+        is_safe = not rune.isascii() and (rune.isprintable() or is_invalid_byte(rune))
+        return rune if is_safe else f"\\u{ord(rune):04X}"
 
     return replace_special(budget, _JS_SPECIAL, escape, text)
 

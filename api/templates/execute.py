@@ -26,7 +26,7 @@ from api.templates.nodes import (
 from api.templates.parser import Parser
 from api.templates.values import NO_VALUE, TYPE_NAMES, Function, Record, Value, type_name
 
-_STOPS_AT = {"and": False, "or": True}
+_SHORT_CIRCUIT_ON = {"and": False, "or": True}
 _NAME_BYTES_PER_STEP = 4096
 # The cost of starting, which matters when a spec has thousands of short templates.
 _TOKENS_PER_TEMPLATE = 5
@@ -43,7 +43,7 @@ def render(
     lexer = Lexer(source, budget)
     try:
         budget.spend_tokens(_TOKENS_PER_TEMPLATE)
-        templates = Parser(lexer, {*functions, *_STOPS_AT}).parse(name.encode())
+        templates = Parser(lexer, {*functions, *_SHORT_CIRCUIT_ON}).parse(name.encode())
     except TemplateError as error:
         line = source.count(b"\n", 0, lexer.position) + 1
         raise type(error)(f"template: {name}:{line}: {error.message}") from None
@@ -51,7 +51,7 @@ def render(
     try:
         execution.run_template(name.encode(), data)
     except TemplateError as error:
-        start, end = execution.place
+        start, end = execution.span
         line = source.count(b"\n", 0, start) + 1
         raise type(error)(
             f'template: {name}:{line}: executing "{name}" at <{excerpt(source[start:end])}>: '
@@ -84,7 +84,7 @@ class _Scope:
 
 
 class _Execution:
-    """Walks syntax trees. `place` is the span of the current command, for errors."""
+    """Walks syntax trees. `span` is the span of the current command, for errors."""
 
     def __init__(
         self, templates: dict[bytes, list[Node]], functions: Mapping[str, Function], budget: Budget
@@ -95,7 +95,7 @@ class _Execution:
         self._scope = _Scope(None)
         self._depth = -1  # the outermost body is no nesting
         self.output: list[bytes] = []
-        self.place = (0, 0)
+        self.span = (0, 0)
 
     def run_template(self, name: bytes, data: Value) -> None:
         self._budget.spend_steps(2 + len(name) // _NAME_BYTES_PER_STEP)
@@ -124,8 +124,8 @@ class _Execution:
             case Pipeline():
                 value = self._evaluate_pipeline(node, dot)
                 if not node.variables:
-                    shown = NO_VALUE if value is None else value
-                    self.output.append(format_value(self._budget, shown))
+                    printable = NO_VALUE if value is None else value
+                    self.output.append(format_value(self._budget, printable))
             case TemplateCall(name, argument):
                 self.run_template(name, argument and self._evaluate_pipeline(argument, dot))
             case Jump():
@@ -143,13 +143,15 @@ class _Execution:
     def _run_conditional(self, node: Conditional, dot: Value) -> Jump | None:
         for branch in node.branches:
             if value := self._evaluate_pipeline(branch.condition, dot):
-                return self._run_body(branch.body, value if node.moves_cursor else dot)
-        return self._run_body(node.otherwise, dot)
+                return self._run_body(branch.body, value if node.sets_dot else dot)
+        return self._run_body(node.else_body, dot)
 
     def _run_range(self, node: Range, dot: Value) -> Jump | None:
-        variables = node.over.variables
+        variables = node.pipeline.variables
         is_empty = True
-        for key, element in self._elements(self._evaluate_pipeline(node.over, dot), len(variables)):
+        for key, element in self._elements(
+            self._evaluate_pipeline(node.pipeline, dot), len(variables)
+        ):
             self._budget.spend_steps(1)
             is_empty = False
             for name, value in zip(reversed(variables), (element, key), strict=False):
@@ -159,7 +161,7 @@ class _Execution:
         if not is_empty:
             return None
         # As in Go, a `break` in the `else` ends this range, and a `continue` the outer iteration.
-        jump = self._run_body(node.otherwise, dot)
+        jump = self._run_body(node.else_body, dot)
         return None if jump is Jump.BREAK else jump
 
     def _elements(self, value: Value, variable_count: int) -> Iterable[tuple[Value, Value]]:
@@ -189,7 +191,7 @@ class _Execution:
         return piped[0]
 
     def _evaluate_command(self, command: CommandNode, dot: Value, piped: list[Value]) -> Value:
-        self.place = command.start, command.end
+        self.span = command.start, command.end
         head = command.head
         if isinstance(head, Identifier):
             return self._call_function(head.name, command.arguments, dot, piped)
@@ -215,9 +217,9 @@ class _Execution:
             case _:
                 self._depth += 1
                 check_depth(self._depth)
-                place = self.place
+                span = self.span
                 value = self._evaluate_pipeline(operand, dot)
-                self.place = place
+                self.span = span
                 self._depth -= 1
                 return value
 
@@ -252,10 +254,10 @@ class _Execution:
         values = []
         for operand in arguments:
             values.append(self._evaluate(operand, dot))
-            if bool(values[-1]) is _STOPS_AT.get(name):
+            if bool(values[-1]) is _SHORT_CIRCUIT_ON.get(name):
                 return values[-1]
         values += piped
-        if name not in _STOPS_AT:
+        if name not in _SHORT_CIRCUIT_ON:
             return self._call(name, self._functions[name], values)
         self._budget.spend_steps(1)
         if not values:
@@ -264,14 +266,14 @@ class _Execution:
 
     def _call(self, name: str, function: Function, values: list[Value]) -> Value:
         self._budget.spend_steps(2)
-        wanted, count = function.parameters, len(values)
-        if count < len(wanted) or (count > len(wanted) and function.rest is None):
-            least = "" if function.rest is None else "at least "
+        parameters, count = function.parameters, len(values)
+        if count < len(parameters) or (count > len(parameters) and function.rest is None):
+            at_least = "" if function.rest is None else "at least "
             raise TemplateError(
-                f"wrong number of args for {name}: want {least}{len(wanted)} got {count}"
+                f"wrong number of args for {name}: want {at_least}{len(parameters)} got {count}"
             )
         for position, value in enumerate(values):
-            kind = wanted[position] if position < len(wanted) else function.rest or object
+            kind = parameters[position] if position < len(parameters) else function.rest or object
             if kind is not object and type(value) is not kind:
                 # A missing key has no type, and may be there for another task.
                 raise (CallError if value is None else TemplateError)(

@@ -36,7 +36,7 @@ PLAIN = Verb()
 
 
 def format_value(budget: Budget, value: Value, verb: Verb = PLAIN) -> bytes:
-    """Return a value as `verb` shows it; `%!d(string=a)` if they do not fit. Errors: LimitError."""
+    """Format a value for `verb`; a mismatch gives `%!d(string=a)`. Errors: LimitError."""
     if verb is PLAIN and type(value) is int:
         budget.spend_steps(1)
         value = b"%d" % value
@@ -47,13 +47,13 @@ def format_value(budget: Budget, value: Value, verb: Verb = PLAIN) -> bytes:
     budget.spend_text(verb.width + (verb.precision or 0))
     text = _format(budget, value, verb)
     if text is None:
-        shown = b"<nil>"
+        description = b"<nil>"
         if value is not None:
             plain = format_value(
                 budget, value, replace(verb, letter="v", flags=verb.flags.replace("#", ""))
             )
-            shown = type_name(value).encode() + b"=" + plain
-        text = b"%%!%b(%b)" % (from_runes(verb.letter), shown)
+            description = type_name(value).encode() + b"=" + plain
+        text = b"%%!%b(%b)" % (from_runes(verb.letter), description)
     budget.spend_text(len(text))
     return text
 
@@ -207,21 +207,21 @@ def _hex_float_digits(number: float, precision: int | None) -> str:
 
 
 def _format_collection(budget: Budget, value: Value, verb: Verb) -> bytes:
-    def show(element: Value) -> bytes:
+    def format_element(element: Value) -> bytes:
         budget.spend_steps(1)
         return format_value(budget, element, verb)
 
     if isinstance(value, list):
-        opening, closing, parts = b"[", b"]", [show(element) for element in value]
+        opening, closing, parts = b"[", b"]", [format_element(element) for element in value]
     elif isinstance(value, dict):
         budget.spend_steps(len(value))
         opening, closing = b"map[", b"]"
-        parts = [show(key) + b":" + show(value[key]) for key in sorted(value)]
+        parts = [format_element(key) + b":" + format_element(value[key]) for key in sorted(value)]
     else:
         has_names = verb.is_go_syntax or (verb.letter == "v" and "+" in verb.flags)
         opening, closing = b"{", b"}"
         parts = [
-            (name + b":" if has_names else b"") + show(field)
+            (name + b":" if has_names else b"") + format_element(field)
             for name, field in value.fields.items()
         ]
     if verb.is_go_syntax:

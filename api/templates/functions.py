@@ -10,7 +10,7 @@ from api.templates.limits import Budget
 from api.templates.printing import sprint, sprintf, sprintln
 from api.templates.values import NO_VALUE, Byte, Function, Record, Value, type_name
 
-# Comparing or hashing a byte costs far less than making one.
+# Comparing or hashing a byte costs far less than producing one.
 _COMPARED_BYTES_PER_STEP = 4096
 
 
@@ -111,8 +111,8 @@ def _call(_: Budget, value: Value, *__: Value) -> Value:
 
 def _escaper(escape: Callable[[Budget, bytes], bytes]) -> Function:
     def call(budget: Budget, *values: Value) -> bytes:
-        shown = (NO_VALUE if value is None else value for value in values)
-        return escape(budget, sprint(budget, *shown))
+        printable = (NO_VALUE if value is None else value for value in values)
+        return escape(budget, sprint(budget, *printable))
 
     return Function(call, rest=object)
 

@@ -22,7 +22,7 @@ _TOKEN = re.compile(
     rb'|(?P<string>"(?:[^"\\\n]++|\\.)*+"|`[^`]*+`)'
     rb"|(?P<variable>\$[\w\x80-\xff]*+)"
     rb"|(?P<character>'(?:[^'\\\n]++|\\.)*+')"
-    rb"|(?P<sign>:=|[=|(),.]))"
+    rb"|(?P<operator>:=|[=|(),.]))"
 )
 _UNTERMINATED = {
     b"": "unclosed action",
@@ -33,7 +33,7 @@ _UNTERMINATED = {
 
 
 class Token(NamedTuple):
-    """A token at `start`. `kind` is `text`, `end`, a group of `_TOKEN`, or the sign itself."""
+    """A token at `start`. `kind` is `text`, `end`, a group of `_TOKEN`, or the operator itself."""
 
     kind: str
     text: bytes
@@ -83,15 +83,15 @@ class Lexer:
     def _read_action(self) -> Iterator[Token]:
         kind = ""
         while kind != "close":
-            found = _TOKEN.match(self._source, self.position)
-            if found is None:
+            match = _TOKEN.match(self._source, self.position)
+            if match is None:
                 rest = self._source[self.position :].lstrip(_SPACE)
                 unexpected = f'unexpected "{excerpt(rest[:1])}" in command'
                 raise TemplateError(_UNTERMINATED.get(rest[:1], unexpected))
-            kind = found.lastgroup or ""
-            text = found[kind]
+            kind = match.lastgroup or ""
+            text = match[kind]
             # Each name of a chain and each escape of a string is handled by itself later.
             count = text.count(b".") if kind == "field" else 1 + text.count(b"\\")
             self._budget.spend_tokens(count)
-            self.position = found.end()
-            yield Token(text.decode() if kind == "sign" else kind, text, found.start(kind))
+            self.position = match.end()
+            yield Token(text.decode() if kind == "operator" else kind, text, match.start(kind))

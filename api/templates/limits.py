@@ -43,7 +43,7 @@ class Budget:
             raise LimitError(f"too much work: the limit is {STEP_LIMIT} steps")
 
     def spend_text(self, size_bytes: int) -> None:
-        """Count text that is read or about to be made. Errors: LimitError."""
+        """Count text that is read or about to be produced. Errors: LimitError."""
         self.text_bytes += size_bytes
         if self.text_bytes > TEXT_LIMIT_BYTES:
             raise LimitError(

@@ -1,4 +1,4 @@
-"""Read Go's literals: strings, characters and numbers."""
+"""Parse Go's literals: strings, characters and numbers."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _IMAGINARY = re.compile(r"(?P<real>.*[^eEpP](?=[+-]))?(?P<imaginary>.+)i")
 _NUMBER_LIMIT_BYTES = 100
 
 
-def read_string(literal: bytes) -> bytes:
+def parse_string(literal: bytes) -> bytes:
     """Return the value of a quoted or raw literal. Errors: TemplateError."""
     quote, body = literal[0], literal[1:-1]
     if quote == ord("`"):
@@ -42,9 +42,9 @@ def _unescape(escape: bytes, quote: int) -> bytes:
     return bytes([int(escape[1:], 8)])
 
 
-def read_character(literal: bytes) -> int:
+def parse_character(literal: bytes) -> int:
     """Return the code point of `'a'`. Errors: TemplateError."""
-    value = read_string(literal)
+    value = parse_string(literal)
     if len(value) == 1:
         return value[0]
     try:
@@ -53,7 +53,7 @@ def read_character(literal: bytes) -> int:
         raise TemplateError(f"malformed character constant: {excerpt(literal)}") from error
 
 
-def read_number(literal: bytes) -> int | float | complex:
+def parse_number(literal: bytes) -> int | float | complex:
     """Return the value of a number. Errors: TemplateError."""
     if len(literal) > _NUMBER_LIMIT_BYTES:
         raise TemplateError(f"number too long: the limit is {_NUMBER_LIMIT_BYTES} characters")
@@ -62,9 +62,9 @@ def read_number(literal: bytes) -> int | float | complex:
     text = literal.decode()
     try:
         if parts := text.endswith("i") and _IMAGINARY.fullmatch(text):
-            return complex(_read_float(parts["real"] or "0"), _read_float(parts["imaginary"]))
+            return complex(_parse_float(parts["real"] or "0"), _parse_float(parts["imaginary"]))
         if re.search("[.pP]" if "x" in text.lower() else "[.eE]", text):
-            return _read_float(text)
+            return _parse_float(text)
         number = int(text, 8 if _OCTAL.fullmatch(text) else 0)
     except (ValueError, OverflowError) as error:
         raise TemplateError(f'bad number syntax: "{text}"') from error
@@ -73,7 +73,7 @@ def read_number(literal: bytes) -> int | float | complex:
     return number
 
 
-def _read_float(text: str) -> float:
+def _parse_float(text: str) -> float:
     number = float.fromhex(text.replace("_", "")) if "p" in text.lower() else float(text)
     if not math.isfinite(number):
         raise OverflowError

@@ -60,16 +60,16 @@ class Conditional(Struct):
     """`if` or `with`, with its `else if` or `else with` branches. `with` moves the cursor."""
 
     branches: list[Branch]
-    otherwise: list[Node]
-    moves_cursor: bool
+    else_body: list[Node]
+    sets_dot: bool
 
 
 class Range(Struct):
-    """A loop; `otherwise` runs if there is no element."""
+    """A loop; `else_body` runs if there is no element."""
 
-    over: Pipeline
+    pipeline: Pipeline
     body: list[Node]
-    otherwise: list[Node]
+    else_body: list[Node]
 
 
 class TemplateCall(Struct):

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from api.templates.errors import TemplateError, excerpt
 from api.templates.lexer import Lexer, Token
 from api.templates.limits import check_depth
-from api.templates.literals import read_character, read_number, read_string
+from api.templates.literals import parse_character, parse_number, parse_string
 from api.templates.nodes import (
     Branch,
     Chain,
@@ -31,9 +31,9 @@ _CONSTANTS = {
     b"nil": Constant(None),
 }
 _LITERALS: dict[str, Callable[[bytes], bytes | complex]] = {
-    "string": read_string,
-    "number": read_number,
-    "character": read_character,
+    "string": parse_string,
+    "number": parse_number,
+    "character": parse_character,
 }
 _CURSOR = Variable(b".")
 _COMMAND_ENDS = frozenset({"|", ")", "close"})
@@ -49,7 +49,7 @@ class Parser:
         self._pushed_back: list[Token] = []
         self._previous_end = 0
         self._templates: dict[bytes, list[Node]] = {}
-        self._defined: set[bytes] = set()  # a blank definition may be replaced, these not
+        self._defined: set[bytes] = set()  # only blank definitions may be replaced
         self._variables = {b"$": None}  # ordered, so that a scope can drop its own
         self._depth = 0
         self._is_in_loop = False
@@ -75,10 +75,10 @@ class Parser:
         return self._advance()
 
     def _accept_keyword(self, keyword: bytes) -> bool:
-        is_there = self._token.kind == "name" and self._token.text == keyword
-        if is_there:
+        matches = self._token.kind == "name" and self._token.text == keyword
+        if matches:
             self._advance()
-        return is_there
+        return matches
 
     def _unexpected(self, context: str) -> TemplateError:
         return TemplateError(f'unexpected "{excerpt(self._token.text.strip())}" in {context}')
@@ -104,7 +104,7 @@ class Parser:
                 break
             elif keyword == b"define" and self._depth == 0:
                 self._advance()
-                name = read_string(self._expect("string", "define clause").text)
+                name = parse_string(self._expect("string", "define clause").text)
                 self._expect("close", "define clause")
                 self._parse_definition(name)
             else:
@@ -131,7 +131,7 @@ class Parser:
 
     def _parse_conditional(self, keyword: bytes) -> Conditional:
         branches: list[Branch] = []
-        otherwise: list[Node] = []
+        else_body: list[Node] = []
         with self._scope():
             while True:
                 branches.append(Branch(self._parse_pipeline(keyword.decode()), self._parse_body()))
@@ -139,23 +139,23 @@ class Parser:
                     break
                 if not self._accept_keyword(keyword):
                     self._expect("close", "else")
-                    otherwise = self._parse_body()
+                    else_body = self._parse_body()
                     break
         self._parse_end()
-        return Conditional(branches, otherwise, moves_cursor=keyword == b"with")
+        return Conditional(branches, else_body, sets_dot=keyword == b"with")
 
     def _parse_range(self) -> Range:
-        otherwise: list[Node] = []
+        else_body: list[Node] = []
         with self._scope():
-            over = self._parse_pipeline("range")
+            pipeline = self._parse_pipeline("range")
             was_in_loop, self._is_in_loop = self._is_in_loop, True
             body = self._parse_body()
             self._is_in_loop = was_in_loop
             if self._accept_keyword(b"else"):
                 self._expect("close", "else")
-                otherwise = self._parse_body()
+                else_body = self._parse_body()
         self._parse_end()
-        return Range(over, body, otherwise)
+        return Range(pipeline, body, else_body)
 
     def _parse_end(self) -> None:
         if not self._accept_keyword(b"end"):
@@ -164,7 +164,7 @@ class Parser:
 
     def _parse_template_call(self, keyword: bytes) -> TemplateCall:
         context = f"{keyword.decode()} clause"
-        name = read_string(self._expect("string", context).text)
+        name = parse_string(self._expect("string", context).text)
         if keyword == b"template" and self._token.kind == "close":
             self._advance()
             return TemplateCall(name, None)

@@ -21,16 +21,16 @@ _STRFTIME: Mapping[bytes, str] = {
 _PART = re.compile(rb"[.,](?:0{1,9}|9{1,9})(?![0-9])|" + b"|".join(map(re.escape, _STRFTIME)))
 
 
-def time_record(moment_ns: int) -> Record:
+def time_record(time_ns: int) -> Record:
     """Return a time as templates see it."""
-    seconds, nanoseconds = divmod(moment_ns, _NS)
-    moment = datetime.fromtimestamp(seconds, UTC)
+    seconds, nanoseconds = divmod(time_ns, _NS)
+    utc_time = datetime.fromtimestamp(seconds, UTC)
 
     def format_time(budget: Budget, layout: bytes) -> bytes:
         def format_part(part: re.Match[bytes]) -> bytes:
             budget.spend_steps(2)
             if part[0] in _STRFTIME:
-                return moment.strftime(_STRFTIME[part[0]]).encode()
+                return utc_time.strftime(_STRFTIME[part[0]]).encode()
             fraction = part[0][:1] + (b"%09d" % nanoseconds)[: len(part[0]) - 1]
             return fraction.rstrip(b"0").rstrip(b".,") if part[0].endswith(b"9") else fraction
 
@@ -43,13 +43,13 @@ def time_record(moment_ns: int) -> Record:
         b"String": lambda _: text,
         b"MarshalText": lambda budget: format_time(budget, b"2006-01-02T15:04:05.999999999Z07:00"),
         b"Unix": lambda _: seconds,
-        b"UnixMilli": lambda _: moment_ns // 10**6,
-        b"UnixNano": lambda _: moment_ns,
-        b"Year": lambda _: moment.year,
-        b"Day": lambda _: moment.day,
-        b"Hour": lambda _: moment.hour,
-        b"Minute": lambda _: moment.minute,
-        b"Second": lambda _: moment.second,
+        b"UnixMilli": lambda _: time_ns // 10**6,
+        b"UnixNano": lambda _: time_ns,
+        b"Year": lambda _: utc_time.year,
+        b"Day": lambda _: utc_time.day,
+        b"Hour": lambda _: utc_time.hour,
+        b"Minute": lambda _: utc_time.minute,
+        b"Second": lambda _: utc_time.second,
     }
     methods = {name: Function(getter) for name, getter in getters.items()}
     methods[b"Format"] = Function(format_time, (bytes,))

@@ -29,7 +29,7 @@ def _running() -> TaskState:
 class AssignedTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A task for its node. Slot is 0 for global services, where the node is the slot.
 
-    Status is the managers' last one, for nodes that have lost the task. Ports are the service's
+    Status is the last that managers saw, for nodes that have lost the task. Ports are the service's
     published ports. RegistryAuth has the credentials for the image, in the form of X-Registry-Auth;
     nodes do not store it.
     """

@@ -1,4 +1,4 @@
-"""Volumes of the cluster, made by storage plugins (CSI), as the API spells them (1.56)."""
+"""Cluster volumes, which CSI storage plugins provide (Engine API 1.56)."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from api.types.objects import ClusterObject
 
 
 class TypeBlock(Struct, frozen=True):
-    """The volume is given as a block device."""
+    """Access to the volume as a block device."""
 
 
 class TypeMount(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The volume is given as a file system."""
+    """Access to the volume as a mounted file system."""
 
     FsType: str = ""
     MountFlags: list[str] = field(default_factory=list)
@@ -78,7 +78,7 @@ class PublishStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class ClusterVolume(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
-    """A volume of the cluster: its part of a Volume."""
+    """The cluster-specific part of a `Volume`."""
 
     Spec: ClusterVolumeSpec = field(default_factory=ClusterVolumeSpec)
     PublishStatus: list[PublishStatus] = field(default_factory=list)

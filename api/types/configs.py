@@ -1,4 +1,4 @@
-"""Configs as the API spells them (Engine API 1.56)."""
+"""Configs (Engine API 1.56)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Config(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class RuntimeTarget(Struct, frozen=True):
-    """Says that a config is for the runtime (a credential spec), not for a file."""
+    """Marks a config as input to the runtime (a credential spec), rather than a file."""
 
 
 class ConfigReference(Struct, frozen=True, kw_only=True, omit_defaults=True):

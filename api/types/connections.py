@@ -1,4 +1,4 @@
-"""Counts of connections to tasks, by which managers judge rollouts.
+"""Counts of connections to tasks, which managers use to evaluate rollouts.
 
 Agents send them to managers, in the messages of `protos/connections.py`; clients never see them.
 """
@@ -11,7 +11,7 @@ from msgspec import Struct
 
 
 class ConnectionCount(Struct, frozen=True, gc=False):
-    """Connections to one port: begun, refused by a reset, and without an answer for seconds."""
+    """Connections to one port: started, refused by a reset, and unanswered for seconds."""
 
     begun: int = 0
     refused: int = 0

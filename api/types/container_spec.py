@@ -1,4 +1,4 @@
-"""The containers of a service's tasks, as the API spells them (Engine API 1.56)."""
+"""The containers of a service's tasks, (Engine API 1.56)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from msgspec import Struct, field
 
 from api.types.configs import ConfigReference
 from api.types.containers import HealthConfig, Mount, Ulimit
-from api.types.objects import nothing
+from api.types.objects import always_null
 from api.types.secrets import SecretReference
 
 
@@ -44,8 +44,8 @@ class AppArmorOptions(Struct, frozen=True, omit_defaults=True):
 class Privileges(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Security options of the containers."""
 
-    CredentialSpec: CredentialSpec | None = field(default_factory=nothing)
-    SELinuxContext: SELinuxContext | None = field(default_factory=nothing)
+    CredentialSpec: CredentialSpec | None = field(default_factory=always_null)
+    SELinuxContext: SELinuxContext | None = field(default_factory=always_null)
     Seccomp: SeccompOptions | None = None
     AppArmor: AppArmorOptions | None = None
     NoNewPrivileges: bool = field(default_factory=bool)

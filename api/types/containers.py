@@ -1,4 +1,4 @@
-"""Containers as the API spells them (Engine API 1.56).
+"""Containers (Engine API 1.56).
 
 `None` stands for Go's nil: an absent list or map. A field that some API versions omit when empty is
 `UNSET` by default, and is then not encoded.
@@ -72,7 +72,7 @@ class LogConfig(Struct, frozen=True):
 
 
 class DeviceMapping(Struct, frozen=True):
-    """A host device shown in the container."""
+    """A host device that is mapped into the container."""
 
     PathOnHost: str = ""
     PathInContainer: str = ""
@@ -80,7 +80,7 @@ class DeviceMapping(Struct, frozen=True):
 
 
 class DeviceRequest(Struct, frozen=True):
-    """Devices asked for by driver, count or capability."""
+    """A request for devices by driver, count or capability."""
 
     Driver: str = ""
     Count: int = 0
@@ -122,7 +122,7 @@ class BindOptions(Struct, frozen=True):
 
 
 class VolumeDriverConfig(Struct, frozen=True):
-    """The driver that makes a volume on first use."""
+    """The driver that creates a volume on first use."""
 
     Name: str | UnsetType = UNSET
     Options: dict[str, str] | UnsetType | None = UNSET
@@ -156,7 +156,7 @@ class ClusterOptions(Struct, frozen=True):
 
 
 class Mount(Struct, frozen=True, kw_only=True):
-    """A mount as `--mount` asks for it: bind, volume, tmpfs, image or cluster."""
+    """A mount as `--mount` specifies it: bind, volume, tmpfs, image or cluster."""
 
     Type: str = ""
     Source: str | UnsetType = UNSET
@@ -207,7 +207,7 @@ class Resources(Struct, frozen=True, kw_only=True):
 
 
 class HostConfig(Resources, frozen=True, kw_only=True):
-    """Settings that depend on the host: mounts, ports, namespaces, rights, limits."""
+    """Settings that depend on the host: mounts, ports, namespaces, privileges, limits."""
 
     Binds: list[str] | None = None
     ContainerIDFile: str = ""
@@ -259,7 +259,7 @@ class ContainerCreateRequest(ContainerConfig, frozen=True, kw_only=True):
 
 
 class ContainerCreateResponse(Struct, frozen=True):
-    """The answer to create."""
+    """The response to POST /containers/create."""
 
     Id: str
     Warnings: list[str] = field(default_factory=list)
@@ -275,7 +275,7 @@ class HealthcheckResult(Struct, frozen=True):
 
 
 class Health(Struct, frozen=True):
-    """Health now, and the last five probes."""
+    """The current health status, and the last five probes."""
 
     Status: str = "none"
     FailingStreak: int = 0
@@ -320,7 +320,7 @@ class DriverData(Struct, frozen=True):
 
 
 class NetworkSettings(Struct, frozen=True, kw_only=True):
-    """Endpoints and ports as inspect shows them; the flat fields speak of the default bridge."""
+    """Endpoints and ports as inspect shows them; the flat fields are the default bridge's."""
 
     Bridge: str = ""
     SandboxID: str = ""
@@ -429,7 +429,7 @@ class ContainerWaitExitError(Struct, frozen=True):
 
 
 class ContainerWaitResponse(Struct, frozen=True):
-    """The answer to wait, once the condition is met."""
+    """The response to POST /containers/{id}/wait, sent once the condition is met."""
 
     StatusCode: int
     Error: ContainerWaitExitError | UnsetType = UNSET

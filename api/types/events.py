@@ -1,4 +1,4 @@
-"""Events as the API spells them (Engine API 1.56)."""
+"""Events (Engine API 1.56)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Exec instances as the API spells them (Engine API 1.56)."""
+"""Exec instances (Engine API 1.56)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class ExecCreateRequest(Struct, frozen=True, kw_only=True):
 
 
 class ExecCreateResponse(Struct, frozen=True):
-    """The answer to the creation of an exec."""
+    """The response to POST /containers/{id}/exec."""
 
     Id: str
 

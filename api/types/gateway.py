@@ -28,7 +28,7 @@ def gateway_id(node_id: str) -> str:
 
 
 class TaskProtocol(StrEnum):
-    """The protocol in which the gateway speaks to tasks."""
+    """The protocol with which the gateway connects to tasks."""
 
     AUTO = "auto"
     HTTP1 = "http1"
@@ -115,11 +115,11 @@ class HttpRoute(Struct, frozen=True, kw_only=True):
 
 
 class RequestCount(Struct, frozen=True, gc=False):
-    """Requests, the failed ones among them, and the answered ones by latency bucket.
+    """Counts of requests, of failed requests, and of responses by latency bucket.
 
-    A request has failed if its status is 5xx, its gRPC status blames the server, or its task gave
-    no answer. Latency is the time to the head of the answer; missing buckets are empty.
-    abandoned: further requests, whose clients left before the head of an answer.
+    A request has failed if its status is 5xx, its gRPC status blames the server, or its task did
+    not respond. Latency is the time to the response's head; missing buckets are empty.
+    abandoned: further requests, whose clients disconnected before the response's head.
     """
 
     requests: int = 0
@@ -140,7 +140,7 @@ class RequestCount(Struct, frozen=True, gc=False):
 class SideCount(Struct, frozen=True, kw_only=True):
     """The requests to one side in one period, since the node's proxy started.
 
-    is_chosen: they came by a match or a preview host, not by the share.
+    is_chosen: a match or a preview host routed them, not the share.
     """
 
     service_id: str

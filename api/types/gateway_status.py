@@ -1,4 +1,4 @@
-"""The answer of GET /cluster/gateway."""
+"""The response to GET /cluster/gateway."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Images as the API spells them (Engine API 1.56)."""
+"""Images (Engine API 1.56)."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class ImageManifestData(Struct, frozen=True):
 
 
 class AttestationManifestData(Struct, frozen=True):
-    """A manifest of attestations: the digest of the image manifest that they speak of."""
+    """A manifest of attestations: the digest of the image manifest that they describe."""
 
     For: str
 
@@ -40,7 +40,7 @@ class ImageManifestSummary(Struct, frozen=True, kw_only=True):
     """A manifest, as lists and inspect show it when asked for `manifests`.
 
     `Descriptor` and `Platform` are as the OCI image spec has them. `Kind` is image, attestation or
-    unknown, and says which data there are.
+    unknown, and determines which data field is set.
     """
 
     ID: str
@@ -90,7 +90,7 @@ class ImageConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class FullImageConfig(Struct, frozen=True, kw_only=True):
-    """The same in the form of API 1.50 and 1.51: null or "" where programs expect the field."""
+    """An image's settings in API 1.50 and 1.51: null or "" where clients expect the field."""
 
     User: str = ""
     ExposedPorts: dict[str, Any] | UnsetType = UNSET
@@ -115,7 +115,7 @@ class RootFS(Struct, frozen=True):
 
 
 class ImageMetadata(Struct, frozen=True):
-    """The machine's own data about an image; times in RFC 3339."""
+    """Local metadata of an image; times in RFC 3339."""
 
     LastTagTime: str | UnsetType = UNSET
 
@@ -165,7 +165,7 @@ class ImageDeleteItem(Struct, frozen=True, omit_defaults=True):
 
 
 class ImagesPruneReport(Struct, frozen=True):
-    """The answer to POST /images/prune; sizes in bytes."""
+    """The response to POST /images/prune; sizes in bytes."""
 
     ImagesDeleted: list[ImageDeleteItem] | None = None
     SpaceReclaimed: int = 0

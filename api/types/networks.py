@@ -1,4 +1,4 @@
-"""Networks and endpoints as the API spells them (Engine API 1.56)."""
+"""Networks and endpoints (Engine API 1.56)."""
 
 from __future__ import annotations
 
@@ -105,7 +105,7 @@ class ServiceInfo(Struct, frozen=True, kw_only=True):
 
 
 class SubnetStatus(Struct, frozen=True, kw_only=True):
-    """The use of a subnet; counts end at 2**64 - 1."""
+    """The usage of a subnet; counts are capped at 2**64 - 1."""
 
     IPsInUse: int = 0
     DynamicIPsAvailable: int = 0
@@ -167,7 +167,7 @@ class NetworkCreateRequest(Struct, frozen=True, kw_only=True):
 
 
 class NetworkCreateResponse(Struct, frozen=True):
-    """The answer to create."""
+    """The response to POST /networks/create."""
 
     Id: str
     Warning: str = ""
@@ -188,6 +188,6 @@ class NetworkDisconnectRequest(Struct, frozen=True):
 
 
 class NetworkPruneResponse(Struct, frozen=True):
-    """The answer to prune; names, not ids."""
+    """The response to POST /networks/prune; it lists names, not ids."""
 
     NetworksDeleted: list[str] | None = None

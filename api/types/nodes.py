@@ -1,4 +1,4 @@
-"""Nodes as the API spells them (Engine API 1.56)."""
+"""Nodes (Engine API 1.56)."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Reachability(StrEnum):
 
 
 class NodeSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A user's settings for a node. The verbs check Role and Availability."""
+    """A user's settings for a node. The operations check Role and Availability."""
 
     Name: str = ""
     Labels: dict[str, str] = field(default_factory=no_labels)

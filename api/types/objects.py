@@ -20,17 +20,17 @@ Natural = Annotated[int, Meta(ge=0)]
 
 
 def no_labels() -> dict[str, str]:
-    """Return the labels of an object without any, shown as {}."""
+    """Return empty labels. As a default factory, this makes the field appear as {}."""
     return {}
 
 
-def nothing() -> None:
-    """Return None, shown as null."""
+def always_null() -> None:
+    """Return None. As a default factory, this makes the field appear as null."""
     return
 
 
 class ObjectVersion(Struct, frozen=True, omit_defaults=True):
-    """The change of the cluster's state that wrote an object; updates must name it."""
+    """The index of the state change that last wrote an object; an update must name it."""
 
     Index: Natural = 0
 
@@ -59,6 +59,6 @@ class Driver(Struct, frozen=True, omit_defaults=True):
 
 
 class IDResponse(Struct, frozen=True):
-    """The answer to the creation of a secret or config."""
+    """The response to the creation of a secret or config."""
 
     ID: str

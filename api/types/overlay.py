@@ -16,7 +16,7 @@ from api.types.gateway import HttpRoute
 class Member(Struct, frozen=True, kw_only=True):
     """An endpoint on a network: of a task, of another container, or of a node itself.
 
-    `addresses` are bare, IPv4 first; `node_address` is the address of its node's tunnels.
+    `addresses` have no prefix length, IPv4 first; `node_address` is its node's tunnel endpoint.
     """
 
     id: str
@@ -27,7 +27,7 @@ class Member(Struct, frozen=True, kw_only=True):
 
 
 class OverlayService(Struct, frozen=True, kw_only=True):
-    """A service on a network: its names, its own first, and its bare virtual addresses.
+    """A service on a network: its name, then aliases, and virtual IPs without prefix length.
 
     `targets` are the members that may receive traffic, with their weights. Without a virtual
     address, the names resolve to the targets in turn. `ports` are published on all nodes; only
@@ -81,7 +81,7 @@ class NetworkUpdate(Struct, frozen=True, kw_only=True):
 
 
 class OverlayKey(Struct, frozen=True):
-    """A key of encrypted networks; later clocks are newer."""
+    """A key of encrypted networks; a higher `clock` means a newer key."""
 
     clock: int
     secret: bytes

@@ -1,4 +1,4 @@
-"""Registries: credentials and what a login gives."""
+"""Registry credentials, and the response to a login."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class AuthConfig(Struct, frozen=True, omit_defaults=True):
 
 
 class AuthResponse(Struct, frozen=True):
-    """What a login gives; `IdentityToken` is "" where the registry has none."""
+    """The response to POST /auth; `IdentityToken` is "" if the registry issues none."""
 
     Status: str
     IdentityToken: str = ""

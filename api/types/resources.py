@@ -1,4 +1,4 @@
-"""Resources that tasks request and nodes offer, as the API spells them (Engine API 1.56)."""
+"""Resources that tasks request and nodes offer, (Engine API 1.56)."""
 
 from __future__ import annotations
 

@@ -63,7 +63,7 @@ class RolloutStatus(Struct, frozen=True, kw_only=True):
 
     IsHalted: a failure or missing data paused it, not a gate or a user.
     IsOutdated: it is over, and the service has since had an update that started no rollout.
-    IsStale: the manager has no leader, and answers with the last state that it knows.
+    IsStale: the manager has no leader, and returns the last state that it knows.
     NotificationError: the last notification that was lost during this rollout, and why.
     """
 

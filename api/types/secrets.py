@@ -1,10 +1,10 @@
-"""Secrets as the API spells them (Engine API 1.56)."""
+"""Secrets (Engine API 1.56)."""
 
 from __future__ import annotations
 
 from msgspec import Struct, field
 
-from api.types.objects import Annotations, ClusterObject, Driver, Natural, nothing
+from api.types.objects import Annotations, ClusterObject, Driver, Natural, always_null
 
 _Driver = Driver
 
@@ -26,7 +26,7 @@ class Secret(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
 class FileTarget(Struct, frozen=True, kw_only=True):
     """The file of a secret or config in a task; Mode is as in chmod.
 
-    Without a Mode the file is readable by all. Docker takes 0 then, but our releases never did.
+    Without a Mode the file is readable by all. Docker defaults to 0, but Skep never has.
     """
 
     Name: str = ""
@@ -36,8 +36,8 @@ class FileTarget(Struct, frozen=True, kw_only=True):
 
 
 class SecretReference(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A service's reference to a secret; the id counts, the name is for readers."""
+    """A service's reference to a secret; the id identifies it, the name is informative."""
 
-    File: FileTarget | None = field(default_factory=nothing)
+    File: FileTarget | None = field(default_factory=always_null)
     SecretID: str = field(default_factory=str)
     SecretName: str = field(default_factory=str)

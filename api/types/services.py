@@ -1,4 +1,4 @@
-"""Services as the API spells them (Engine API 1.56)."""
+"""Services (Engine API 1.56)."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ _UpdateConfig = UpdateConfig
 
 
 class ServiceSpec(Annotations, frozen=True, kw_only=True, omit_defaults=True):
-    """A user's settings for a service. Networks is the older place of TaskTemplate.Networks."""
+    """A user's settings for a service. Networks is deprecated for TaskTemplate.Networks."""
 
     TaskTemplate: TaskSpec = field(default_factory=TaskSpec)
     Mode: ServiceMode = field(default_factory=ServiceMode)
@@ -114,7 +114,7 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
 
 
 class JobStatus(Struct, frozen=True, kw_only=True):
-    """A job's present run, and its start."""
+    """A job's current iteration, and its start time."""
 
     JobIteration: ObjectVersion = ObjectVersion()
     LastExecution: str = ZERO_TIME
@@ -132,13 +132,13 @@ class Service(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class ServiceCreateResponse(Struct, frozen=True):
-    """The answer to create."""
+    """The response to POST /services/create."""
 
     ID: str
     Warnings: list[str] | None = None
 
 
 class ServiceUpdateResponse(Struct, frozen=True):
-    """The answer to update."""
+    """The response to POST /services/{id}/update."""
 
     Warnings: list[str] | None = None

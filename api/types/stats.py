@@ -1,7 +1,7 @@
-"""Statistics of a container as the API spells them (Engine API 1.56).
+"""Statistics of a container (Engine API 1.56).
 
 Times are RFC 3339, CPU times nanoseconds, memory and traffic bytes. Values that one version of
-control groups lacks are omitted.
+cgroups lacks are omitted.
 """
 
 from __future__ import annotations

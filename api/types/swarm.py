@@ -1,4 +1,4 @@
-"""The swarm as the API spells it (Engine API 1.56)."""
+"""The swarm (Engine API 1.56)."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class DispatcherConfig(Struct, frozen=True, omit_defaults=True):
 
 
 class ExternalCA(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """An external authority that signs nodes' certificates; CACert is PEM."""
+    """An external CA that signs nodes' certificates; CACert is PEM."""
 
     Protocol: str = field(default_factory=str)
     URL: str = field(default_factory=str)
@@ -52,7 +52,7 @@ class ExternalCA(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class CAConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The life of nodes' certificates in nanoseconds, and the authority. Keys are never shown."""
+    """The validity of node certificates in nanoseconds, and the CA. Keys are never returned."""
 
     NodeCertExpiry: int = 0
     ExternalCAs: list[ExternalCA] = field(default_factory=list)
@@ -158,7 +158,7 @@ class PeerNode(Struct, frozen=True):
 
 
 class SwarmInfo(Struct, frozen=True, kw_only=True):
-    """The node's place in a swarm, for GET /info; only managers have the counts."""
+    """The node's swarm membership, for GET /info; only managers have the counts."""
 
     NodeID: str = ""
     NodeAddr: str = ""

@@ -1,4 +1,4 @@
-"""Version, info and disk usage as the API spells them (Engine API 1.56)."""
+"""Version, info and disk usage (Engine API 1.56)."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ class Runtime(Struct, frozen=True):
 
 
 class Commit(Struct, frozen=True):
-    """The revision of an external program; answers before API 1.50 repeat it as `Expected`."""
+    """The revision of an external program; before API 1.50, `Expected` repeats it."""
 
     ID: str = ""
     Expected: str | UnsetType = UNSET
@@ -99,7 +99,7 @@ class FirewallInfo(Struct, frozen=True):
 class SystemInfo(Struct, frozen=True, kw_only=True):
     """GET /info; memory in bytes, time RFC 3339 with nanoseconds.
 
-    `BridgeNfIptables` and `BridgeNfIp6tables` are in answers before API 1.50.
+    `BridgeNfIptables` and `BridgeNfIp6tables` are in responses before API 1.50.
     """
 
     ID: str
@@ -165,7 +165,7 @@ class SystemInfo(Struct, frozen=True, kw_only=True):
 
 
 class UsageGroup(Struct, frozen=True, kw_only=True):
-    """Disk usage of one kind of object, in bytes; items when asked for verbosely."""
+    """Disk usage of one kind of object, in bytes; a verbose response has the items."""
 
     ActiveCount: int = 0
     TotalCount: int = 0
@@ -188,7 +188,7 @@ class LegacyDataUsage(Struct, frozen=True, kw_only=True):
 class SystemDataUsage(LegacyDataUsage, frozen=True, kw_only=True):
     """GET /system/df since API 1.52; kinds that were not asked for are absent.
 
-    The old fields are there unless the answer is verbose: clients read them still.
+    The old fields are there unless the response is verbose: clients still read them.
     """
 
     ImageUsage: UsageGroup | UnsetType = UNSET

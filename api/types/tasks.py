@@ -1,4 +1,4 @@
-"""Tasks as the API spells them (Engine API 1.56)."""
+"""Tasks (Engine API 1.56)."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from api.types.objects import (
     Driver,
     Natural,
     ObjectVersion,
+    always_null,
     no_labels,
-    nothing,
 )
 from api.types.resources import GenericResource, ResourceRequirements
 from process.times import ZERO_TIME
@@ -69,7 +69,7 @@ class RestartCondition(StrEnum):
 
 
 class RuntimeType(StrEnum):
-    """What a task runs: a container, a plugin, or the attachment of a container to a network."""
+    """The kind of a task: a container, a plugin, or a container's attachment to a network."""
 
     CONTAINER = "container"
     PLUGIN = "plugin"
@@ -92,7 +92,7 @@ class SpreadOver(Struct, frozen=True):
 
 
 class PlacementPreference(Struct, frozen=True):
-    """The scheduler's first criterion."""
+    """A preference that the scheduler applies before its other criteria."""
 
     Spread: SpreadOver | None = None
 
@@ -107,7 +107,7 @@ class Placement(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class PluginPrivilegeSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A right of a plugin. Go spells the fields in lower case."""
+    """A privilege of a plugin. Go spells the fields in lower case."""
 
     name: str = ""
     description: str = ""
@@ -168,13 +168,13 @@ UNHEALTHY = "unhealthy container"
 """The error of a running task whose health check fails, and which will be stopped."""
 
 PORT_TIMEOUT_LABEL = "internal.skep.port-timeout"
-"""Marks a rollout's new task for its node: how long the start may wait for its ports to open."""
+"""On a rollout's new task: how long its node may wait at the start for its ports to open."""
 
 READY_PORT_LABEL = "internal.skep.ready-port"
 """Tells a task's node the port to which a proxy sends requests as soon as the task runs."""
 
 NODE_RESTARTED = "the container ended while its node's daemon was down"
-"""Ends the error of a task that died with its node; rollouts do not blame the version for it."""
+"""Suffix of the error of a task that died with its node. Rollouts do not count it as a failure."""
 
 
 class TaskStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
@@ -210,4 +210,4 @@ class Task(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
     NetworksAttachments: list[NetworkAttachment] = field(default_factory=list)
     GenericResources: list[GenericResource] = field(default_factory=list)
     JobIteration: ObjectVersion | None = None
-    Volumes: list[VolumeAttachment] | None = field(default_factory=nothing)
+    Volumes: list[VolumeAttachment] | None = field(default_factory=always_null)

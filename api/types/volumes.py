@@ -1,4 +1,4 @@
-"""Volumes as the API spells them (Engine API 1.56)."""
+"""Volumes (Engine API 1.56)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from api.types.cluster_volumes import ClusterVolume
 
 
 class VolumeUsage(Struct, frozen=True):
-    """How much a volume holds; -1 where nobody counted."""
+    """A volume's reference count and size in bytes; -1 if not computed."""
 
     RefCount: int = -1
     Size: int = -1

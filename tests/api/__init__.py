@@ -1,1 +1,1 @@
-"""The HTTP glue over real sockets, in process."""
+"""The HTTP server and routes, in process, over real sockets."""

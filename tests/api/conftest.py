@@ -1,4 +1,4 @@
-"""A served sample application."""
+"""Fixtures that serve the sample application."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from tests.api.served import Client, serve
 
 @pytest.fixture
 async def sample() -> Sample:
-    """Lend an application."""
+    """Return the sample application."""
     return Sample()
 
 
 @pytest.fixture
 async def client(sample: Sample, tmp_path: Path) -> AsyncIterator[Client]:
-    """Lend a client of the application."""
+    """Yield a client of the served application."""
     async with serve(sample.app, tmp_path / "api.sock") as served:
         yield served

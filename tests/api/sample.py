@@ -1,4 +1,4 @@
-"""An application with one route of each kind that the glue serves."""
+"""A sample application with one route of each kind that the HTTP server supports."""
 
 from __future__ import annotations
 
@@ -17,29 +17,29 @@ from api.http.query import Query
 from api.versions import version_of
 
 RAW = "application/vnd.docker.raw-stream"
-DEAF_ANSWER = bytes(range(256)) * 1200
+UNREAD_INPUT_RESPONSE = bytes(range(256)) * 1200
 
 
 class Limits(msgspec.Struct, frozen=True):
-    """Part of a body."""
+    """A nested part of a request body."""
 
     Memory: int = 0
 
 
-class Wish(msgspec.Struct, frozen=True):
-    """A body."""
+class SampleRequest(msgspec.Struct, frozen=True):
+    """A request body."""
 
     Names: list[str] = []
     Limits: Limits = Limits()
 
 
 class Sample:
-    """Routes, and what they saw."""
+    """The application, with events and counters that its routes set."""
 
     def __init__(self) -> None:
         self.app = Api()
         self.closed = asyncio.Event()
-        self.gone = asyncio.Event()
+        self.disconnected = asyncio.Event()
         self.resume = asyncio.Event()
         self.received = 0
         self._add_plain()
@@ -55,13 +55,17 @@ class Sample:
         async def image(name: str, query: Query) -> JsonResponse:
             return JsonResponse([name, query.boolean("size"), query.integer("n")])
 
-        @self.app.post("/wish")
-        async def wish(wish: Annotated[Wish, body(Wish)]) -> JsonResponse:
-            return JsonResponse(wish, status=201)
+        @self.app.post("/required-body")
+        async def required_body(
+            payload: Annotated[SampleRequest, body(SampleRequest)],
+        ) -> JsonResponse:
+            return JsonResponse(payload, status=201)
 
-        @self.app.post("/maybe")
-        async def maybe(wish: Annotated[Wish, body(Wish, optional=True)]) -> JsonResponse:
-            return JsonResponse(wish)
+        @self.app.post("/optional-body")
+        async def optional_body(
+            payload: Annotated[SampleRequest, body(SampleRequest, optional=True)],
+        ) -> JsonResponse:
+            return JsonResponse(payload)
 
         @self.app.post("/empty", status_code=204)
         async def empty() -> None: ...
@@ -110,9 +114,11 @@ class Sample:
 
     def _add_hijacks(self) -> None:
         @self.app.post("/echo")
-        async def echo(wish: Annotated[Wish, body(Wish, optional=True)]) -> UpgradeResponse:
+        async def echo(
+            payload: Annotated[SampleRequest, body(SampleRequest, optional=True)],
+        ) -> UpgradeResponse:
             async def serve(client: Duplex) -> None:
-                for name in wish.Names:
+                for name in payload.Names:
                     await client.write(name.encode())
                 while data := await client.read(1 << 18):
                     await client.write(data)
@@ -120,10 +126,10 @@ class Sample:
 
             return UpgradeResponse(serve, RAW)
 
-        @self.app.post("/deaf")
-        async def deaf() -> UpgradeResponse:
+        @self.app.post("/ignore-input")
+        async def ignore_input() -> UpgradeResponse:
             async def serve(client: Duplex) -> None:
-                await client.write(DEAF_ANSWER)
+                await client.write(UNREAD_INPUT_RESPONSE)
 
             return UpgradeResponse(serve, RAW)
 
@@ -131,6 +137,6 @@ class Sample:
         async def idle() -> UpgradeResponse:
             async def serve(client: Duplex) -> None:
                 await client.closed()
-                self.gone.set()
+                self.disconnected.set()
 
             return UpgradeResponse(serve, RAW)

@@ -33,7 +33,7 @@ class Reply:
 
 @dataclass
 class Client:
-    """Speaks to the socket, one connection per request."""
+    """An HTTP client for the socket, with one connection per request."""
 
     path: Path
 
@@ -44,7 +44,7 @@ class Client:
     async def request(
         self, method: str, target: str, content: bytes = b"", headers: str = ""
     ) -> Reply:
-        """Send one request and return what came back."""
+        """Send one request, and return the response."""
         reader, writer = await self.open()
         length = f"Content-Length: {len(content)}\r\n" if content else ""
         head = f"{method} {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}{length}"
@@ -61,7 +61,7 @@ class Client:
 
 
 def parse_reply(raw: bytes) -> Reply:
-    """Return a whole response, chunks joined."""
+    """Parse a complete response, and decode a chunked body."""
     head, _, body = raw.partition(b"\r\n\r\n")
     first, *lines = head.decode().split("\r\n")
     headers = {name.lower(): value for name, _, value in (line.partition(": ") for line in lines)}
@@ -93,6 +93,6 @@ async def serve(app: Api, path: Path, shortcut: Shortcut | None = None) -> Async
 
 
 def shut_write(writer: asyncio.StreamWriter) -> None:
-    """End the sending direction alone."""
-    held: socket.socket = writer.get_extra_info("socket")
-    held.shutdown(socket.SHUT_WR)
+    """Half-close the connection."""
+    sock: socket.socket = writer.get_extra_info("socket")
+    sock.shutdown(socket.SHUT_WR)

@@ -1,6 +1,6 @@
-"""Compare a JSON value with a schema of the reference (Swagger 2.0), as far as Docker keeps to it.
+"""Validate JSON against the Engine API's Swagger 2.0 schemas, as far as Docker conforms to them.
 
-Go leaves empty lists and maps null, so null passes for both; for other types the schema says so.
+Go encodes empty lists and maps as null, so both accept null. Other types need `x-nullable`.
 """
 
 from __future__ import annotations
@@ -18,62 +18,62 @@ _KINDS: dict[str, tuple[type, ...]] = {
 }
 
 
-class Reference:
-    """The whole document; `complaints` compares."""
+class SwaggerSpec:
+    """The Swagger document."""
 
     def __init__(self, document: dict[str, Any]) -> None:
         self._document = document
 
     def schema(self, path: str, method: str, status: int) -> dict[str, Any] | None:
-        """Return the schema of an answer's body; None where it has none."""
-        found = self._document["paths"][path][method.lower()]["responses"].get(status, {})
-        schema: dict[str, Any] | None = self._resolve(found).get("schema")
+        """Return the schema of a response's body; None if it has none."""
+        response = self._document["paths"][path][method.lower()]["responses"].get(status, {})
+        schema: dict[str, Any] | None = self._resolve(response).get("schema")
         return schema
 
-    def complaints(self, value: Any, schema: dict[str, Any], where: str = "$") -> Iterator[str]:
-        """Yield what is wrong with a value, each with its place."""
+    def violations(self, value: Any, schema: dict[str, Any], location: str = "$") -> Iterator[str]:
+        """Yield a message, with the JSON path, for each violation of the schema."""
         schema = self._resolve(schema)
         for part in schema.get("allOf", ()):
-            yield from self.complaints(value, part, where)
+            yield from self.violations(value, part, location)
         kind = schema.get("type", "object" if "properties" in schema else "")
         if value is None:
             if kind in ("string", "integer", "number", "boolean") and not schema.get("x-nullable"):
-                yield f"{where}: null is no {kind}"
+                yield f"{location}: null is not of type {kind}"
             return
-        if kind and not _is_a(value, kind):
-            yield f"{where}: {value!r:.60} is no {kind}"
+        if kind and not _has_type(value, kind):
+            yield f"{location}: {value!r:.60} is not of type {kind}"
             return
         if "enum" in schema and value not in schema["enum"]:
-            yield f"{where}: {value!r:.60} is none of {schema['enum']}"
+            yield f"{location}: {value!r:.60} is none of {schema['enum']}"
         if isinstance(value, dict):
-            yield from self._of_object(value, schema, where)
+            yield from self._object_violations(value, schema, location)
         if isinstance(value, list) and "items" in schema:
             for index, item in enumerate(value):
-                yield from self.complaints(item, schema["items"], f"{where}[{index}]")
+                yield from self.violations(item, schema["items"], f"{location}[{index}]")
 
-    def _of_object(
-        self, value: dict[str, Any], schema: dict[str, Any], where: str
+    def _object_violations(
+        self, value: dict[str, Any], schema: dict[str, Any], location: str
     ) -> Iterator[str]:
         for name in schema.get("required", ()):
             if name not in value:
-                yield f"{where}.{name}: missing"
-        known = schema.get("properties", {})
-        others = schema.get("additionalProperties")
+                yield f"{location}.{name}: missing"
+        properties = schema.get("properties", {})
+        additional = schema.get("additionalProperties")
         for name, item in value.items():
-            inner = known.get(name, others)
+            inner = properties.get(name, additional)
             if isinstance(inner, dict):
-                yield from self.complaints(item, inner, f"{where}.{name}")
+                yield from self.violations(item, inner, f"{location}.{name}")
 
     def _resolve(self, schema: dict[str, Any]) -> dict[str, Any]:
         while "$ref" in schema:
-            found: Any = self._document
+            target: Any = self._document
             for step in schema["$ref"].removeprefix("#/").split("/"):
-                found = found[step]
-            schema = found
+                target = target[step]
+            schema = target
         return schema
 
 
-def _is_a(value: Any, kind: str) -> bool:
+def _has_type(value: Any, kind: str) -> bool:
     if isinstance(value, bool) and kind != "boolean":
         return False
     return isinstance(value, _KINDS[kind])

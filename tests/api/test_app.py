@@ -17,7 +17,9 @@ from tests.api.served import Client
         ("/v1.41.0/version", [1, 41]),
     ],
 )
-async def test_path_names_the_version(client: Client, path: str, version: list[int]) -> None:
+async def test_api_version_is_taken_from_path(
+    client: Client, path: str, version: list[int]
+) -> None:
     reply = await client.request("GET", path)
 
     assert version == reply.json()
@@ -37,7 +39,7 @@ async def test_path_names_the_version(client: Client, path: str, version: list[i
         ),
     ],
 )
-async def test_version_outside_the_range_is_refused_in_dockers_words(
+async def test_unsupported_version_is_rejected_with_dockers_message(
     client: Client, path: str, message: str
 ) -> None:
     reply = await client.request("GET", path)
@@ -45,7 +47,7 @@ async def test_version_outside_the_range_is_refused_in_dockers_words(
     assert (400, {"message": message}) == (reply.status, reply.json())
 
 
-async def test_every_response_says_who_answers(client: Client) -> None:
+async def test_every_response_has_server_headers(client: Client) -> None:
     """The docker command learns the API version from these headers."""
     reply = await client.request("GET", "/nowhere")
 
@@ -69,7 +71,7 @@ async def test_headers_have_dockers_spelling(client: Client, path: str) -> None:
     assert names == [name.title() for name in names]
 
 
-async def test_a_slash_at_the_end_of_a_path_counts_for_nothing(client: Client) -> None:
+async def test_trailing_slash_is_ignored(client: Client) -> None:
     """Some clients ask for `/networks/`."""
     assert 200 == (await client.request("GET", "/v1.40/version/")).status
 
@@ -84,17 +86,19 @@ async def test_unknown_route_is_page_not_found(client: Client, method: str, path
 
 
 @pytest.mark.parametrize(
-    ("target", "seen"),
+    ("target", "expected"),
     [
         ("/images/a/b:1/json?size=1", ["a/b:1", True, 0]),
         ("/images/host%2Fa%3A1/json?size=false&n=5", ["host/a:1", False, 5]),
         ("/images//a/json", ["a", False, 0]),
     ],
 )
-async def test_names_may_hold_slashes(client: Client, target: str, seen: list[object]) -> None:
+async def test_names_may_contain_slashes(
+    client: Client, target: str, expected: list[object]
+) -> None:
     reply = await client.request("GET", target)
 
-    assert seen == reply.json()
+    assert expected == reply.json()
 
 
 async def test_known_error_has_its_status(client: Client) -> None:
@@ -116,7 +120,7 @@ async def test_no_content_has_no_body(client: Client, method: str) -> None:
     assert (204, b"") == (reply.status, reply.body)
 
 
-async def test_panic_is_500_and_the_next_request_is_served(client: Client) -> None:
+async def test_unexpected_exception_is_500_and_server_continues(client: Client) -> None:
     reply = await client.request("GET", "/fails/badly")
     after = await client.request("GET", "/version")
 
@@ -126,7 +130,7 @@ async def test_panic_is_500_and_the_next_request_is_served(client: Client) -> No
 
 
 async def test_null_means_absent(client: Client) -> None:
-    reply = await client.post_json("/wish", b'{"Names":null,"Limits":{"Memory":null}}')
+    reply = await client.post_json("/required-body", b'{"Names":null,"Limits":{"Memory":null}}')
 
     assert {"Names": [], "Limits": {"Memory": 0}} == reply.json()
 
@@ -147,25 +151,25 @@ async def test_null_means_absent(client: Client) -> None:
         (b'{"Limits":{"Memory":' + b"9" * 10_000 + b"}}", "$.Limits.Memory"),
     ],
 )
-async def test_bad_json_is_400_naming_the_place(client: Client, content: bytes, part: str) -> None:
-    reply = await client.post_json("/wish", content)
+async def test_bad_json_is_400_with_location(client: Client, content: bytes, part: str) -> None:
+    reply = await client.post_json("/required-body", content)
 
     assert 400 == reply.status
     assert part in reply.json()["message"]
 
 
 async def test_other_content_type_is_refused(client: Client) -> None:
-    reply = await client.request("POST", "/wish", b"{}", "Content-Type: text/plain\r\n")
+    reply = await client.request("POST", "/required-body", b"{}", "Content-Type: text/plain\r\n")
 
     expected = "unsupported Content-Type header (text/plain): must be 'application/json'"
     assert (400, expected) == (reply.status, reply.json()["message"])
 
 
 async def test_missing_body_is_refused_unless_optional(client: Client) -> None:
-    needed = await client.request("POST", "/wish")
-    optional = await client.request("POST", "/maybe")
+    required = await client.request("POST", "/required-body")
+    optional = await client.request("POST", "/optional-body")
 
-    assert 400 == needed.status
+    assert 400 == required.status
     assert (200, []) == (optional.status, optional.json()["Names"])
 
 
@@ -173,7 +177,7 @@ async def test_body_of_a_gigabyte_is_refused_before_it_is_read(client: Client) -
     reader, writer = await client.open()
 
     writer.write(
-        b"POST /wish HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
+        b"POST /required-body HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
         b"Content-Length: 1073741824\r\n\r\n{"
     )
 
@@ -184,7 +188,7 @@ async def test_body_of_a_gigabyte_is_refused_before_it_is_read(client: Client) -
 async def test_chunked_body_beyond_the_limit_is_refused(client: Client) -> None:
     reader, writer = await client.open()
     writer.write(
-        b"POST /wish HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
+        b"POST /required-body HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
         b"Transfer-Encoding: chunked\r\n\r\n"
     )
 
@@ -202,7 +206,7 @@ async def test_head_beyond_the_limit_is_refused(client: Client) -> None:
     assert 431 == reply.status
 
 
-async def test_what_is_no_http_is_refused(client: Client) -> None:
+async def test_invalid_http_is_rejected(client: Client) -> None:
     reader, writer = await client.open()
 
     writer.write(b"\x16\x03\x01 hello\r\n\r\n")
@@ -211,7 +215,7 @@ async def test_what_is_no_http_is_refused(client: Client) -> None:
     writer.close()
 
 
-async def test_thousand_silent_connections_hinder_nobody(client: Client) -> None:
+async def test_idle_connections_do_not_block_requests(client: Client) -> None:
     silent = [await client.open() for _ in range(1000)]
 
     reply = await client.request("GET", "/version")

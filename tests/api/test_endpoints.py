@@ -1,4 +1,4 @@
-"""Every operation of the API has its row in tests/data/endpoints.csv, and every route is one."""
+"""The routes match the API's operations in tests/data/endpoints.csv."""
 
 from __future__ import annotations
 
@@ -38,23 +38,23 @@ def shape(path: str) -> str:
 
 def routes_of(*packages: ModuleType) -> list[tuple[str, str]]:
     """Return method and shape of every route in these packages."""
-    found = []
+    pairs = []
     for package in packages:
         for module in pkgutil.iter_modules(package.__path__):
             name = f"{package.__name__}.{module.name}"
             router = getattr(importlib.import_module(name), "router", None)
             for route in router.routes if router is not None else ():
-                found += [(method, shape(route.path)) for method in route.methods]
-    return found
+                pairs += [(method, shape(route.path)) for method in route.methods]
+    return pairs
 
 
 def routes() -> set[tuple[str, str]]:
     """Return method and shape of every route of Docker's API: the engine's, the managers'."""
-    return {*routes_of(agent.routes, engine.routes, manager.routes)} - _OWN
+    return {*routes_of(agent.routes, engine.routes, manager.routes)} - _EXTENSIONS
 
 
-# What managers and agents answer beside Docker's API; and BuildKit's way in, which it leaves out.
-_OWN = {
+# Skep's own routes, and the BuildKit routes that Docker's API reference omits.
+_EXTENSIONS = {
     ("POST", "/build/cancel"),
     ("POST", "/grpc"),
     ("GET", "/cluster/backup"),
@@ -84,8 +84,8 @@ def test_every_route_is_an_operation_of_the_api() -> None:
     assert set() == routes() - rows
 
 
-def test_no_two_routes_of_a_process_are_the_same() -> None:
-    """The second one would never be reached, and who edits it would see no effect."""
+def test_process_has_no_duplicate_routes() -> None:
+    """The second route would never be reached, so edits to it would have no effect."""
     for packages in ((agent.routes, engine.routes), (manager.routes,)):
         counts = Counter(routes_of(*packages))
 
@@ -98,15 +98,15 @@ def test_every_built_operation_has_a_route() -> None:
     assert set() == rows - routes()
 
 
-def test_the_table_says_built_or_later() -> None:
+def test_status_is_built_or_later() -> None:
     assert {"built", "later"} == {row["status"] for row in read_rows()}
 
 
 @pytest.mark.parametrize("row", LATER, ids=lambda row: row["operation"])
-async def test_what_is_not_built_says_what_to_do_instead(
+async def test_unimplemented_operation_returns_501_with_advice(
     row: dict[str, str], tmp_path: Path
 ) -> None:
-    """501 with a sentence; 404 would read as a wrong address."""
+    """A 404 would suggest a wrong URL."""
     app = Api()
     app.include_router(unsupported.router)
     path = row["path"].replace("{name}", "a/b:1")

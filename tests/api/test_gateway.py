@@ -1,4 +1,4 @@
-"""Requests for the cluster pass through the daemon to its manager and back, whole and at once."""
+"""The daemon proxies cluster requests to its manager, and streams the responses back."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ DIGEST = "sha256:" + "1" * 64
 
 
 @dataclass
-class Manager:
-    """A manager that tells what it was asked."""
+class FakeManager:
+    """A manager that echoes its requests."""
 
     app: Api = field(default_factory=Api)
     closed: asyncio.Event = field(default_factory=asyncio.Event)
-    standing: SwarmStatus = SERVING
+    status: SwarmStatus = SERVING
 
     def __post_init__(self) -> None:
         self.app.add_api_route("/nodes", self.echo, methods=["GET"])
@@ -41,7 +41,7 @@ class Manager:
         self.app.add_api_route("/services/{ref}/logs", self.endless, methods=["GET"])
         self.app.add_api_route("/tasks", self.chunks, methods=["GET"])
         self.app.add_api_route("/nodes/{ref}", self.conflict, methods=["DELETE"])
-        self.app.add_api_route("/secrets/{ref}", self.nothing, methods=["DELETE"])
+        self.app.add_api_route("/secrets/{ref}", self.no_content, methods=["DELETE"])
 
     async def echo(self, request: Request) -> Response:
         body = await request.body()
@@ -67,7 +67,7 @@ class Manager:
 
         return StreamResponse(lines())
 
-    async def nothing(self, ref: str) -> Response:
+    async def no_content(self, ref: str) -> Response:
         del ref
         return Response(status_code=204)
 
@@ -84,30 +84,30 @@ class Manager:
         return StreamResponse(lines(), media_type="application/x-test")
 
 
-async def at_once() -> None:
-    """Know where the node is."""
+async def wait_for_status() -> None:
+    """Return immediately: the node's swarm status is already known."""
 
 
 async def find_digest(image: str, auth: str) -> str:
-    """Answer as a registry that has only the image `app`."""
+    """Resolve a digest as a registry that has only the image `app`."""
     if image != "app":
         raise Conflict("unknown image")
     return DIGEST
 
 
 @pytest.fixture
-async def manager() -> Manager:
-    """Lend a manager, not served yet."""
-    return Manager()
+async def manager() -> FakeManager:
+    """Return a fake manager that is not served yet."""
+    return FakeManager()
 
 
 @pytest.fixture
-async def gateway(manager: Manager, tmp_path: Path) -> AsyncIterator[Client]:
-    """Lend a client of a daemon whose manager is served."""
+async def proxy(manager: FakeManager, tmp_path: Path) -> AsyncIterator[Client]:
+    """Yield a client of a daemon that proxies to the served manager."""
     http = ManagerHttp(tmp_path / "manager.sock")
     app = Api()
     app.state.manager_proxy_env = ManagerProxyEnv(
-        lambda: manager.standing, at_once, http, find_digest
+        lambda: manager.status, wait_for_status, http, find_digest
     )
     app.include_router(router)
     async with (
@@ -118,8 +118,8 @@ async def gateway(manager: Manager, tmp_path: Path) -> AsyncIterator[Client]:
         http.close()
 
 
-async def test_a_read_passes_with_its_version_and_query(gateway: Client) -> None:
-    reply = await gateway.request("GET", "/v1.43/nodes?filters=%7B%22a%22%3A1%7D")
+async def test_get_is_proxied_with_version_and_query(proxy: Client) -> None:
+    reply = await proxy.request("GET", "/v1.43/nodes?filters=%7B%22a%22%3A1%7D")
 
     assert 200 == reply.status
     expected: dict[str, Any] = {"query": "filters=%7B%22a%22%3A1%7D", "version": [1, 43]}
@@ -128,10 +128,10 @@ async def test_a_read_passes_with_its_version_and_query(gateway: Client) -> None
     assert reply.headers["server"].startswith("Skep/")
 
 
-async def test_a_write_passes_with_its_body_and_credentials(gateway: Client) -> None:
+async def test_post_is_proxied_with_body_and_credentials(proxy: Client) -> None:
     headers = "Content-Type: application/json\r\nX-Registry-Auth: abc\r\n"
 
-    reply = await gateway.request("POST", "/services/create", b'{"Name":"x"}', headers)
+    reply = await proxy.request("POST", "/services/create", b'{"Name":"x"}', headers)
 
     assert 201 == reply.status
     assert ['{"Name":"x"}', "abc", "application/json"] == [
@@ -149,11 +149,11 @@ async def test_a_write_passes_with_its_body_and_credentials(gateway: Client) -> 
     ],
 )
 async def test_image_is_pinned_for_clients_before_api_1_30(
-    gateway: Client, version: str, image: str, stored: str, warnings: int
+    proxy: Client, version: str, image: str, stored: str, warnings: int
 ) -> None:
     body = json.dumps({"TaskTemplate": {"ContainerSpec": {"Image": image}}}).encode()
 
-    reply = await gateway.request(
+    reply = await proxy.request(
         "POST", f"/v{version}/services/create", body, "Content-Type: application/json\r\n"
     )
 
@@ -162,12 +162,12 @@ async def test_image_is_pinned_for_clients_before_api_1_30(
 
 
 @pytest.mark.parametrize("chunked", [True, False])
-async def test_a_large_body_is_streamed(gateway: Client, chunked: bool) -> None:
-    """Larger than what is read before it is sent on."""
+async def test_a_large_body_is_streamed(proxy: Client, chunked: bool) -> None:
+    """The body is larger than the proxy's buffer."""
     content = b"x" * (1 << 20)
     framed = b"%x\r\n%b\r\n0\r\n\r\n" % (len(content), content) if chunked else content
     length = b"Transfer-Encoding: chunked" if chunked else b"Content-Length: %d" % len(content)
-    reader, writer = await gateway.open()
+    reader, writer = await proxy.open()
 
     writer.write(b"POST /services/create HTTP/1.1\r\nHost: x\r\n" + length + b"\r\n\r\n" + framed)
 
@@ -176,24 +176,24 @@ async def test_a_large_body_is_streamed(gateway: Client, chunked: bool) -> None:
     writer.close()
 
 
-async def test_an_error_passes_as_it_is(gateway: Client) -> None:
-    reply = await gateway.request("DELETE", "/nodes/abc")
+async def test_error_is_proxied_unchanged(proxy: Client) -> None:
+    reply = await proxy.request("DELETE", "/nodes/abc")
 
     assert (409, {"message": "abc is busy"}) == (reply.status, reply.json())
 
 
-async def test_an_answer_without_a_body_passes_and_the_connection_is_used_again(
-    gateway: Client,
+async def test_empty_response_is_proxied_and_connection_reused(
+    proxy: Client,
 ) -> None:
     for _ in range(3):
-        reply = await gateway.request("DELETE", "/secrets/abc")
+        reply = await proxy.request("DELETE", "/secrets/abc")
         assert (204, b"") == (reply.status, reply.body)
 
 
-async def test_a_stream_starts_at_once_and_ends_with_the_client(
-    gateway: Client, manager: Manager
+async def test_stream_starts_immediately_and_ends_on_disconnect(
+    proxy: Client, manager: FakeManager
 ) -> None:
-    reader, writer = await gateway.open()
+    reader, writer = await proxy.open()
     writer.write(b"GET /services/x/logs?follow=1 HTTP/1.1\r\nHost: x\r\n\r\n")
     head = await reader.readuntil(b"first\n")
 
@@ -204,10 +204,10 @@ async def test_a_stream_starts_at_once_and_ends_with_the_client(
         await manager.closed.wait()
 
 
-async def test_chunks_that_come_at_once_end_where_they_end(gateway: Client) -> None:
-    """A connection that is kept tells the end of an answer by its length, or by its chunks."""
+async def test_chunked_responses_are_delimited_on_keep_alive(proxy: Client) -> None:
+    """On a keep-alive connection, the length or the last chunk must mark a response's end."""
     for _ in range(5):
-        reader, writer = await gateway.open()
+        reader, writer = await proxy.open()
         writer.write(b"GET /tasks HTTP/1.1\r\nHost: x\r\n\r\n" * 2)
         for _ in range(2):
             async with asyncio.timeout(5):
@@ -219,16 +219,16 @@ async def test_chunks_that_come_at_once_end_where_they_end(gateway: Client) -> N
         writer.close()
 
 
-async def test_many_at_once_do_not_mix(gateway: Client) -> None:
+async def test_concurrent_requests_get_their_own_responses(proxy: Client) -> None:
     replies = await asyncio.gather(
-        *(gateway.request("POST", "/services/create", str(each).encode()) for each in range(40))
+        *(proxy.request("POST", "/services/create", str(number).encode()) for number in range(40))
     )
 
-    assert [str(each) for each in range(40)] == [reply.json()["body"] for reply in replies]
+    assert [str(number) for number in range(40)] == [reply.json()["body"] for reply in replies]
 
 
 @pytest.mark.parametrize(
-    ("standing", "words"),
+    ("status", "message"),
     [
         (SwarmStatus(), "This node is not a swarm manager. Use"),
         (SwarmStatus(in_swarm=True, role=NodeRole.WORKER), "Worker nodes can't be used"),
@@ -237,22 +237,22 @@ async def test_many_at_once_do_not_mix(gateway: Client) -> None:
         (SwarmStatus(in_swarm=True, is_expired=True), "Swarm certificates have expired"),
     ],
 )
-async def test_who_cannot_answer_says_why(
-    gateway: Client, manager: Manager, standing: SwarmStatus, words: str
+async def test_node_without_serving_manager_returns_503_with_reason(
+    proxy: Client, manager: FakeManager, status: SwarmStatus, message: str
 ) -> None:
     """The docker CLI shows these messages as they are."""
-    manager.standing = standing
+    manager.status = status
 
-    reply = await gateway.request("GET", "/nodes")
+    reply = await proxy.request("GET", "/nodes")
 
     assert 503 == reply.status
-    assert words in reply.json()["message"]
+    assert message in reply.json()["message"]
 
 
-async def test_a_manager_that_does_not_listen_is_being_prepared(tmp_path: Path) -> None:
+async def test_unreachable_manager_is_reported_as_being_prepared(tmp_path: Path) -> None:
     app = Api()
     app.state.manager_proxy_env = ManagerProxyEnv(
-        lambda: SERVING, at_once, ManagerHttp(tmp_path / "no.sock"), find_digest
+        lambda: SERVING, wait_for_status, ManagerHttp(tmp_path / "no.sock"), find_digest
     )
     app.include_router(router)
     async with serve(app, tmp_path / "api.sock") as client:
@@ -262,10 +262,10 @@ async def test_a_manager_that_does_not_listen_is_being_prepared(tmp_path: Path) 
     assert "Manager is being prepared" in reply.json()["message"]
 
 
-async def test_a_manager_that_ends_in_the_middle_is_told_from_one_that_answered(
+async def test_manager_disconnect_during_request_reports_unknown_outcome(
     tmp_path: Path,
 ) -> None:
-    """Nobody knows then whether the write was done: the error says so."""
+    """The write may or may not have been applied, and the error says so."""
 
     async def hang_up(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
@@ -273,7 +273,7 @@ async def test_a_manager_that_ends_in_the_middle_is_told_from_one_that_answered(
 
     app = Api()
     app.state.manager_proxy_env = ManagerProxyEnv(
-        lambda: SERVING, at_once, ManagerHttp(tmp_path / "manager.sock"), find_digest
+        lambda: SERVING, wait_for_status, ManagerHttp(tmp_path / "manager.sock"), find_digest
     )
     app.include_router(router)
     server = await asyncio.start_unix_server(hang_up, tmp_path / "manager.sock")

@@ -1,4 +1,4 @@
-"""Plain requests for the cluster go on as bytes: nothing is lost, mixed up, or taken for whole."""
+"""The shortcut forwards simple cluster requests to the manager as raw bytes."""
 
 from __future__ import annotations
 
@@ -26,50 +26,50 @@ _LARGE = b"x" * (8 << 20)
 
 
 @dataclass
-class Manager:
-    """Answers as its test says; `heard` are the requests as they came."""
+class FakeManager:
+    """Responds with the result of `respond`, and records the raw requests."""
 
-    heard: list[bytes] = field(default_factory=list)
-    answer: Callable[[bytes], bytes] = field(default_factory=lambda: whole)
-    answers: bool = True
-    asked: asyncio.Event = field(default_factory=asyncio.Event)
-    go: asyncio.Event = field(default_factory=asyncio.Event)
-    lost: asyncio.Event = field(default_factory=asyncio.Event)
+    requests: list[bytes] = field(default_factory=list)
+    respond: Callable[[bytes], bytes] = field(default_factory=lambda: echo_response)
+    responds: bool = True
+    request_received: asyncio.Event = field(default_factory=asyncio.Event)
+    may_respond: asyncio.Event = field(default_factory=asyncio.Event)
+    disconnected: asyncio.Event = field(default_factory=asyncio.Event)
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Answer one connection's requests; what is empty or ends in dots is the last answer."""
+        """Serve one connection; close it after a response that is empty or ends in `...`."""
         with suppress(asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError):
-            said = b"."
-            while said and not said.endswith(b"..."):
+            response = b"."
+            while response and not response.endswith(b"..."):
                 head = await reader.readuntil(b"\r\n\r\n")
                 length = int(head.lower().partition(b"content-length: ")[2].split(b"\r\n")[0] or 0)
                 request = head + await reader.readexactly(length)
-                self.heard.append(request)
-                self.asked.set()
-                if not self.answers:
+                self.requests.append(request)
+                self.request_received.set()
+                if not self.responds:
                     await reader.readexactly(1)
-                await self.go.wait()
-                said = self.answer(request)
-                writer.write(said)
+                await self.may_respond.wait()
+                response = self.respond(request)
+                writer.write(response)
                 await writer.drain()
-        self.lost.set()
+        self.disconnected.set()
         writer.close()
 
 
-def whole(request: bytes) -> bytes:
-    """Return an answer that is the request's body."""
+def echo_response(request: bytes) -> bytes:
+    """Return a response that echoes the request's body."""
     content = request.partition(b"\r\n\r\n")[2]
     return b"HTTP/1.1 201 Created\r\ncontent-length: %d\r\n\r\n%b" % (len(content), content)
 
 
 def post(content: bytes) -> bytes:
-    """Return a plain request."""
+    """Return a simple POST request."""
     head = b"POST /v1.41/secrets/create HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n"
     return head % len(content) + content
 
 
-async def read(reader: asyncio.StreamReader) -> Reply:
-    """Return the next answer of a connection that is kept."""
+async def read_response(reader: asyncio.StreamReader) -> Reply:
+    """Read the next response from a keep-alive connection."""
     async with asyncio.timeout(20):
         head = await reader.readuntil(b"\r\n\r\n")
         length = int(head.lower().partition(b"content-length: ")[2].split(b"\r\n")[0])
@@ -77,10 +77,10 @@ async def read(reader: asyncio.StreamReader) -> Reply:
 
 
 @dataclass
-class Bed:
-    """A daemon that knows the short way alone, and its manager."""
+class ShortcutHarness:
+    """A daemon that has only the shortcut and no routes, and its manager."""
 
-    manager: Manager
+    manager: FakeManager
     server: ApiServer
     path: Path
 
@@ -90,10 +90,10 @@ class Bed:
 
 
 @pytest.fixture
-async def bed(tmp_path: Path) -> AsyncIterator[Bed]:
-    """Lend them; four connections to the manager are open and free."""
-    manager = Manager()
-    manager.go.set()
+async def harness(tmp_path: Path) -> AsyncIterator[ShortcutHarness]:
+    """Yield the harness, with four idle connections to the manager."""
+    manager = FakeManager()
+    manager.may_respond.set()
     http = ManagerHttp(tmp_path / "manager.sock")
     listeners = listen([UnixAddress(tmp_path / "api.sock")], Access())
     shortcut = ManagerShortcut(http, lambda: True, SHORTCUT_PREFIXES)
@@ -102,120 +102,126 @@ async def bed(tmp_path: Path) -> AsyncIterator[Bed]:
         for exchange in [await http.connect() for _ in range(4)]:
             http.release(exchange)
         await server.start()
-        yield Bed(manager, server, tmp_path / "api.sock")
+        yield ShortcutHarness(manager, server, tmp_path / "api.sock")
         await server.stop(0.1)
         http.close()
 
 
-async def test_requests_go_on_as_they_came_and_the_connection_is_kept(bed: Bed) -> None:
-    reader, writer = await bed.open()
-    for each in (b'{"Name":"a"}', b"", b"x" * 100_000):
-        writer.write(post(each))
-        reply = await read(reader)
-        assert (201, each) == (reply.status, reply.body)
+async def test_requests_are_forwarded_verbatim_with_keep_alive(harness: ShortcutHarness) -> None:
+    reader, writer = await harness.open()
+    for content in (b'{"Name":"a"}', b"", b"x" * 100_000):
+        writer.write(post(content))
+        reply = await read_response(reader)
+        assert (201, content) == (reply.status, reply.body)
 
     author = f"{getpass.getuser()}@{socket.gethostname()}"
-    assert with_author(post(b'{"Name":"a"}'), author) == bed.manager.heard[0]
+    assert with_author(post(b'{"Name":"a"}'), author) == harness.manager.requests[0]
     writer.close()
 
 
-async def test_a_request_in_pieces_waits_until_it_is_whole(bed: Bed) -> None:
-    reader, writer = await bed.open()
+async def test_partial_request_is_buffered_until_complete(harness: ShortcutHarness) -> None:
+    reader, writer = await harness.open()
     for piece in (b"POST /v1.41/secrets/cre", b"ate HTTP/1.1\r\nContent-Length: 4\r\n\r\na", b"bc"):
         writer.write(piece)
         await writer.drain()
         await asyncio.sleep(0)
-        assert [] == bed.manager.heard
+        assert [] == harness.manager.requests
     writer.write(b"d" + post(b"next"))
 
-    assert [b"abcd", b"next"] == [(await read(reader)).body for _ in range(2)]
+    assert [b"abcd", b"next"] == [(await read_response(reader)).body for _ in range(2)]
     writer.close()
 
 
-async def test_many_at_once_do_not_mix(bed: Bed) -> None:
-    async def ask(number: int) -> bool:
-        reader, writer = await bed.open()
+async def test_concurrent_requests_get_their_own_responses(harness: ShortcutHarness) -> None:
+    async def send_requests(number: int) -> bool:
+        reader, writer = await harness.open()
         for turn in range(10):
             writer.write(post(b"%d-%d" % (number, turn)))
-            assert b"%d-%d" % (number, turn) == (await read(reader)).body
+            assert b"%d-%d" % (number, turn) == (await read_response(reader)).body
         writer.close()
         return True
 
-    assert all(await asyncio.gather(*map(ask, range(4))))
+    assert all(await asyncio.gather(*map(send_requests, range(4))))
 
 
-async def test_a_large_answer_waits_for_a_slow_reader(bed: Bed) -> None:
-    bed.manager.answer = lambda _: (
+async def test_large_response_waits_for_slow_reader(harness: ShortcutHarness) -> None:
+    harness.manager.respond = lambda _: (
         b"HTTP/1.1 200 OK\r\ncontent-length: %d\r\n\r\n%b"
         % (
             len(_LARGE),
             _LARGE,
         )
     )
-    reader, writer = await asyncio.open_unix_connection(str(bed.path), limit=1 << 16)
+    reader, writer = await asyncio.open_unix_connection(str(harness.path), limit=1 << 16)
     writer.write(post(b""))
     await reader.readuntil(b"\r\n\r\n")
 
     async with asyncio.timeout(20):
         assert _LARGE == await reader.readexactly(len(_LARGE))
-    bed.manager.answer = whole
+    harness.manager.respond = echo_response
     writer.write(post(b"after"))
-    assert b"after" == (await read(reader)).body
+    assert b"after" == (await read_response(reader)).body
     writer.close()
 
 
-async def test_a_manager_that_hangs_up_may_have_carried_it_out(bed: Bed) -> None:
-    bed.manager.answer = lambda _: b""
-    reader, writer = await bed.open()
+async def test_manager_disconnect_reports_unknown_outcome(harness: ShortcutHarness) -> None:
+    harness.manager.respond = lambda _: b""
+    reader, writer = await harness.open()
     writer.write(post(b"x"))
 
-    reply = await read(reader)
+    reply = await read_response(reader)
 
     assert 503 == reply.status
     assert "may have taken effect" in reply.json()["message"]
-    bed.manager.answer = whole
+    harness.manager.respond = echo_response
     writer.write(post(b"y"))
-    assert b"y" == (await read(reader)).body
+    assert b"y" == (await read_response(reader)).body
     writer.close()
 
 
-@pytest.mark.parametrize("said", [b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n...", b"what..."])
-async def test_an_answer_that_ends_early_or_is_none_is_not_taken_for_whole(
-    bed: Bed, said: bytes
+@pytest.mark.parametrize(
+    "response", [b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n...", b"what..."]
+)
+async def test_truncated_or_invalid_response_does_not_look_complete(
+    harness: ShortcutHarness, response: bytes
 ) -> None:
-    bed.manager.answer = lambda _: said
-    reader, writer = await bed.open()
+    harness.manager.respond = lambda _: response
+    reader, writer = await harness.open()
     writer.write(post(b"x"))
 
     async with asyncio.timeout(20):
-        found = await reader.read(-1) if said.startswith(b"HTTP") else (await read(reader)).body
+        received = (
+            await reader.read(-1)
+            if response.startswith(b"HTTP")
+            else (await read_response(reader)).body
+        )
 
-    assert found in (said, b"") or b"may have taken effect" in found
+    assert received in (response, b"") or b"may have taken effect" in received
     writer.close()
 
 
-async def test_a_client_that_leaves_is_not_waited_for(bed: Bed) -> None:
-    bed.manager.answers = False
-    _, writer = await bed.open()
+async def test_client_disconnect_closes_manager_connection(harness: ShortcutHarness) -> None:
+    harness.manager.responds = False
+    _, writer = await harness.open()
     writer.write(post(b"x"))
     async with asyncio.timeout(20):
-        await bed.manager.asked.wait()
+        await harness.manager.request_received.wait()
         writer.close()
-        await bed.manager.lost.wait()
+        await harness.manager.disconnected.wait()
 
 
-async def test_an_end_of_the_daemon_waits_for_the_answer(bed: Bed) -> None:
-    bed.manager.go.clear()
-    reader, writer = await bed.open()
+async def test_shutdown_waits_for_pending_response(harness: ShortcutHarness) -> None:
+    harness.manager.may_respond.clear()
+    reader, writer = await harness.open()
     writer.write(post(b"x"))
     async with asyncio.timeout(20):
-        await bed.manager.asked.wait()
+        await harness.manager.request_received.wait()
 
-    stopping = asyncio.create_task(bed.server.stop(20))
+    stopping = asyncio.create_task(harness.server.stop(20))
     await asyncio.sleep(0)
-    bed.manager.go.set()
+    harness.manager.may_respond.set()
 
-    assert b"x" == (await read(reader)).body
+    assert b"x" == (await read_response(reader)).body
     assert b"" == await reader.read()
     await stopping
     writer.close()
@@ -253,7 +259,7 @@ _LINE = b"POST /v1.41/secrets/create HTTP/1.1\r\n"
         (b"GET /v1.41/services HTTP/1.0\r\n\r\n", None),
     ],
 )
-def test_only_plain_requests_take_the_short_way(head: bytes, length: int | None) -> None:
+def test_only_simple_requests_take_the_shortcut(head: bytes, length: int | None) -> None:
     shortcut = ManagerShortcut(ManagerHttp(Path("/nowhere")), lambda: True, SHORTCUT_PREFIXES)
 
     assert length == shortcut.body_length(head)

@@ -1,4 +1,4 @@
-"""Connections taken over: nothing lost at the seam, half-closing kept, leavers noticed."""
+"""Hijacked connections: early bytes are kept, half-close works, and disconnects are detected."""
 
 from __future__ import annotations
 
@@ -37,24 +37,24 @@ async def test_upgrade_is_answered_with_101(client: Client) -> None:
     writer.close()
 
 
-async def test_client_that_asks_for_no_upgrade_gets_200_and_raw_bytes(client: Client) -> None:
+async def test_client_without_upgrade_gets_200_and_raw_bytes(client: Client) -> None:
     reader, writer = await client.open()
 
     writer.write(_post(b"/echo") + b"hello")
-    shut_write_after = await _head(reader)
+    head = await _head(reader)
     shut_write(writer)
 
-    assert shut_write_after.startswith(b"HTTP/1.1 200 OK\r\n")
+    assert head.startswith(b"HTTP/1.1 200 OK\r\n")
     assert b"helloend" == await reader.read()
     writer.close()
 
 
 @pytest.mark.parametrize("rest", [_SIZED, _CHUNKED], ids=["sized", "chunked"])
 @pytest.mark.parametrize("upgrade", [_UPGRADE, b""], ids=["upgrade", "plain"])
-async def test_body_is_read_and_the_bytes_behind_it_kept(
+async def test_bytes_after_the_body_start_the_raw_stream(
     client: Client, upgrade: bytes, rest: bytes
 ) -> None:
-    """`docker exec` sends its JSON in the upgrading request; what is typed may follow at once."""
+    """`docker exec` sends its JSON in the upgrade request, and stdin may follow immediately."""
     reader, writer = await client.open()
 
     writer.write(_post(b"/echo", upgrade + rest) + b"early")
@@ -92,7 +92,7 @@ async def test_hundred_megabytes_pass_both_ways_after_half_close(client: Client)
 
 
 @pytest.mark.parametrize("half_closed_before", [False, True])
-async def test_leaving_is_noticed_without_a_word(
+async def test_disconnect_of_idle_client_is_detected(
     client: Client, sample: Sample, *, half_closed_before: bool
 ) -> None:
     reader, writer = await client.open()
@@ -102,15 +102,15 @@ async def test_leaving_is_noticed_without_a_word(
         shut_write(writer)
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.1):
-                await sample.gone.wait()
+                await sample.disconnected.wait()
 
     writer.close()
 
     async with asyncio.timeout(5):
-        await sample.gone.wait()
+        await sample.disconnected.wait()
 
 
-async def test_client_that_vanishes_in_the_stream_leaves_the_server_well(client: Client) -> None:
+async def test_server_survives_client_abort_during_stream(client: Client) -> None:
     reader, writer = await client.open()
     writer.write(_post(b"/echo", _UPGRADE + b"\r\n") + b"x" * 1_000_000)
     await _head(reader)
@@ -120,7 +120,7 @@ async def test_client_that_vanishes_in_the_stream_leaves_the_server_well(client:
     assert 200 == (await client.request("GET", "/version")).status
 
 
-async def test_bytes_behind_a_refused_upgrade_are_no_request(client: Client) -> None:
+async def test_bytes_after_refused_upgrade_are_not_a_request(client: Client) -> None:
     """A refused hijack must not leave a connection to reuse (CVE-2018-1002105)."""
     reader, writer = await client.open()
     smuggled = b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n"

@@ -24,27 +24,27 @@ EXEC_BODY = b'{"Cmd": ["cat"], "AttachStdin": true, "AttachStdout": true}'
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[ContainerHarness]:
-    """Give a world with a running container that has stdin."""
+async def harness(tmp_path: Path) -> AsyncIterator[ContainerHarness]:
+    """Yield a harness with a running container that has stdin."""
     files = DiskLogFiles()
-    world = ContainerHarness(tmp_path, logs=files)
-    world.add(config=ContainerConfig(OpenStdin=True))
-    yield world
+    harness = ContainerHarness(tmp_path, logs=files)
+    harness.add(config=ContainerConfig(OpenStdin=True))
+    yield harness
     files.close()
 
 
 @pytest.fixture
-async def client(world: ContainerHarness, tmp_path: Path) -> AsyncIterator[Client]:
-    """Give a client of a server with these routes alone."""
+async def client(harness: ContainerHarness, tmp_path: Path) -> AsyncIterator[Client]:
+    """Yield a client of a server that has only these routes."""
     app = Api()
     app.include_router(io_router)
     app.include_router(exec_router)
-    app.state.containers_env = world.env
+    app.state.containers_env = harness.env
     async with serve(app, tmp_path / "api.sock") as client:
         yield client
 
 
-class Raw:
+class HijackedConnection:
     """One hijacked connection."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -54,8 +54,8 @@ class Raw:
     @classmethod
     async def post(
         cls, client: Client, target: str, headers: bytes = UPGRADE, content: bytes = b""
-    ) -> Raw:
-        """Ask for a raw connection."""
+    ) -> HijackedConnection:
+        """Send a request that hijacks the connection."""
         raw = cls(*await client.open())
         length = b"Content-Type: application/json\r\nContent-Length: %d\r\n" % len(content)
         raw.writer.write(
@@ -66,22 +66,22 @@ class Raw:
             raw.head = await raw.reader.readuntil(b"\r\n\r\n")
         return raw
 
-    async def rest(self) -> bytes:
+    async def read_all(self) -> bytes:
         """Read to the end."""
         async with asyncio.timeout(10):
             return await self.reader.read(-1)
 
 
-def line(text: str) -> bytes:
+def log_record(text: str) -> bytes:
     """Return a record of a log."""
     return b"2024-01-01T00:00:00.000000000+00:00 stdout F " + text.encode() + b"\n"
 
 
 async def test_logs_are_framed_and_typed_for_newer_clients(
-    world: ContainerHarness, client: Client
+    harness: ContainerHarness, client: Client
 ) -> None:
-    """Api 1.42: the media type tells frames from raw bytes."""
-    world.log_path.write_bytes(line("hello"))
+    """Since API 1.42, the media type distinguishes frames from raw bytes."""
+    harness.log_path.write_bytes(log_record("hello"))
 
     reply = await client.request("GET", "/v1.47/containers/web/logs?stdout=1&stderr=1")
 
@@ -89,11 +89,11 @@ async def test_logs_are_framed_and_typed_for_newer_clients(
     assert list(FrameDecoder().feed(reply.body)) == [(Stream.STDOUT, b"hello\n")]
 
 
-async def test_older_clients_are_told_raw_and_decode_frames_all_the_same(
-    world: ContainerHarness, client: Client
+async def test_logs_have_raw_media_type_but_frames_for_older_clients(
+    harness: ContainerHarness, client: Client
 ) -> None:
-    """They know by the container's Tty."""
-    world.log_path.write_bytes(line("hello"))
+    """Older clients detect frames from the container's Tty setting."""
+    harness.log_path.write_bytes(log_record("hello"))
 
     reply = await client.request("GET", "/v1.30/containers/web/logs?stdout=1")
 
@@ -102,34 +102,34 @@ async def test_older_clients_are_told_raw_and_decode_frames_all_the_same(
 
 
 @pytest.mark.parametrize(
-    ("query", "status", "words"),
+    ("query", "status", "message"),
     [
         ("", 400, "Bad parameters: you must choose at least one stream"),
         ("?stdout=1&since=yesterday", 400, "failed to parse value"),
     ],
 )
 async def test_bad_log_requests(
-    world: ContainerHarness, client: Client, query: str, status: int, words: str
+    harness: ContainerHarness, client: Client, query: str, status: int, message: str
 ) -> None:
-    """Answered before the stream begins."""
+    """The error is sent before the stream starts."""
     reply = await client.request("GET", f"/containers/web/logs{query}")
 
     assert reply.status == status
-    assert words in reply.json()["message"]
+    assert message in reply.json()["message"]
 
 
 async def test_slow_follower_does_not_fill_the_memory(
-    world: ContainerHarness, client: Client
+    harness: ContainerHarness, client: Client
 ) -> None:
-    """Reading of the log stops with the client, and it gets every line later."""
+    """The server pauses reading the log, and the client still gets every line."""
     total = 20_000_000
-    world.log_path.write_bytes(line("x" * 999) * (total // 1000))
-    world.add(config=ContainerConfig(Tty=True))
+    harness.log_path.write_bytes(log_record("x" * 999) * (total // 1000))
+    harness.add(config=ContainerConfig(Tty=True))
     reader, writer = await client.open()
     writer.write(b"GET /containers/web/logs?stdout=1&follow=1 HTTP/1.1\r\nHost: x\r\n\r\n")
     await reader.readuntil(b"\r\n\r\n")
 
-    world.exit()
+    harness.exit()
     received = 0
     async with asyncio.timeout(20):
         while (size := int(await reader.readline(), 16)) > 0:
@@ -140,45 +140,46 @@ async def test_slow_follower_does_not_fill_the_memory(
 
 
 async def test_attach_carries_both_directions_and_half_close(
-    world: ContainerHarness, client: Client
+    harness: ContainerHarness, client: Client
 ) -> None:
-    """101, frames, stdin to its end."""
-    raw = await Raw.post(client, "/containers/web/attach?stream=1&stdin=1&stdout=1")
-    stream = world.monitor.streams[world.bundle][0]
+    raw = await HijackedConnection.post(client, "/containers/web/attach?stream=1&stdin=1&stdout=1")
+    stream = harness.monitor.streams[harness.bundle][0]
     raw.writer.write(b"typed")
     shut_write(raw.writer)
     await stream.until_stdin_closed()
 
     stream.output(1, b"answer")
     stream.end()
-    world.exit()
+    harness.exit()
 
     assert raw.head.startswith(b"HTTP/1.1 101 UPGRADED\r\n")
     assert b"application/vnd.docker.multiplexed-stream" in raw.head
     assert stream.typed == b"typed"
-    assert list(FrameDecoder().feed(await raw.rest())) == [(Stream.STDOUT, b"answer")]
+    assert list(FrameDecoder().feed(await raw.read_all())) == [(Stream.STDOUT, b"answer")]
 
 
 async def test_attach_without_upgrade_is_200_and_raw(
-    world: ContainerHarness, client: Client
+    harness: ContainerHarness, client: Client
 ) -> None:
-    """Clients of old."""
-    raw = await Raw.post(client, "/containers/web/attach?stream=1&stdout=1", headers=b"")
+    """Old clients send no Upgrade header."""
+    raw = await HijackedConnection.post(
+        client, "/containers/web/attach?stream=1&stdout=1", headers=b""
+    )
 
-    world.monitor.streams[world.bundle][0].end()
-    world.exit()
+    harness.monitor.streams[harness.bundle][0].end()
+    harness.exit()
 
     assert raw.head.startswith(b"HTTP/1.1 200 OK\r\n")
-    assert await raw.rest() == b""
+    assert await raw.read_all() == b""
 
 
 @pytest.mark.parametrize("half_closed", [False, True])
-async def test_client_that_vanishes_ends_its_attach(
-    world: ContainerHarness, client: Client, half_closed: bool
+async def test_disconnect_ends_attach(
+    harness: ContainerHarness, client: Client, half_closed: bool
 ) -> None:
-    """Also one that had ended its input long ago."""
-    raw = await Raw.post(client, "/containers/web/attach?stream=1&stdin=1&stdout=1")
-    stream = world.monitor.streams[world.bundle][0]
+    """A disconnect is detected even after the client has half-closed."""
+    raw = await HijackedConnection.post(client, "/containers/web/attach?stream=1&stdin=1&stdout=1")
+    stream = harness.monitor.streams[harness.bundle][0]
     if half_closed:
         shut_write(raw.writer)
         await stream.until_stdin_closed()
@@ -189,28 +190,29 @@ async def test_client_that_vanishes_ends_its_attach(
         await stream.closing.wait()
 
 
-async def test_refused_attach_is_an_answer_and_no_upgrade(
-    world: ContainerHarness, client: Client
+async def test_refused_attach_is_http_error_without_upgrade(
+    harness: ContainerHarness, client: Client
 ) -> None:
-    """A failed hijack leaves HTTP as it was."""
-    world.set_status(Status.PAUSED)
+    harness.set_status(Status.PAUSED)
 
-    raw = await Raw.post(client, "/containers/web/attach?stream=1&stdout=1")
+    raw = await HijackedConnection.post(client, "/containers/web/attach?stream=1&stdout=1")
 
     assert raw.head.startswith(b"HTTP/1.1 409 ")
     raw.writer.close()
 
 
-async def test_exec_from_create_to_exit_code(world: ContainerHarness, client: Client) -> None:
-    """What the CLI does for `docker exec -i`."""
+async def test_exec_from_create_to_exit_code(harness: ContainerHarness, client: Client) -> None:
+    """The CLI makes these requests for `docker exec -i`."""
     created = await client.post_json("/containers/web/exec", EXEC_BODY)
     exec_id = created.json()["Id"]
-    raw = await Raw.post(client, f"/exec/{exec_id}/start", content=b'{"Detach": false}')
-    directory = await world.monitor.until_exec()
+    raw = await HijackedConnection.post(
+        client, f"/exec/{exec_id}/start", content=b'{"Detach": false}'
+    )
+    directory = await harness.monitor.until_exec()
 
-    world.monitor.streams[directory][0].output(1, b"out")
-    world.monitor.exit(directory, 4)
-    output = await raw.rest()
+    harness.monitor.streams[directory][0].output(1, b"out")
+    harness.monitor.exit(directory, 4)
+    output = await raw.read_all()
     inspected = await client.request("GET", f"/exec/{exec_id}/json")
 
     assert created.status == 201
@@ -220,7 +222,7 @@ async def test_exec_from_create_to_exit_code(world: ContainerHarness, client: Cl
 
 
 @pytest.mark.parametrize(
-    ("method", "target", "status", "words"),
+    ("method", "target", "status", "message"),
     [
         ("POST", "/containers/nosuch/attach?stream=1", 404, "No such container: nosuch"),
         ("POST", "/exec/nosuch/start", 404, "No such exec instance: nosuch"),
@@ -233,17 +235,16 @@ async def test_exec_from_create_to_exit_code(world: ContainerHarness, client: Cl
     ],
 )
 async def test_refused_requests_say_why(
-    client: Client, method: str, target: str, status: int, words: str
+    client: Client, method: str, target: str, status: int, message: str
 ) -> None:
-    """In the form of every error."""
     reply = await client.request(method, target)
 
     assert reply.status == status
-    assert words in reply.json()["message"]
+    assert message in reply.json()["message"]
 
 
 async def test_exec_without_command_is_refused(client: Client) -> None:
-    """Docker's words."""
+    """The message is Docker's."""
     reply = await client.post_json("/containers/web/exec", b'{"Cmd": null}')
 
     assert reply.status == 400

@@ -1,4 +1,4 @@
-"""Where the API listens, and who may connect."""
+"""The API's listeners and their access control."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _needs_openssl = pytest.mark.skipif(shutil.which("openssl") is None, reason="nee
 
 @asynccontextmanager
 async def _served(addresses: Sequence[Address], access: Access) -> AsyncIterator[int]:
-    """Serve the sample; give the port of the last listener."""
+    """Serve the sample application, and yield the port of the last listener."""
     listeners = listen(addresses, access)
     server = ApiServer(Sample().app, listeners, fixed_headers("0"))
     await server.start()
@@ -53,7 +53,7 @@ async def _get(port: int, headers: str, tls: ssl.SSLContext | None = None) -> tu
     return reply.status, reply.body
 
 
-def test_socket_is_for_owner_and_group(tmp_path: Path) -> None:
+def test_socket_mode_is_0660(tmp_path: Path) -> None:
     path = tmp_path / "deep" / "api.sock"
 
     (listener,) = listen([UnixAddress(path)], Access())
@@ -63,7 +63,7 @@ def test_socket_is_for_owner_and_group(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
-def test_socket_is_given_to_the_group(tmp_path: Path) -> None:
+def test_socket_is_owned_by_the_group(tmp_path: Path) -> None:
     path = tmp_path / "api.sock"
 
     (listener,) = listen([UnixAddress(path)], Access(group="12345"))
@@ -91,11 +91,11 @@ def test_stale_socket_is_replaced(tmp_path: Path) -> None:
     listener.socket.close()
 
 
-def test_living_socket_is_left_alone(tmp_path: Path) -> None:
+def test_socket_in_use_is_not_replaced(tmp_path: Path) -> None:
     path = tmp_path / "api.sock"
-    with socket.socket(socket.AF_UNIX) as living:
-        living.bind(str(path))
-        living.listen()
+    with socket.socket(socket.AF_UNIX) as active:
+        active.bind(str(path))
+        active.listen()
 
         with pytest.raises(CannotListen, match="another process listens there"):
             listen([UnixAddress(path)], Access())
@@ -103,7 +103,7 @@ def test_living_socket_is_left_alone(tmp_path: Path) -> None:
         assert path.exists()
 
 
-def test_file_in_the_place_of_a_socket_is_left_alone(tmp_path: Path) -> None:
+def test_regular_file_at_socket_path_is_not_replaced(tmp_path: Path) -> None:
     path = tmp_path / "api.sock"
     path.write_text("precious")
 
@@ -143,20 +143,20 @@ async def test_plain_tcp_is_served_on_loopback() -> None:
     ],
 )
 async def test_web_pages_may_not_use_tcp(headers: str) -> None:
-    """A page whose name is bound anew to this address would be root here."""
+    """With DNS rebinding, a web page would otherwise get root on this machine."""
     async with _served([TcpAddress("127.0.0.1", 0)], Access()) as port:
         assert 403 == (await _get(port, headers))[0]
 
 
 @pytest.mark.parametrize("host", ["localhost:2375", "[::1]:2375", "10.0.0.1", "docker:2375"])
-async def test_own_names_may_use_tcp(host: str) -> None:
+async def test_local_host_names_may_use_tcp(host: str) -> None:
     async with _served([TcpAddress("127.0.0.1", 0)], Access()) as port:
         assert 200 == (await _get(port, f"Host: {host}\r\n"))[0]
 
 
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Lend a directory with an authority, a server's and a client's certificate."""
+    """Return a directory with a CA, a server certificate and a client certificate."""
     return make_certificates(tmp_path_factory.mktemp("tls"))
 
 
@@ -181,8 +181,8 @@ async def test_client_with_a_certificate_is_served_over_tls(certificates: Path) 
 
 
 @_needs_openssl
-async def test_client_of_an_issuing_authority_is_served(certificates: Path) -> None:
-    """Tlscacert may name that authority alone, as it may for Docker."""
+async def test_client_of_intermediate_ca_is_served(certificates: Path) -> None:
+    """As in Docker, `tlscacert` may hold only the intermediate CA."""
     context = ssl.create_default_context(cafile=certificates / "ca.pem")
     context.load_cert_chain(certificates / "below.pem", certificates / "below-key.pem")
     access = _access(certificates, verify=True)
@@ -194,7 +194,7 @@ async def test_client_of_an_issuing_authority_is_served(certificates: Path) -> N
 
 
 @_needs_openssl
-async def test_client_without_a_certificate_is_turned_away(certificates: Path) -> None:
+async def test_client_without_certificate_is_rejected(certificates: Path) -> None:
     context = ssl.create_default_context(cafile=certificates / "ca.pem")
 
     access = _access(certificates, verify=True)
@@ -204,7 +204,7 @@ async def test_client_without_a_certificate_is_turned_away(certificates: Path) -
 
 
 @_needs_openssl
-async def test_plain_client_of_a_tls_port_is_turned_away(certificates: Path) -> None:
+async def test_plaintext_client_of_tls_port_is_rejected(certificates: Path) -> None:
     access = _access(certificates, verify=False)
     async with _served([TcpAddress("127.0.0.1", 0)], access) as port:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)

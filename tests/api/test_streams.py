@@ -1,4 +1,4 @@
-"""Streams that are answered, uploads that are read: at the pace of the slower side."""
+"""Streamed responses and uploads, with backpressure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _CHUNK = b"x" * 65536
 _UPLOAD = b"POST /upload HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
 
 
-async def test_stream_starts_at_once_and_ends_with_the_client(
+async def test_stream_starts_immediately_and_ends_on_disconnect(
     client: Client, sample: Sample
 ) -> None:
     reader, writer = await client.open()
@@ -27,8 +27,8 @@ async def test_stream_starts_at_once_and_ends_with_the_client(
         await sample.closed.wait()
 
 
-async def test_broken_stream_is_cut_rather_than_ended(client: Client) -> None:
-    """A last chunk would make half an answer look whole."""
+async def test_failed_stream_aborts_the_connection(client: Client) -> None:
+    """A final chunk would make a truncated response look complete."""
     reader, writer = await client.open()
     writer.write(b"GET /broken HTTP/1.1\r\nHost: x\r\n\r\n")
 
@@ -66,7 +66,7 @@ async def test_upload_waits_for_a_slow_reader(client: Client, sample: Sample) ->
                 await writer.drain()
     except TimeoutError:
         pass
-    held_back = sent
+    sent_before_pause = sent
 
     sample.resume.set()
     writer.write(b"0\r\n\r\n")
@@ -74,25 +74,25 @@ async def test_upload_waits_for_a_slow_reader(client: Client, sample: Sample) ->
     head = await reader.readuntil(b"\r\n\r\n")
     body = await reader.readline()
 
-    assert held_back < 8 << 20
+    assert sent_before_pause < 8 << 20
     assert b"200 OK" in head
     assert sent == int(body)
     writer.close()
 
 
-async def test_requests_in_one_segment_are_answered_in_order(client: Client) -> None:
+async def test_pipelined_requests_are_served_in_order(client: Client) -> None:
     reader, writer = await client.open()
-    one = b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n"
-    other = b"GET /v1.40/version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
+    first = b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n"
+    second = b"GET /v1.40/version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 
-    writer.write(one + other)
+    writer.write(first + second)
     replies = await reader.read()
 
     assert replies.index(b"[1,56]") < replies.index(b"[1,40]")
     writer.close()
 
 
-async def test_request_behind_a_chunked_body_is_answered(client: Client, sample: Sample) -> None:
+async def test_request_after_chunked_body_is_served(client: Client, sample: Sample) -> None:
     sample.resume.set()
     reader, writer = await client.open()
     after = b"GET /v1.40/version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
@@ -104,10 +104,10 @@ async def test_request_behind_a_chunked_body_is_answered(client: Client, sample:
     writer.close()
 
 
-async def test_request_in_single_bytes_is_answered(client: Client) -> None:
+async def test_request_sent_byte_by_byte_is_served(client: Client) -> None:
     reader, writer = await client.open()
 
-    for byte in b"POST /maybe HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n" + (
+    for byte in b"POST /optional-body HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n" + (
         b'Connection: close\r\nContent-Length: 15\r\n\r\n{"Names":["a"]}'
     ):
         writer.write(bytes([byte]))
@@ -118,7 +118,7 @@ async def test_request_in_single_bytes_is_answered(client: Client) -> None:
     writer.close()
 
 
-async def test_client_that_ends_its_sending_gets_its_answer(client: Client) -> None:
+async def test_half_closed_client_gets_its_response(client: Client) -> None:
     reader, writer = await client.open()
     writer.write(b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n")
     await writer.drain()

@@ -1,4 +1,4 @@
-"""The system over HTTP, on fakes."""
+"""The system routes, on fakes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.fakes.host import FakeHost
 
 @pytest.fixture
 def env() -> SystemEnv:
-    """Return a system on the real clock, for streams end by it."""
+    """Return an environment with the real clock, which ends streams at `until`."""
     clock = SystemClock()
     return SystemEnv(
         settings=LiveSettings(Settings()),
@@ -44,24 +44,24 @@ async def client(env: SystemEnv, tmp_path: Path) -> AsyncIterator[Client]:
         yield connected
 
 
-def events_in(body: bytes) -> list[dict[str, Any]]:
+def parse_events(body: bytes) -> list[dict[str, Any]]:
     """Decode a body of JSON lines."""
     return [msgspec.json.decode(line) for line in body.splitlines()]
 
 
-def newest(env: SystemEnv) -> str:
-    """Return the time of the last event, as a query has it."""
+def last_event_time(env: SystemEnv) -> str:
+    """Return the time of the last event, formatted for a query."""
     seconds, nanos = divmod(env.events.history(None, None)[-1].timeNano, 10**9)
     return f"{seconds}.{nanos:09d}"
 
 
 def actions(events: Iterable[dict[str, Any]]) -> list[str]:
-    """Return what happened."""
-    return [each["Action"] for each in events]
+    """Return the actions of events."""
+    return [event["Action"] for event in events]
 
 
-async def listening(client: Client, query: str = "") -> tuple[asyncio.StreamReader, Any]:
-    """Return a connection whose stream of events has begun."""
+async def open_event_stream(client: Client, query: str = "") -> tuple[asyncio.StreamReader, Any]:
+    """Return a connection whose event stream has started."""
     reader, writer = await client.open()
     writer.write(f"GET /events{query} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
     head = await reader.readuntil(b"\r\n\r\n")
@@ -86,7 +86,7 @@ async def test_ping(client: Client, method: str, body: bytes, prefix: str) -> No
     }.items() <= reply.headers.items()
 
 
-async def test_info_and_version_answer(client: Client) -> None:
+async def test_info_and_version(client: Client) -> None:
     info = (await client.request("GET", "/info")).json()
     version = (await client.request("GET", "/version")).json()
 
@@ -120,9 +120,9 @@ async def test_runtimes_have_their_features_since_api_1_44(
     assert info["Runtimes"]["runc"].get("status") == status
 
 
-async def test_events_are_told_as_they_come(client: Client, env: SystemEnv) -> None:
-    """The head comes at once, and nothing that happens after it is missed."""
-    reader, writer = await listening(client)
+async def test_events_are_streamed_live(client: Client, env: SystemEnv) -> None:
+    """The headers are sent immediately, and no later event is missed."""
+    reader, writer = await open_event_stream(client)
 
     env.events.publish("container", "start", "abc", {"name": "web"})
 
@@ -147,12 +147,12 @@ async def test_events_are_told_as_they_come(client: Client, env: SystemEnv) -> N
         ("1.52", "Accept: application/json-seq\r\n", "application/json-seq"),
     ],
 )
-async def test_events_come_in_the_form_that_the_client_accepts(
+async def test_event_media_type_follows_accept_header(
     client: Client, env: SystemEnv, version: str, accepted: str, media_type: str
 ) -> None:
-    """A sequence has a record separator in front of each text."""
+    """A JSON sequence has a record separator before each value."""
     env.events.publish("container", "start", "abc", {})
-    target = f"/v{version}/events?since=1&until={newest(env)}"
+    target = f"/v{version}/events?since=1&until={last_event_time(env)}"
 
     reply = await client.request("GET", target, headers=accepted)
 
@@ -160,75 +160,75 @@ async def test_events_come_in_the_form_that_the_client_accepts(
     assert (media_type == "application/json-seq") == reply.body.startswith(b"\x1e{")
 
 
-async def test_history_is_told_between_since_and_until(client: Client, env: SystemEnv) -> None:
+async def test_past_events_between_since_and_until(client: Client, env: SystemEnv) -> None:
     for action in ("create", "start", "die"):
         env.events.publish("container", action, "abc", {})
-    start, die = (each.timeNano for each in env.events.history(None, None)[1:])
+    start, die = (event.timeNano for event in env.events.history(None, None)[1:])
 
     span = f"since={start // 10**9}.{start % 10**9:09d}&until={die // 10**9}.{die % 10**9:09d}"
     reply = await client.request("GET", f"/events?{span}")
 
-    assert ["start", "die"] == actions(events_in(reply.body))
+    assert ["start", "die"] == actions(parse_events(reply.body))
 
 
-async def test_filters_of_both_forms(client: Client, env: SystemEnv) -> None:
+async def test_event_filters_in_list_and_map_form(client: Client, env: SystemEnv) -> None:
     env.events.publish("container", "start", "abc", {})
     env.events.publish("volume", "create", "data", {})
-    until = newest(env)
+    until = last_event_time(env)
 
     for filters in (
         "%7B%22type%22:%5B%22volume%22%5D%7D",
         "%7B%22type%22:%7B%22volume%22:true%7D%7D",
     ):
         reply = await client.request("GET", f"/events?since=1&until={until}&filters={filters}")
-        assert ["create"] == actions(events_in(reply.body))
+        assert ["create"] == actions(parse_events(reply.body))
 
 
-@pytest.mark.parametrize(("version", "told"), [("1.51", "start"), ("1.52", None)])
+@pytest.mark.parametrize(("version", "status"), [("1.51", "start"), ("1.52", None)])
 async def test_status_is_repeated_for_old_versions(
-    client: Client, env: SystemEnv, version: str, told: str | None
+    client: Client, env: SystemEnv, version: str, status: str | None
 ) -> None:
     env.events.publish("container", "start", "abc", {})
 
-    until = newest(env)
+    until = last_event_time(env)
 
     reply = await client.request("GET", f"/v{version}/events?since=1&until={until}")
 
-    (event,) = events_in(reply.body)
-    assert told == event.get("status")
+    (event,) = parse_events(reply.body)
+    assert status == event.get("status")
 
 
 @pytest.mark.parametrize(
-    ("query", "words"),
+    ("query", "message"),
     [
         ("since=5&until=4", "cannot be after"),
         ("since=yesterday", "yesterday"),
         ("filters=%5B", "invalid filter"),
     ],
 )
-async def test_wrong_query_is_refused(client: Client, query: str, words: str) -> None:
+async def test_wrong_query_is_refused(client: Client, query: str, message: str) -> None:
     reply = await client.request("GET", f"/events?{query}")
 
     assert 400 == reply.status
-    assert words in reply.json()["message"]
+    assert message in reply.json()["message"]
 
 
-async def test_client_that_vanishes_is_forgotten(client: Client, env: SystemEnv) -> None:
-    _reader, writer = await listening(client)
+async def test_disconnected_listener_is_removed(client: Client, env: SystemEnv) -> None:
+    _reader, writer = await open_event_stream(client)
     assert 1 == env.events.listener_count
 
     writer.close()
 
     async with asyncio.timeout(5):
-        while env.events.listener_count:  # noqa: ASYNC110 - the server's own time to notice
+        while env.events.listener_count:  # noqa: ASYNC110 - nothing signals the server's cleanup
             await asyncio.sleep(0.005)
 
 
 async def test_client_that_never_reads_is_dropped_and_others_are_served(
     client: Client, env: SystemEnv
 ) -> None:
-    """Attack: a listener that never reads must cost neither memory nor anybody's time."""
-    _reader, stuck = await listening(client)
+    """A listener that never reads must not use up memory or delay other clients."""
+    _reader, stuck = await open_event_stream(client)
     stuck.transport.pause_reading()
     attributes = {"filler": "x" * 20_000}
 
@@ -247,7 +247,7 @@ async def test_unknown_kind_of_usage_is_refused(client: Client) -> None:
     assert (400, {"message": "unknown object type: cake"}) == (reply.status, reply.json())
 
 
-async def test_usage_in_both_forms(client: Client) -> None:
+async def test_disk_usage_in_old_and_new_format(client: Client) -> None:
     old = (await client.request("GET", "/v1.51/system/df")).json()
     both = (await client.request("GET", "/v1.52/system/df")).json()
     new = (await client.request("GET", "/v1.52/system/df?verbose=1")).json()

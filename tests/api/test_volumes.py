@@ -1,4 +1,4 @@
-"""Volumes over HTTP, on fakes."""
+"""The volume routes, on fakes."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ async def test_nulls_mean_absent(client: Client) -> None:
     assert 64 == len(reply.json()["Name"])
 
 
-async def test_list_of_nothing_is_an_empty_list(client: Client) -> None:
+async def test_list_without_volumes_is_empty(client: Client) -> None:
     assert {"Volumes": [], "Warnings": None} == (await client.request("GET", "/volumes")).json()
 
 
@@ -78,11 +78,11 @@ async def test_list_is_filtered(client: Client, filters: str) -> None:
 
     reply = await client.request("GET", f"/volumes?filters={quote(filters)}")
 
-    assert ["data"] == [each["Name"] for each in reply.json()["Volumes"]]
+    assert ["data"] == [volume["Name"] for volume in reply.json()["Volumes"]]
 
 
 @pytest.mark.parametrize(
-    ("method", "target", "content", "status", "words"),
+    ("method", "target", "content", "status", "message"),
     [
         ("GET", "/volumes/none", b"", 404, "get none: no such volume"),
         ("DELETE", "/volumes/none", b"", 404, "get none: no such volume"),
@@ -100,21 +100,21 @@ async def test_list_is_filtered(client: Client, filters: str) -> None:
         ("POST", "/volumes/prune?filters=%7B%22name%22:%5B%22y%22%5D%7D", b"", 400, "'name'"),
     ],
 )
-async def test_refusal_says_why_and_leaves_nothing(
+async def test_invalid_request_is_rejected_and_creates_nothing(
     client: Client,
     env: VolumesEnv,
     method: str,
     target: str,
     content: bytes,
     status: int,
-    words: str,
+    message: str,
 ) -> None:
     kind = "Content-Type: application/json\r\n" if content else ""
 
     reply = await client.request(method, target, content, kind)
 
     assert status == reply.status
-    assert words in reply.json()["message"]
+    assert message in reply.json()["message"]
     assert [] == env.store.all()
 
 
@@ -128,7 +128,7 @@ async def test_volume_in_use_is_a_conflict(client: Client, env: VolumesEnv) -> N
     assert {"message": "remove data: volume is in use - [c1]"} == reply.json()
 
 
-async def test_removal_answers_without_a_body(client: Client) -> None:
+async def test_remove_returns_204(client: Client) -> None:
     await client.post_json("/volumes/create", b'{"Name": "data"}')
 
     reply = await client.request("DELETE", "/volumes/data")
@@ -137,9 +137,9 @@ async def test_removal_answers_without_a_body(client: Client) -> None:
     assert 204 == (await client.request("DELETE", "/volumes/data?force=true")).status
 
 
-@pytest.mark.parametrize(("version", "left"), [("1.41", []), ("1.42", ["data"])])
-async def test_prune_took_named_volumes_before_1_42(
-    client: Client, version: str, left: list[str]
+@pytest.mark.parametrize(("version", "remaining"), [("1.41", []), ("1.42", ["data"])])
+async def test_prune_removes_named_volumes_before_api_1_42(
+    client: Client, version: str, remaining: list[str]
 ) -> None:
     await client.post_json("/volumes/create", b'{"Name": "data"}')
     await client.post_json("/volumes/create", b"{}")
@@ -148,5 +148,5 @@ async def test_prune_took_named_volumes_before_1_42(
 
     assert 200 == reply.status
     listed = (await client.request("GET", "/volumes")).json()["Volumes"]
-    assert left == [each["Name"] for each in listed]
-    assert 2 - len(left) == len(reply.json()["VolumesDeleted"])
+    assert remaining == [volume["Name"] for volume in listed]
+    assert 2 - len(remaining) == len(reply.json()["VolumesDeleted"])

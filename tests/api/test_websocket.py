@@ -1,4 +1,4 @@
-"""Attach in a websocket, with a container in memory."""
+"""Attach over a WebSocket, with a container in memory."""
 
 from __future__ import annotations
 
@@ -23,24 +23,24 @@ HANDSHAKE = (
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> ContainerHarness:
-    """Give a world with a running container that has stdin."""
-    world = ContainerHarness(tmp_path)
-    world.add(config=ContainerConfig(OpenStdin=True))
-    return world
+async def harness(tmp_path: Path) -> ContainerHarness:
+    """Return a harness with a running container that has stdin."""
+    harness = ContainerHarness(tmp_path)
+    harness.add(config=ContainerConfig(OpenStdin=True))
+    return harness
 
 
 @pytest.fixture
-async def client(world: ContainerHarness, tmp_path: Path) -> AsyncIterator[Client]:
-    """Give a client of a server with these routes alone."""
+async def client(harness: ContainerHarness, tmp_path: Path) -> AsyncIterator[Client]:
+    """Yield a client of a server that has only these routes."""
     app = Api()
     app.include_router(router)
-    app.state.containers_env = world.env
+    app.state.containers_env = harness.env
     async with serve(app, tmp_path / "api.sock") as client:
         yield client
 
 
-class Socket:
+class WebSocketClient:
     """A websocket's client side."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -48,14 +48,14 @@ class Socket:
         self.head = b""
 
     @classmethod
-    async def open(cls, client: Client, headers: str = HANDSHAKE) -> Socket:
-        """Ask for one."""
-        opened = cls(*await client.open())
+    async def open(cls, client: Client, headers: str = HANDSHAKE) -> WebSocketClient:
+        """Send the handshake."""
+        websocket = cls(*await client.open())
         target = "/containers/web/attach/ws?stream=1&stdin=1&stdout=1&stderr=1"
-        opened.writer.write(f"GET {target} HTTP/1.1\r\nHost: x\r\n{headers}\r\n".encode())
+        websocket.writer.write(f"GET {target} HTTP/1.1\r\nHost: x\r\n{headers}\r\n".encode())
         async with asyncio.timeout(10):
-            opened.head = await opened.reader.readuntil(b"\r\n\r\n")
-        return opened
+            websocket.head = await websocket.reader.readuntil(b"\r\n\r\n")
+        return websocket
 
     def send(self, opcode: Opcode, payload: bytes) -> None:
         """Send one masked frame."""
@@ -65,24 +65,24 @@ class Socket:
             head + mask + bytes(byte ^ key for byte, key in zip(payload, cycle(mask)))
         )
 
-    async def take(self, count: int) -> bytes:
-        """Return so many bytes of what the server sends."""
+    async def read(self, count: int) -> bytes:
+        """Read `count` bytes from the server."""
         async with asyncio.timeout(10):
             return await self.reader.readexactly(count)
 
 
 async def test_output_comes_in_binary_frames_without_headers(
-    world: ContainerHarness, client: Client
+    harness: ContainerHarness, client: Client
 ) -> None:
-    """As Docker's, which does not mark the streams here."""
-    socket = await Socket.open(client)
-    stream = world.monitor.streams[world.bundle][0]
+    """As in Docker, stdout and stderr are not multiplexed."""
+    socket = await WebSocketClient.open(client)
+    stream = harness.monitor.streams[harness.bundle][0]
 
     stream.output(2, b"hello")
-    frame = await socket.take(7)
+    frame = await socket.read(7)
     stream.end()
-    world.exit()
-    last = await socket.take(4)
+    harness.exit()
+    last = await socket.read(4)
 
     assert b"101 Switching Protocols" in socket.head
     assert b"s3pPLMBiTxaQ9kYGzzhZRbK+xOo=" in socket.head
@@ -91,29 +91,28 @@ async def test_output_comes_in_binary_frames_without_headers(
 
 
 async def test_frames_are_input_and_pings_are_answered(
-    world: ContainerHarness, client: Client
+    harness: ContainerHarness, client: Client
 ) -> None:
-    """Text and binary alike."""
-    socket = await Socket.open(client)
-    stream = world.monitor.streams[world.bundle][0]
+    """Both text and binary frames are input."""
+    socket = await WebSocketClient.open(client)
+    stream = harness.monitor.streams[harness.bundle][0]
 
     socket.send(Opcode.PING, b"?")
-    pong = await socket.take(3)
+    pong = await socket.read(3)
     socket.send(Opcode.TEXT, b"typed")
     socket.send(Opcode.CLOSE, b"\x03\xe8")
-    closing = await socket.take(4)
+    closing = await socket.read(4)
 
     assert (pong, closing) == (b"\x8a\x01?", bytes.fromhex("880203e8"))
     assert stream.typed == b"typed"
 
 
-async def test_what_is_no_websocket_is_closed_with_a_reason(client: Client) -> None:
-    """Status 1002: protocol error."""
-    socket = await Socket.open(client)
+async def test_invalid_frame_closes_with_protocol_error(client: Client) -> None:
+    socket = await WebSocketClient.open(client)
 
     socket.writer.write(b"\x82\x01x")
 
-    assert await socket.take(4) == bytes.fromhex("880203ea")
+    assert await socket.read(4) == bytes.fromhex("880203ea")
 
 
 @pytest.mark.parametrize(
@@ -125,9 +124,8 @@ async def test_what_is_no_websocket_is_closed_with_a_reason(client: Client) -> N
         "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n",
     ],
 )
-async def test_other_requests_are_refused(client: Client, headers: str) -> None:
-    """400, in the form of every error."""
-    socket = await Socket.open(client, headers)
+async def test_invalid_handshake_is_400(client: Client, headers: str) -> None:
+    socket = await WebSocketClient.open(client, headers)
 
     assert socket.head.startswith(b"HTTP/1.1 400 ")
     socket.writer.close()

@@ -1,4 +1,4 @@
-"""A node's certificate on disk: replaced as one, whatever moment the writer is killed at."""
+"""A node's certificate files are replaced atomically, even if the writer is killed."""
 
 from __future__ import annotations
 
@@ -18,82 +18,82 @@ NODE = Identity("node1", CertificateRole.WORKER, "cluster1")
 SECRET = b"s" * 32
 
 
-def credentials() -> Credentials:
-    """Return the certificate of a cluster of its own."""
+def new_credentials() -> Credentials:
+    """Return credentials from a new CA."""
     root = Authority()
     return root.issue(NODE).credentials(root.certificate)
 
 
 @pytest.fixture
 def files(tmp_path: Path) -> CertificateFiles:
-    """Lend files that hold nothing yet."""
+    """Return an empty certificate directory."""
     return CertificateFiles(tmp_path)
 
 
-def test_what_was_put_is_loaded(files: CertificateFiles) -> None:
+def test_saved_credentials_are_loaded(files: CertificateFiles) -> None:
     assert not files.exist()
-    mine = credentials()
+    credentials = new_credentials()
 
-    files.replace(mine)
+    files.replace(credentials)
 
     assert files.exist()
-    assert mine == files.load()
+    assert credentials == files.load()
 
 
-def test_nothing_is_there_at_first(files: CertificateFiles) -> None:
+def test_load_fails_without_files(files: CertificateFiles) -> None:
     with pytest.raises(FileNotFoundError):
         files.load()
 
 
-def test_key_is_for_its_owner_alone(files: CertificateFiles, tmp_path: Path) -> None:
-    files.replace(credentials())
+def test_key_is_readable_by_owner_only(files: CertificateFiles, tmp_path: Path) -> None:
+    files.replace(new_credentials())
 
-    folder = tmp_path / DIRECTORY
+    directory = tmp_path / DIRECTORY
 
-    assert 0o600 == stat.S_IMODE((folder / "node.key").stat().st_mode)
-    assert 0o700 == stat.S_IMODE(folder.stat().st_mode)
+    assert 0o600 == stat.S_IMODE((directory / "node.key").stat().st_mode)
+    assert 0o700 == stat.S_IMODE(directory.stat().st_mode)
 
 
-def test_sealed_key_needs_its_passphrase(files: CertificateFiles, tmp_path: Path) -> None:
-    mine = credentials()
-    files.replace(mine, SECRET)
+def test_encrypted_key_needs_its_passphrase(files: CertificateFiles, tmp_path: Path) -> None:
+    credentials = new_credentials()
+    files.replace(credentials, SECRET)
 
     assert files.needs_passphrase()
-    assert mine == files.load(SECRET)
+    assert credentials == files.load(SECRET)
     for wrong in (None, b"w" * 32):
         with pytest.raises(UnusableKey):
             files.load(wrong)
-    assert mine.key not in (tmp_path / DIRECTORY / "node.key").read_bytes()
+    assert credentials.key not in (tmp_path / DIRECTORY / "node.key").read_bytes()
 
 
 @pytest.mark.parametrize("passphrases", [(None, SECRET), (SECRET, None), (SECRET, b"o" * 32)])
-def test_seal_changes_the_passphrase_alone(
+def test_change_passphrase_keeps_credentials(
     files: CertificateFiles, passphrases: tuple[bytes | None, bytes | None]
 ) -> None:
     old, new = passphrases
-    mine = credentials()
-    files.replace(mine, old)
+    credentials = new_credentials()
+    files.replace(credentials, old)
 
     files.change_passphrase(old, new)
 
-    assert mine == files.load(new)
+    assert credentials == files.load(new)
 
 
-def test_version_tells_of_every_change(files: CertificateFiles) -> None:
-    mine = credentials()
+def test_version_changes_with_every_write(files: CertificateFiles) -> None:
+    credentials = new_credentials()
 
-    files.replace(mine)
+    files.replace(credentials)
     first = files.version()
-    files.replace(credentials())
+    files.replace(new_credentials())
     second = files.version()
-    files.replace_roots(mine.roots)
+    files.replace_roots(credentials.roots)
 
     assert 3 == len({first, second, files.version()})
 
 
 def test_key_of_another_certificate_is_refused(files: CertificateFiles, tmp_path: Path) -> None:
-    files.replace(credentials())
-    (tmp_path / DIRECTORY / "node.key").write_bytes(credentials().key)
+    files.replace(new_credentials())
+    (tmp_path / DIRECTORY / "node.key").write_bytes(new_credentials().key)
 
     with pytest.raises(UnusableKey, match="is not the key of"):
         files.load()
@@ -106,46 +106,48 @@ def test_key_of_another_certificate_is_refused(files: CertificateFiles, tmp_path
 def test_damaged_file_is_refused(
     files: CertificateFiles, tmp_path: Path, name: str, error: type[Exception]
 ) -> None:
-    files.replace(credentials())
+    files.replace(new_credentials())
     (tmp_path / DIRECTORY / name).write_bytes(b"\0" * 100)
 
     with pytest.raises(error):
         files.load()
 
 
-def test_roots_that_are_none_are_not_taken_over(files: CertificateFiles) -> None:
-    mine = credentials()
-    files.replace(mine)
+def test_invalid_roots_are_rejected(files: CertificateFiles) -> None:
+    credentials = new_credentials()
+    files.replace(credentials)
 
     with pytest.raises(BadCertificate):
         files.replace_roots(b"garbage")
-    assert mine == files.load()
+    assert credentials == files.load()
 
 
 @pytest.mark.parametrize("passphrase", [None, SECRET])
-def test_kill_at_any_stage_leaves_the_old_ones_or_the_new(
+def test_kill_at_any_stage_leaves_old_or_new_credentials(
     files: CertificateFiles, passphrase: bytes | None
 ) -> None:
-    seen = set()
-    current = credentials()
+    outcomes = set()
+    current = new_credentials()
     files.replace(current, passphrase)
-    following = credentials()
+    replacement = new_credentials()
 
-    for _ in killed_at_every_stage(lambda: files.replace(following, passphrase)):
-        found = files.load(passphrase)
-        assert found in (current, following)
-        seen.add(found == following)
+    for _ in killed_at_every_stage(lambda: files.replace(replacement, passphrase)):
+        loaded = files.load(passphrase)
+        assert loaded in (current, replacement)
+        outcomes.add(loaded == replacement)
         files.replace(current, passphrase)
 
-    assert {False, True} == seen
-    assert following == files.load(passphrase)
+    assert {False, True} == outcomes
+    assert replacement == files.load(passphrase)
 
 
-def test_first_certificate_is_there_whole_or_not_at_all(tmp_path: Path) -> None:
-    mine = credentials()
-    for stage in killed_at_every_stage(lambda: CertificateFiles(tmp_path / "x").replace(mine)):
+def test_first_certificate_is_written_atomically(tmp_path: Path) -> None:
+    credentials = new_credentials()
+    for stage in killed_at_every_stage(
+        lambda: CertificateFiles(tmp_path / "x").replace(credentials)
+    ):
         files = CertificateFiles(tmp_path / "x")
         if files.exist():
-            assert mine == files.load()
+            assert credentials == files.load()
         files.remove()
         assert stage < 100

@@ -1,4 +1,4 @@
-"""What only the real database has: a file that survives, and may be damaged."""
+"""The SQLite database's durability, schema migrations and detection of corruption."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def test_records_survive_reopening(tmp_path: Path) -> None:
 
 
 async def test_acknowledged_records_survive_sigkill(tmp_path: Path) -> None:
-    """What `apply` returned from is there, and no transaction is there by half."""
+    """Every change that `apply` acknowledged survives, and no transaction is partial."""
     path = tmp_path / "engine.db"
     writer = await asyncio.create_subprocess_exec(
         sys.executable, "-c", _WRITE_FOREVER, str(path), stdout=asyncio.subprocess.PIPE
@@ -92,7 +92,7 @@ async def test_damaged_file_is_refused_and_kept(tmp_path: Path, damage: bytes) -
     assert damage == path.read_bytes()
 
 
-async def test_damage_inside_is_found_at_start(tmp_path: Path) -> None:
+async def test_corrupt_page_is_detected_at_start(tmp_path: Path) -> None:
     path = tmp_path / "engine.db"
     records = await open_records(path)
     await records.apply([RecordChange("image", str(turn), b"x" * 3000) for turn in range(100)])
@@ -115,7 +115,7 @@ async def test_database_of_newer_release_is_refused(tmp_path: Path) -> None:
         await open_records(path)
 
 
-async def test_missing_steps_are_applied_once(tmp_path: Path) -> None:
+async def test_pending_migrations_are_applied_once(tmp_path: Path) -> None:
     def second_step(connection: Connection) -> None:
         connection.execute(text("CREATE TABLE later (x INTEGER)"))
 
@@ -132,12 +132,12 @@ async def test_missing_steps_are_applied_once(tmp_path: Path) -> None:
     engine.dispose()
 
 
-async def test_unwritable_place_is_told(tmp_path: Path) -> None:
-    place = tmp_path / "file"
-    place.write_text("in the way")
+async def test_unwritable_path_is_reported(tmp_path: Path) -> None:
+    parent = tmp_path / "file"
+    parent.write_text("in the way")
 
     with pytest.raises(Internal, match=r"engine\.db failed"):
-        await open_records(place / "engine.db")
+        await open_records(parent / "engine.db")
 
 
 async def test_database_is_for_its_owner_only(tmp_path: Path) -> None:

@@ -22,7 +22,7 @@ def main() -> None:
     while not select.select([sys.stdin], [], [], 0.05)[0]:
         name = secrets.token_hex(8)
         try:
-            cluster.ask("POST", "/configs/create", {"Name": name, "Data": "eA=="})
+            cluster.request("POST", "/configs/create", {"Name": name, "Data": "eA=="})
         except (OSError, HTTPException) as error:
             errors.append(f"{time.strftime('%X')} {error}")
             continue

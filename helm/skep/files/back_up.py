@@ -1,6 +1,6 @@
 """Write a dated backup of the cluster's state, verify it, and delete the oldest ones.
 
-    back_up.py HOST:PORT CERTIFICATES KEY_FILE FOLDER KEEP
+    back_up.py HOST:PORT CERTIFICATES KEY_FILE DIRECTORY KEEP
 
 CERTIFICATES is a directory with ca.pem, cert.pem and key.pem. The script needs Skep's modules.
 """
@@ -21,25 +21,25 @@ from agent.cli.main import main as skep
 
 def main() -> int:
     """Return the exit code; a backup that fails its verification deletes no older one."""
-    address, certificates, key_file, folder_name, keep = sys.argv[1:]
-    folder = Path(folder_name)
-    temporary = folder / ".backup.part"
+    address, certificates, key_file, directory_name, keep = sys.argv[1:]
+    directory = Path(directory_name)
+    temporary = directory / ".backup.part"
     headers = {"Skep-Backup-Key": Path(key_file).read_text().strip()}
     try:
         with (
-            Cluster(address, Path(certificates)).open("/cluster/backup", headers) as answer,
+            Cluster(address, Path(certificates)).open("/cluster/backup", headers) as response,
             temporary.open("wb") as file,
         ):
-            shutil.copyfileobj(answer, file)
+            shutil.copyfileobj(response, file)
             file.flush()
             os.fsync(file.fileno())
         if skep(["cluster", "verify", str(temporary), "--key-file", key_file]):
             return 1
-        temporary.replace(folder / name_at(datetime.now(UTC)))
+        temporary.replace(directory / name_at(datetime.now(UTC)))
     finally:
         temporary.unlink(missing_ok=True)
-    for name in surplus((path.name for path in folder.iterdir()), int(keep)):
-        (folder / name).unlink()
+    for name in surplus((path.name for path in directory.iterdir()), int(keep)):
+        (directory / name).unlink()
     return 0
 
 

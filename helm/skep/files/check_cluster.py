@@ -2,8 +2,8 @@
 
     check_cluster.py HOST:PORT CERTIFICATES MANAGERS
 
-CERTIFICATES is a directory with ca.pem, cert.pem and key.pem. Exits with 1 unless so many managers
-are reachable, one of them leads, and a write and its removal succeed.
+CERTIFICATES is a directory with ca.pem, cert.pem and key.pem. Exits with 1 unless MANAGERS managers
+are reachable, one of them is the leader, and a config can be created and removed.
 """
 
 from __future__ import annotations
@@ -17,20 +17,20 @@ _CONFIG = {"Name": "helm-test", "Data": "eA=="}
 
 
 def main() -> int:
-    """Print what was found; return the exit code."""
-    address, certificates, wanted = sys.argv[1:]
+    """Print the cluster's status; return the exit code."""
+    address, certificates, expected = sys.argv[1:]
     cluster = Cluster(address, Path(certificates))
-    nodes = cluster.ask("GET", "/nodes")
+    nodes = cluster.request("GET", "/nodes")
     managers = [node["ManagerStatus"] for node in nodes if node.get("ManagerStatus")]
-    reachable = sum(each.get("Reachability") == "reachable" for each in managers)
-    leaders = sum(bool(each.get("Leader")) for each in managers)
-    print(f"{len(nodes)} nodes, {reachable} of {wanted} managers reachable, {leaders} leads")
-    for old in cluster.ask("GET", "/configs"):
+    reachable = sum(manager.get("Reachability") == "reachable" for manager in managers)
+    leaders = sum(bool(manager.get("Leader")) for manager in managers)
+    print(f"{len(nodes)} nodes, {reachable} of {expected} managers reachable, {leaders} leads")
+    for old in cluster.request("GET", "/configs"):
         if old["Spec"]["Name"] == _CONFIG["Name"]:
-            cluster.ask("DELETE", f"/configs/{old['ID']}")
-    made = cluster.ask("POST", "/configs/create", _CONFIG)
-    cluster.ask("DELETE", f"/configs/{made['ID']}")
-    return int((reachable, leaders) != (int(wanted), 1))
+            cluster.request("DELETE", f"/configs/{old['ID']}")
+    config = cluster.request("POST", "/configs/create", _CONFIG)
+    cluster.request("DELETE", f"/configs/{config['ID']}")
+    return int((reachable, leaders) != (int(expected), 1))
 
 
 if __name__ == "__main__":

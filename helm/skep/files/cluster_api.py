@@ -23,27 +23,27 @@ class Cluster:
 
     @contextmanager
     def open(self, target: str, headers: Mapping[str, str]) -> Iterator[http.client.HTTPResponse]:
-        """Lend the answer to a GET, to be read in pieces. Errors: OSError, also for a refusal."""
+        """Yield the streamed response to a GET. Errors: OSError, also for an error status."""
         with closing(self._connect()) as connection:
             connection.request("GET", target, headers=headers)
-            answer = connection.getresponse()
-            if answer.status >= http.HTTPStatus.BAD_REQUEST:
-                raise OSError(f"GET {target}: {answer.status}: {answer.read().decode()}")
-            yield answer
+            response = connection.getresponse()
+            if response.status >= http.HTTPStatus.BAD_REQUEST:
+                raise OSError(f"GET {target}: {response.status}: {response.read().decode()}")
+            yield response
 
     def _connect(self) -> http.client.HTTPSConnection:
         return http.client.HTTPSConnection(self._address, timeout=_TIMEOUT_S, context=self._context)
 
-    def ask(self, method: str, target: str, body: object = None) -> Any:
-        """Return the JSON that is answered. Errors: OSError, also for a refusal."""
+    def request(self, method: str, target: str, body: object = None) -> Any:
+        """Return the JSON response to a request. Errors: OSError, also for an error status."""
         connection = self._connect()
         try:
             content = None if body is None else json.dumps(body)
             connection.request(method, target, content, {"Content-Type": "application/json"})
-            answer = connection.getresponse()
-            found = json.loads(answer.read() or b"null")
+            response = connection.getresponse()
+            result = json.loads(response.read() or b"null")
         finally:
             connection.close()
-        if answer.status >= http.HTTPStatus.BAD_REQUEST:
-            raise OSError(f"{method} {target}: {answer.status}: {found}")
-        return found
+        if response.status >= http.HTTPStatus.BAD_REQUEST:
+            raise OSError(f"{method} {target}: {response.status}: {result}")
+        return result

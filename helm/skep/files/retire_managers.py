@@ -1,9 +1,9 @@
-"""Take managers out of the cluster before Kubernetes ends their pods for good.
+"""Remove managers from the cluster before Kubernetes deletes their pods for good.
 
     retire_managers.py HOST:PORT CERTIFICATES ADDRESS...
 
-Demotes the manager at each ADDRESS, one after the other, and removes its node. What the cluster
-refuses is asked for again, since it may lack the quorum for a moment; the caller limits the time.
+Demotes the manager at each ADDRESS, one after the other, and removes its node. Failed requests are
+retried, since the cluster may lack a quorum for a moment; the caller sets the timeout.
 """
 
 from __future__ import annotations
@@ -19,27 +19,27 @@ _PAUSE_S = 1.0
 
 
 def retire(cluster: Cluster, address: str) -> None:
-    """Return when the manager at an address is none any more, and its node is removed."""
+    """Demote the manager at an address, and remove its node. Retry until both succeed."""
     node_id = ""
-    said = ""
+    last_status = ""
     while True:
         try:
-            nodes = cluster.ask("GET", "/nodes")
-            node = next((each for each in nodes if _address(each) == address), None)
+            nodes = cluster.request("GET", "/nodes")
+            node = next((candidate for candidate in nodes if _address(candidate) == address), None)
             if node is None:
-                if any(each["ID"] == node_id for each in nodes):
-                    cluster.ask("DELETE", f"/nodes/{node_id}?force=1")
+                if any(candidate["ID"] == node_id for candidate in nodes):
+                    cluster.request("DELETE", f"/nodes/{node_id}?force=1")
                 return
             node_id = node["ID"]
             if node["Spec"]["Role"] != "worker":
                 target = f"/nodes/{node_id}/update?version={node['Version']['Index']}"
-                cluster.ask("POST", target, {**node["Spec"], "Role": "worker"})
-            news = f"{address} is being demoted"
+                cluster.request("POST", target, {**node["Spec"], "Role": "worker"})
+            status = f"{address} is being demoted"
         except (OSError, http.client.HTTPException, ValueError) as error:
-            news = f"{address} is not demoted yet: {error}"
-        if news != said:
-            print(news, flush=True)
-            said = news
+            status = f"{address} is not demoted yet: {error}"
+        if status != last_status:
+            print(status, flush=True)
+            last_status = status
         time.sleep(_PAUSE_S)
 
 
@@ -53,7 +53,7 @@ def main() -> None:
     cluster = Cluster(api, Path(certificates))
     for address in addresses:
         retire(cluster, address)
-        print(f"{address} is no manager any more", flush=True)
+        print(f"{address} is no longer a manager", flush=True)
 
 
 if __name__ == "__main__":

@@ -1,10 +1,10 @@
-"""Keep the Secrets of a release as the cluster has them: join tokens, and the managers' unlock key.
+"""Sync the cluster's join tokens and the managers' unlock key to the release's Secrets.
 
     share_tokens.py SOCKET MANAGERS_SECRET AGENTS_SECRET
 
 Reads them from the manager at the socket, and writes them through Kubernetes' API with the pod's
-service account, which may patch these two Secrets and nothing else. Agents never see what managers
-join by. Secrets that hold the same already are not changed by a patch.
+service account, which may patch these two Secrets and nothing else. Agents never see the manager
+token. A patch with unchanged values does not modify a Secret.
 """
 
 from __future__ import annotations
@@ -24,50 +24,50 @@ from typing import Any
 
 _ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _PERIOD_S = 5.0
-_RETRY_S = 0.5  # until it is shared, nobody but this pod has the unlock key
+_RETRY_S = 0.5  # until it is shared, only this pod has the unlock key
 _TIMEOUT_S = 10.0
 
 
 def main() -> None:
-    """Share again and again; say what does not work when it changes."""
+    """Sync the Secrets forever, and print the status whenever it changes."""
     parser = argparse.ArgumentParser(description="Write join tokens and unlock key to Secrets.")
     parser.add_argument("socket")
     parser.add_argument("managers")
     parser.add_argument("agents")
     parser.add_argument("--account", type=Path, default=_ACCOUNT)
-    found = parser.parse_args()
-    said = ""
+    args = parser.parse_args()
+    last_status = ""
     while True:
         pause_s = _PERIOD_S
         try:
-            share(found.socket, found.managers, found.agents, found.account)
-            news = "the Secrets are up to date"
+            share(args.socket, args.managers, args.agents, args.account)
+            status = "the Secrets are up to date"
         except (OSError, http.client.HTTPException, ValueError, KeyError) as error:
-            news = f"not shared yet: {error}"
+            status = f"not shared yet: {error}"
             pause_s = _RETRY_S
-        if news != said:
-            print(news, file=sys.stderr, flush=True)
-            said = news
+        if status != last_status:
+            print(status, file=sys.stderr, flush=True)
+            last_status = status
         time.sleep(pause_s)
 
 
 def share(path: str, managers: str, agents: str, account: Path) -> None:
-    """Write what the manager says now to both Secrets."""
-    tokens = _ask(path, "/swarm")["JoinTokens"]
-    unlock_key = _ask(path, "/swarm/unlockkey")["UnlockKey"]
+    """Write the manager's current tokens and unlock key to both Secrets."""
+    tokens = _get(path, "/swarm")["JoinTokens"]
+    unlock_key = _get(path, "/swarm/unlockkey")["UnlockKey"]
     _patch(managers, {"manager-token": tokens["Manager"], "unlock-key": unlock_key}, account)
     _patch(agents, {"worker-token": tokens["Worker"]}, account)
 
 
-def _ask(path: str, target: str) -> Any:
-    """Return the JSON that the manager answers. Errors: OSError."""
+def _get(path: str, target: str) -> Any:
+    """Return the manager's JSON response to a GET. Errors: OSError."""
     connection = http.client.HTTPConnection("manager", timeout=_TIMEOUT_S)
     connection.sock = socket.socket(socket.AF_UNIX)
     try:
         connection.sock.settimeout(_TIMEOUT_S)
         connection.sock.connect(path)
         connection.request("GET", target)
-        return _content(connection.getresponse(), f"the manager, asked for {target},")
+        return _read_json(connection.getresponse(), f"the manager, asked for {target},")
     finally:
         connection.close()
 
@@ -90,15 +90,15 @@ def _patch(secret: str, values: Mapping[str, str], account: Path) -> None:
                 "Content-Type": "application/merge-patch+json",
             },
         )
-        _content(connection.getresponse(), f"Kubernetes, told to patch the Secret {secret},")
+        _read_json(connection.getresponse(), f"Kubernetes, told to patch the Secret {secret},")
     finally:
         connection.close()
 
 
-def _content(answer: http.client.HTTPResponse, who: str) -> Any:
-    content = json.loads(answer.read() or b"{}")
-    if answer.status != http.HTTPStatus.OK:
-        raise OSError(f"{who} answers {answer.status}: {content.get('message', '')}")
+def _read_json(response: http.client.HTTPResponse, server: str) -> Any:
+    content = json.loads(response.read() or b"{}")
+    if response.status != http.HTTPStatus.OK:
+        raise OSError(f"{server} answers {response.status}: {content.get('message', '')}")
     return content
 
 

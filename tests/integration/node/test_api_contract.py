@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.api.swagger import Reference
+from tests.api.swagger import SwaggerSpec
 from tests.api.test_endpoints import read_rows
 from tests.integration.node.daemon_health import UnixConnection
 from tests.integration.node.node import Node
@@ -110,12 +110,12 @@ def test_built_operation_answers(daemon: Node, row: dict[str, str]) -> None:
 
 
 @pytest.fixture(scope="module")
-def reference() -> Reference:
+def reference() -> SwaggerSpec:
     """Lend the Engine API's reference."""
     if not SWAGGER.exists():
         pytest.skip("needs the Engine API's swagger.yaml in $SKEP_SWAGGER")
     loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-    return Reference(yaml.load(SWAGGER.read_text(), loader))
+    return SwaggerSpec(yaml.load(SWAGGER.read_text(), loader))
 
 
 @pytest.fixture
@@ -140,20 +140,20 @@ def names(daemon: Node) -> Iterator[dict[str, str]]:
 
 
 def _compare(
-    reference: Reference, method: str, target: str, status: int, received: bytes
+    reference: SwaggerSpec, method: str, target: str, status: int, received: bytes
 ) -> list[str]:
     schema = reference.schema(_row_of(method, target), method, status)
     if schema is None or schema == {"type": "string"} or not received.strip():
         return []
     value: Any = json.loads(received)
     return [
-        found for found in reference.complaints(value, schema) if found not in _NULLS_OF_DOCKERS
+        found for found in reference.violations(value, schema) if found not in _NULLS_OF_DOCKERS
     ]
 
 
 @pytest.mark.parametrize("target", [target for target in GETS if _row_of("GET", target)])
 def test_what_is_read_has_the_shape_of_the_reference(
-    daemon: Node, reference: Reference, names: dict[str, str], target: str
+    daemon: Node, reference: SwaggerSpec, names: dict[str, str], target: str
 ) -> None:
     target = target.format(**names)
 
@@ -171,7 +171,7 @@ def test_what_is_read_has_the_shape_of_the_reference(
 )
 def test_what_is_done_answers_as_the_reference_says(
     daemon: Node,
-    reference: Reference,
+    reference: SwaggerSpec,
     names: dict[str, str],
     target: str,
     content: object,

@@ -1,4 +1,4 @@
-"""Addresses are given once, and come back."""
+"""Allocation of subnets and addresses."""
 
 from __future__ import annotations
 
@@ -21,8 +21,7 @@ from api.addresses import (
 from api.errors import InvalidArgument
 
 
-def test_the_lowest_free_address_is_given() -> None:
-    """The gateway is not."""
+def test_allocate_returns_lowest_free_address_except_gateway() -> None:
     subnet = Subnet("172.17.0.0/16", reserved=["172.17.0.1"])
 
     assert [subnet.allocate() for _ in range(3)] == ["172.17.0.2", "172.17.0.3", "172.17.0.4"]
@@ -31,7 +30,7 @@ def test_the_lowest_free_address_is_given() -> None:
     assert subnet.allocate() == "172.17.0.3"
 
 
-def test_a_full_subnet_says_so() -> None:
+def test_full_subnet_raises_subnet_full() -> None:
     """A /30 has one address beside the gateway."""
     subnet = Subnet("10.0.0.0/30", reserved=["10.0.0.1"])
     subnet.allocate()
@@ -49,8 +48,8 @@ def test_the_gateway_is_never_released() -> None:
     assert subnet.allocate() == "10.0.0.2"
 
 
-def test_an_ip_range_narrows_what_is_picked_and_not_what_may_be_claimed() -> None:
-    """Engine API, IPAMConfig."""
+def test_ip_range_limits_allocate_but_not_claim() -> None:
+    """Source: Engine API, IPAMConfig."""
     subnet = Subnet("10.0.0.0/16", ip_range="10.0.5.0/24", reserved=["10.0.0.1"])
 
     assert subnet.allocate() == "10.0.5.0"
@@ -58,21 +57,19 @@ def test_an_ip_range_narrows_what_is_picked_and_not_what_may_be_claimed() -> Non
 
 
 @pytest.mark.parametrize("address", ["10.0.0.0", "10.0.0.255", "10.0.1.1"])
-def test_an_address_outside_cannot_be_claimed(address: str) -> None:
-    """Network and broadcast address included."""
+def test_address_outside_subnet_cannot_be_claimed(address: str) -> None:
+    """Neither can the network and broadcast addresses."""
     with pytest.raises(AddressOutside):
         Subnet("10.0.0.0/24").claim(address)
 
 
 @pytest.mark.parametrize("address", ["", "x", "10.0.0", "fd00::1", "10.0.0.256", "10.0.0.1/24"])
 def test_a_malformed_address_is_refused(address: str) -> None:
-    """With the user's text."""
     with pytest.raises(InvalidArgument, match="invalid IPv4 address"):
         Subnet("10.0.0.0/24").claim(address)
 
 
-def test_a_huge_subnet_costs_nothing() -> None:
-    """IPv6."""
+def test_huge_ipv6_subnet_is_not_enumerated() -> None:
     subnet = Subnet("fd00::/64", reserved=["fd00::1"])
 
     assert subnet.allocate() == "fd00::2"
@@ -82,30 +79,30 @@ def test_a_huge_subnet_costs_nothing() -> None:
     st.integers(24, 30),
     st.lists(st.tuples(st.booleans(), st.integers(0, 300)), max_size=200),
 )
-def test_no_address_is_given_twice(length: int, steps: list[tuple[bool, int]]) -> None:
-    """Whatever the order of allocation, claim and release."""
+def test_no_address_is_allocated_twice(length: int, steps: list[tuple[bool, int]]) -> None:
+    """Allocations, claims and releases may come in any order."""
     network = ip_network(f"10.1.0.0/{length}")
     subnet = Subnet(str(network), reserved=[first_address(str(network))])
-    held: list[str] = []
-    for is_taking, number in steps:
-        if is_taking and number % 3:
+    allocated: list[str] = []
+    for is_acquiring, number in steps:
+        if is_acquiring and number % 3:
             try:
                 address = subnet.allocate()
             except SubnetFull:
-                assert len(held) == network.num_addresses - 3
+                assert len(allocated) == network.num_addresses - 3
                 continue
-        elif is_taking:
+        elif is_acquiring:
             try:
                 address = subnet.claim(str(network[number % network.num_addresses]))
             except (AddressTaken, AddressOutside):
                 continue
         else:
-            if held:
-                subnet.release(held.pop(number % len(held)))
+            if allocated:
+                subnet.release(allocated.pop(number % len(allocated)))
             continue
-        assert address not in held
+        assert address not in allocated
         assert ip_address(address) in network
-        held.append(address)
+        allocated.append(address)
 
 
 def test_the_first_pool_that_overlaps_nothing_is_chosen() -> None:
@@ -124,13 +121,13 @@ def test_the_first_pool_that_overlaps_nothing_is_chosen() -> None:
 
 
 def test_overlap_needs_the_same_family() -> None:
-    """Also when the numbers would agree."""
+    """IPv4 and IPv6 subnets do not overlap, even if their numbers do."""
     assert overlaps("10.0.0.0/8", ["10.1.2.3/32"])
     assert not overlaps("::/0", ["0.0.0.0/0"])
 
 
-def test_the_use_of_a_subnet_is_counted() -> None:
-    """Network, broadcast, gateway and container are in use; the range has what is left of it."""
+def test_usage_counts_used_and_available_addresses() -> None:
+    """Network, broadcast, gateway and container are in use; three of the range are free."""
     subnet = Subnet("10.0.0.0/24", "10.0.0.128/30", ["10.0.0.1"])
     subnet.allocate()
 

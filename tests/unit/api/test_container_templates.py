@@ -1,4 +1,4 @@
-"""Parts of a container that hold placeholders."""
+"""Expansion of placeholders in a container spec."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from api.types.container_spec import ContainerSpec
 from api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
 
 
-def test_hostname_environment_and_mounts_hold_placeholders() -> None:
+def test_placeholders_are_expanded_in_hostname_env_and_mounts() -> None:
     context = TemplateContext(
         service_id="s1",
         service_name="web",
@@ -36,11 +36,11 @@ def test_hostname_environment_and_mounts_hold_placeholders() -> None:
         ],
     )
 
-    filled = expand_container(spec, context, Budget())
+    expanded = expand_container(spec, context, Budget())
 
-    assert ("{{.Service.Name}}", "box-linux") == (filled.Image, filled.Hostname)
-    assert ["ID=t1", "X=1"] == filled.Env
-    volume, tmpfs = filled.Mounts
+    assert ("{{.Service.Name}}", "box-linux") == (expanded.Image, expanded.Hostname)
+    assert ["ID=t1", "X=1"] == expanded.Env
+    volume, tmpfs = expanded.Mounts
     assert ("d-1", UNSET, "/n1") == (volume.Source, tmpfs.Source, tmpfs.Target)
     assert isinstance(volume.VolumeOptions, VolumeOptions)
     assert {"of": "web.1.t1"} == volume.VolumeOptions.Labels

@@ -1,6 +1,6 @@
-"""Messages of errors, word by word: clients match on them.
+"""The exact messages of errors, which clients match on.
 
-Each row of tests/data/messages.csv names a class, what it is made with, its status and its text.
+Each row of tests/data/messages.csv has a class, its arguments, its status and its message.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ with (Path(__file__).parents[2] / "data" / "messages.csv").open() as _file:
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row["class"])
-def test_message_and_status_are_as_clients_know_them(row: dict[str, str]) -> None:
+def test_error_has_expected_status_and_message(row: dict[str, str]) -> None:
     module, _, name = row["class"].partition(":")
     kind = getattr(importlib.import_module(module), name)
 

@@ -1,4 +1,4 @@
-"""Filters as clients write them."""
+"""Parsing and matching of filters."""
 
 from __future__ import annotations
 
@@ -16,21 +16,21 @@ _VALUES = st.dictionaries(st.text(), st.lists(st.text()), max_size=4)
 
 
 @given(_VALUES)
-def test_lists_are_read_as_written(values: dict[str, list[str]]) -> None:
+def test_list_form_is_parsed(values: dict[str, list[str]]) -> None:
     parsed = parse_filters(json.dumps(values))
 
-    assert {key: tuple(dict.fromkeys(found)) for key, found in values.items()} == dict(parsed)
+    assert {key: tuple(dict.fromkeys(items)) for key, items in values.items()} == dict(parsed)
 
 
 @given(_VALUES)
-def test_maps_of_old_mean_the_same_as_lists(values: dict[str, list[str]]) -> None:
-    old = {key: dict.fromkeys(found, True) for key, found in values.items()}
+def test_map_form_equals_list_form(values: dict[str, list[str]]) -> None:
+    old = {key: dict.fromkeys(items, True) for key, items in values.items()}
 
     assert dict(parse_filters(json.dumps(values))) == dict(parse_filters(json.dumps(old)))
 
 
 @given(st.text())
-def test_any_text_is_read_or_refused(text: str) -> None:
+def test_any_text_is_parsed_or_rejected(text: str) -> None:
     with suppress(InvalidArgument):
         parse_filters(text)
 
@@ -64,8 +64,10 @@ def test_flag_ignores_values_marked_false() -> None:
         ({"label!": []}, False),
     ],
 )
-def test_label_filters_need_all_of_their_values(wanted: dict[str, list[str]], passes: bool) -> None:
-    assert passes_label_filters({"a": "1", "b": ""}, wanted) == passes
+def test_label_filters_need_all_of_their_values(
+    filters: dict[str, list[str]], passes: bool
+) -> None:
+    assert passes_label_filters({"a": "1", "b": ""}, filters) == passes
 
 
 def test_unknown_key_is_refused_by_name() -> None:
@@ -76,10 +78,10 @@ def test_unknown_key_is_refused_by_name() -> None:
 @pytest.mark.parametrize(
     ("values", "flag"), [(["1"], True), (["true"], True), (["0"], False), ([], None)]
 )
-def test_flag_is_read(values: list[str], flag: bool | None) -> None:
+def test_boolean_filter_is_parsed(values: list[str], flag: bool | None) -> None:
     assert flag is Filters({"dangling": values}).flag("dangling")
 
 
-def test_flag_that_is_none_is_refused() -> None:
+def test_invalid_boolean_filter_is_rejected() -> None:
     with pytest.raises(InvalidFilter, match=r"^invalid filter 'dangling=\[maybe\]'$"):
         Filters({"dangling": ["maybe"]}).flag("dangling")

@@ -21,7 +21,9 @@ def test_header_is_stream_number_padding_and_big_endian_length() -> None:
 
 
 @given(FRAMES, st.lists(st.integers(0, 400), max_size=10))
-def test_frames_survive_any_cutting(frames: list[tuple[Stream, bytes]], cuts: list[int]) -> None:
+def test_frames_may_be_split_at_any_byte(
+    frames: list[tuple[Stream, bytes]], cuts: list[int]
+) -> None:
     """A connection may deliver frames in pieces of any size."""
     wire = b"".join(pack_frame(stream, payload) for stream, payload in frames)
     edges = sorted({0, len(wire), *(min(cut, len(wire)) for cut in cuts)})
@@ -39,7 +41,7 @@ def test_empty_payload_is_a_frame() -> None:
 
 
 @pytest.mark.parametrize("wire", [b"\x04\0\0\0\0\0\0\0", b"HTTP/1.1 500", b"\x01\0\x01\0\0\0\0\0"])
-def test_header_that_is_none_is_refused(wire: bytes) -> None:
-    """Bytes that are no stream (an error page, a raw terminal) are told apart at once."""
+def test_invalid_header_is_rejected(wire: bytes) -> None:
+    """An error page or a raw terminal's output is detected at the first header."""
     with pytest.raises(InvalidArgument):
         list(FrameDecoder().feed(wire))

@@ -1,4 +1,4 @@
-"""Requests are read as Go's decoder reads them: nulls, and the case of names."""
+"""Requests are decoded as Go decodes them: nulls, and the case of field names."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ _decode = json_decoder(_Tree)
         (b"null", _Tree()),
     ],
 )
-def test_null_has_gos_meaning(raw: bytes, expected: _Tree) -> None:
+def test_null_is_decoded_as_in_go(raw: bytes, expected: _Tree) -> None:
     assert expected == _decode(raw)
 
 
@@ -79,7 +79,7 @@ def test_null_has_gos_meaning(raw: bytes, expected: _Tree) -> None:
         (b'{"foreign":1,"Foreign":2}', _Tree()),
     ],
 )
-def test_the_case_of_field_names_does_not_matter(raw: bytes, expected: _Tree) -> None:
+def test_field_names_are_case_insensitive(raw: bytes, expected: _Tree) -> None:
     """Hand-written clients rely on it: Go's decoder takes a name in any case."""
     assert expected == _decode(raw)
 
@@ -100,7 +100,7 @@ def test_the_case_of_field_names_does_not_matter(raw: bytes, expected: _Tree) ->
     ],
 )
 def test_a_field_with_two_different_values_is_refused(raw: bytes) -> None:
-    """Whoever checked the request before may have seen the other value (case variants)."""
+    """A proxy that checked the request may have seen the other value."""
     with pytest.raises(InvalidArgument, match="duplicate key"):
         _decode(raw)
 
@@ -169,7 +169,7 @@ def test_too_many_values_are_refused_before_they_are_decoded(value: bytes) -> No
         _decode(raw)
 
 
-def test_signs_in_strings_are_no_values() -> None:
+def test_punctuation_in_strings_does_not_count_as_values() -> None:
     options = {str(number): '\\",[{\\' for number in range(MEMBER_LIMIT - 1)}
 
     assert _decode(msgspec.json.encode({"Options": options})) == _Tree(Options=options)

@@ -1,4 +1,4 @@
-"""Labels that begin like Skep's: understood, refused by name, or warned of."""
+"""Labels with Skep's prefix are accepted, rejected, or named in a warning."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.allocations import allocates_at_most
 
 
 @pytest.mark.parametrize(
-    ("key", "value", "place", "advice"),
+    ("key", "value", "scope", "advice"),
     [
         ("skep.rollouts.strategy", "canary", LabelScope.SERVICE, "write skep.rollout.strategy"),
         ("skep.Rollout.strategy", "canary", LabelScope.SERVICE, "write skep.rollout.strategy"),
@@ -44,15 +44,15 @@ from tests.allocations import allocates_at_most
         ("skep.rebalance", "auto", LabelScope.NODE, "only on a service"),
     ],
 )
-def test_evident_mistake_is_refused_when_new_and_warned_of_when_stored(
-    key: str, value: str, place: LabelScope, advice: str
+def test_typo_is_rejected_in_new_label_and_warned_of_in_stored_label(
+    key: str, value: str, scope: LabelScope, advice: str
 ) -> None:
-    with pytest.raises(MistypedLabel) as refused:
-        check_labels({key: value}, place)
+    with pytest.raises(MistypedLabel) as raised:
+        check_labels({key: value}, scope)
 
-    assert key in refused.value.message
-    assert advice in refused.value.message
-    assert check_labels({key: value}, place, [{key: value}]) == [refused.value.message]
+    assert key in raised.value.message
+    assert advice in raised.value.message
+    assert check_labels({key: value}, scope, [{key: value}]) == [raised.value.message]
 
 
 @pytest.mark.parametrize("key", ["skep.team", "Skep.version", "skep.scheduled-by", "skep."])
@@ -62,7 +62,7 @@ def test_unknown_label_is_named_in_a_warning(key: str) -> None:
     assert warning.startswith(f'label "{key}" has no effect: Skep has no such label')
 
 
-def test_known_and_foreign_labels_pass_without_a_word() -> None:
+def test_known_and_unrelated_labels_cause_no_warning() -> None:
     labels = {
         "skep.rollout.check.a.b": "x",
         "skep.rebalance": "off",
@@ -73,7 +73,7 @@ def test_known_and_foreign_labels_pass_without_a_word() -> None:
     assert check_labels(labels, LabelScope.SERVICE) == []
 
 
-def test_warnings_about_many_labels_are_few() -> None:
+def test_number_of_warnings_is_limited() -> None:
     labels = {f"skep.team{number}": "" for number in range(5000)}
 
     warnings = check_labels(labels, LabelScope.SERVICE)
@@ -114,7 +114,7 @@ def test_table_has_every_label_that_the_managers_read() -> None:
     st.sampled_from(LabelScope),
 )
 def test_any_labels_get_short_warnings_or_a_refusal(
-    labels: dict[str, str], place: LabelScope
+    labels: dict[str, str], scope: LabelScope
 ) -> None:
     with allocates_at_most(), suppress(MistypedLabel):
-        assert all(len(warning) < 2000 for warning in check_labels(labels, place))
+        assert all(len(warning) < 2000 for warning in check_labels(labels, scope))

@@ -1,4 +1,4 @@
-"""Progress lines are what the docker command draws."""
+"""The progress messages that the Docker CLI renders."""
 
 from __future__ import annotations
 
@@ -22,17 +22,15 @@ def test_lines_have_dockers_fields_in_its_order() -> None:
     assert b'{"errorDetail":{"message":"no"},"error":"no"}\r\n' == error_line("no")
 
 
-def test_the_bar_shows_how_far_it_is() -> None:
-    """Half, whole, unknown."""
+def test_bar_for_half_complete_and_unknown_total() -> None:
     assert render_bar(5, 10) == "[" + "=" * 25 + ">" + " " * 24 + "]       5B/10B"
     assert render_bar(10, 10) == "[" + "=" * 50 + "]      10B/10B"
     assert render_bar(1500, 0) == "   1.5kB"
 
 
-def test_sizes_are_decimal() -> None:
-    """Four digits that count."""
+def test_sizes_are_decimal_with_four_significant_digits() -> None:
     assert ["0B", "999B", "1kB", "1.234MB", "12GB"] == [
-        human_size(each) for each in (0, 999, 1000, 1_234_000, 12_000_000_000)
+        human_size(size) for size in (0, 999, 1000, 1_234_000, 12_000_000_000)
     ]
 
 

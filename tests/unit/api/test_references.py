@@ -1,4 +1,4 @@
-"""Image names mean what the docker command means by them."""
+"""Image references are parsed as the Docker CLI parses them."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ SHA = "sha256:" + "ab" * 32
         ("a__b/c--d/e.f", "docker.io/a__b/c--d/e.f", "a__b/c--d/e.f"),
     ],
 )
-def test_familiar_names_stand_for_complete_ones(text: str, complete: str, familiar: str) -> None:
-    """Both directions, since answers show the familiar form."""
+def test_familiar_name_is_normalized(text: str, complete: str, familiar: str) -> None:
+    """The conversion works in both directions, since responses show the familiar form."""
     reference = parse_normalized(text)
 
     assert complete == str(reference)
@@ -68,21 +68,21 @@ def test_familiar_names_stand_for_complete_ones(text: str, complete: str, famili
         ("https://a/b", "invalid reference format"),
     ],
 )
-def test_what_is_no_name_is_refused_in_dockers_words(text: str, message: str) -> None:
+def test_invalid_reference_is_rejected_with_dockers_message(text: str, message: str) -> None:
     """Clients match on these texts."""
     with pytest.raises(InvalidReference, match=message.replace("(", r"\(").replace(")", r"\)")):
         parse_normalized(text)
 
 
-def test_latest_is_the_tag_of_a_name_that_has_none() -> None:
+def test_default_tag_is_latest() -> None:
     """A digest needs no tag."""
     assert parse_normalized("a").with_default_tag().tag == "latest"
     assert parse_normalized("a:b").with_default_tag().tag == "b"
     assert not parse_normalized(f"a@{SHA}").with_default_tag().tag
 
 
-def test_a_wrong_tag_or_digest_cannot_be_put_on() -> None:
-    """They come from query parameters."""
+def test_invalid_tag_or_digest_is_rejected() -> None:
+    """Tags and digests come from query parameters."""
     with pytest.raises(InvalidReference, match="invalid tag format"):
         parse_normalized("a").with_tag("../x")
     with pytest.raises(InvalidReference):
@@ -98,20 +98,20 @@ _REFERENCES = st.builds(
     path=st.lists(_COMPONENTS, min_size=1, max_size=4).map("/".join),
     tag=st.one_of(st.just(""), st.from_regex(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,20}", fullmatch=True)),
     digest=st.sampled_from(["", SHA]),
-).map(lambda made: parse_normalized(str(made)))
+).map(lambda reference: parse_normalized(str(reference)))
 
 
 @given(_REFERENCES)
-def test_every_name_survives_being_written_and_read(reference: Reference) -> None:
-    """The complete form always; the familiar form too, since that is what people type."""
+def test_reference_round_trips(reference: Reference) -> None:
+    """Both the complete form and the familiar form round-trip."""
     assert reference == parse_normalized(str(reference))
     if reference.familiar_name != "library" and "." not in reference.familiar_name.split("/")[0]:
         assert reference == parse_normalized(reference.familiar)
 
 
 @given(st.text(max_size=80))
-def test_no_text_breaks_the_parser(text: str) -> None:
-    """Only InvalidReference comes out, and what is accepted is canonical."""
+def test_any_text_is_parsed_or_rejected(text: str) -> None:
+    """The parser raises only InvalidReference, and its results are canonical."""
     try:
         reference = parse_normalized(text)
     except InvalidReference:

@@ -1,7 +1,6 @@
-"""The cluster's types have the fields of the reference, spelled as the reference spells them.
+"""The cluster's types have the fields of the Engine API's swagger.yaml, in the same spelling.
 
-The reference (swagger.yaml of the Engine API) is looked for in $SKEP_SWAGGER and beside the
-repository; without it there is nothing to compare with.
+The tests look for that file at $SKEP_SWAGGER and beside the repository, and are skipped without it.
 """
 
 from __future__ import annotations
@@ -18,8 +17,8 @@ from msgspec.inspect import ListType, StructType, UnionType, type_info
 
 from api.types.tasks import TaskState
 
-_BESIDE = Path(__file__).parents[4] / "shared" / "docker-api" / "swagger.yaml"
-SWAGGER = Path(os.environ.get("SKEP_SWAGGER", _BESIDE))
+_DEFAULT_SWAGGER = Path(__file__).parents[4] / "shared" / "docker-api" / "swagger.yaml"
+SWAGGER = Path(os.environ.get("SKEP_SWAGGER", _DEFAULT_SWAGGER))
 
 TYPES = {
     "nodes": ["NodeSpec", "Node"],
@@ -32,13 +31,13 @@ TYPES = {
     "networks": ["Network", "NetworkStatus", "ServiceInfo", "PeerInfo"],
 }
 
-# Where the reference and Docker's own answers differ, the answers count: clients are written in
+# Where swagger.yaml and Docker's responses differ, the responses win: clients are written in
 # Go, whose field names these are. Go ignores case, so "HealthCheck" is "Healthcheck" to it.
-ANSWERED_OTHERWISE = (
-    "Task.AssignedGenericResources",  # answered as GenericResources
-    ".PluginSpec.PluginPrivilege",  # answered as privileges
+SWAGGER_DEVIATIONS = (
+    "Task.AssignedGenericResources",  # Docker sends it as GenericResources
+    ".PluginSpec.PluginPrivilege",  # Docker sends it as privileges
     "NetworksAttachments[].Network",  # the cluster's form of a network, not the engine's
-    ".AccessMode.Secrets",  # fields of the volume that slipped in too deep in the reference
+    ".AccessMode.Secrets",  # fields of the volume, which swagger.yaml nests too deeply
     ".AccessMode.AccessibilityRequirements",
     ".AccessMode.CapacityRange",
     ".AccessMode.Availability",
@@ -57,38 +56,38 @@ def document() -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("module", "name"), [(module, name) for module, names in TYPES.items() for name in names]
 )
-def test_every_field_of_the_reference_is_there(
-    document: dict[str, Any], module: str, name: str
-) -> None:
+def test_type_has_every_swagger_field(document: dict[str, Any], module: str, name: str) -> None:
     kind = getattr(importlib.import_module(f"api.types.{module}"), name)
 
-    missing = list(_missing(document, document["definitions"][name], type_info(kind), name))
+    missing = list(_missing_fields(document, document["definitions"][name], type_info(kind), name))
 
     assert [] == missing
 
 
-def _missing(document: dict[str, Any], schema: dict[str, Any], kind: Any, where: str) -> list[str]:
+def _missing_fields(
+    document: dict[str, Any], schema: dict[str, Any], kind: Any, parent_path: str
+) -> list[str]:
     """Return the paths of the schema's properties that a type has no field for."""
     schema = _resolve(document, schema)
     if isinstance(kind, UnionType):
         structs = [part for part in kind.types if isinstance(part, StructType | ListType)]
-        return _missing(document, schema, structs[0], where) if structs else []
+        return _missing_fields(document, schema, structs[0], parent_path) if structs else []
     if isinstance(kind, ListType) and "items" in schema:
-        return _missing(document, schema["items"], kind.item_type, f"{where}[]")
+        return _missing_fields(document, schema["items"], kind.item_type, f"{parent_path}[]")
     if not isinstance(kind, StructType):
         return []
-    found: list[str] = []
+    missing: list[str] = []
     fields = {field.encode_name.lower(): field.type for field in kind.fields}
     for part in (schema, *schema.get("allOf", ())):
         for name, inner in _resolve(document, part).get("properties", {}).items():
-            path = f"{where}.{name}"
-            if path.endswith(ANSWERED_OTHERWISE):
+            path = f"{parent_path}.{name}"
+            if path.endswith(SWAGGER_DEVIATIONS):
                 continue
             if name.lower() not in fields:
-                found.append(path)
+                missing.append(path)
             else:
-                found += _missing(document, inner, fields[name.lower()], path)
-    return found
+                missing += _missing_fields(document, inner, fields[name.lower()], path)
+    return missing
 
 
 def _resolve(document: dict[str, Any], schema: dict[str, Any]) -> dict[str, Any]:
@@ -97,14 +96,14 @@ def _resolve(document: dict[str, Any], schema: dict[str, Any]) -> dict[str, Any]
     return schema
 
 
-def test_task_states_are_those_of_the_reference(document: dict[str, Any]) -> None:
-    named = set(document["definitions"]["TaskState"]["enum"])
+def test_task_states_match_swagger(document: dict[str, Any]) -> None:
+    states = set(document["definitions"]["TaskState"]["enum"])
 
-    assert named - {"allocated"} == {state.value for state in TaskState}
+    assert states - {"allocated"} == {state.value for state in TaskState}
 
 
-def test_schemas_of_all_types_can_be_made_together() -> None:
-    """The OpenAPI document names each type; names that come twice must not collide."""
+def test_schema_names_do_not_collide() -> None:
+    """The OpenAPI document names each type, and some class names occur twice."""
     kinds = [
         getattr(importlib.import_module(f"api.types.{module}"), name)
         for module, names in TYPES.items()

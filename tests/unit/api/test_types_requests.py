@@ -1,8 +1,8 @@
-"""What a real client sends comes back as it was: tests/data/cluster_requests.jsonl.
+"""A real client's requests survive decoding and encoding: tests/data/cluster_requests.jsonl.
 
 Its lines are the bodies that docker 28.2 sent for `docker swarm`, `node`, `secret`, `config` and
-`service create` with every flag that shows in them. Labels are the one exception: null and none
-are {} afterwards, as a daemon answers them.
+`service create` with every flag that shows in them. Labels are the one exception: null or absent
+labels become {}, as in a daemon's responses.
 """
 
 from __future__ import annotations
@@ -42,14 +42,14 @@ def with_labels(value: Any) -> Any:
 
 
 @pytest.mark.parametrize("line", LINES, ids=lambda line: line["type"])
-def test_requests_of_a_client_come_back_as_they_were(line: dict[str, Any]) -> None:
+def test_client_request_round_trips(line: dict[str, Any]) -> None:
     module, _, name = line["type"].partition(":")
     kind = getattr(importlib.import_module(f"api.types.{module}"), name)
 
     assert with_labels(line["body"]) == round_trip(json.dumps(line["body"]).encode(), kind)
 
 
-def test_a_task_of_a_daemon_comes_back_as_it_was() -> None:
+def test_task_round_trips() -> None:
     """Source: the form that `docker inspect` shows of a task, all its parts filled in."""
     meta = {
         "Version": {"Index": 18},
@@ -107,8 +107,8 @@ def test_a_task_of_a_daemon_comes_back_as_it_was() -> None:
     assert task == round_trip(json.dumps(task).encode(), Task)
 
 
-def test_what_a_client_left_out_equals_what_it_sent_as_zero() -> None:
-    """An update that says the same in other words must not replace a single task."""
+def test_omitted_field_equals_zero_value() -> None:
+    """An update with an equivalent spec must not replace any task."""
     short = json_decoder(TaskSpec)(b'{"ContainerSpec": {"Image": "a"}}')
     long = json_decoder(TaskSpec)(
         b'{"ContainerSpec": {"Image": "a", "Env": null, "Labels": {}, "TTY": false, "Init": null},'
@@ -118,10 +118,10 @@ def test_what_a_client_left_out_equals_what_it_sent_as_zero() -> None:
     assert short == long
 
 
-def test_no_replicas_and_none_said_are_two_things() -> None:
-    none_said, zero = (json_decoder(ReplicatedService)(raw) for raw in (b"{}", b'{"Replicas": 0}'))
+def test_zero_replicas_differs_from_unset() -> None:
+    unset, zero = (json_decoder(ReplicatedService)(raw) for raw in (b"{}", b'{"Replicas": 0}'))
 
-    assert (ReplicatedService(), b'{"Replicas":0}') == (none_said, msgspec.json.encode(zero))
+    assert (ReplicatedService(), b'{"Replicas":0}') == (unset, msgspec.json.encode(zero))
 
 
 def test_data_of_secrets_is_base64_on_the_wire() -> None:
@@ -139,27 +139,27 @@ def test_data_of_secrets_is_base64_on_the_wire() -> None:
         b'{"TaskTemplate": {"ContainerSpec": {"Env": "A=1"}}}',
     ],
 )
-def test_values_that_go_could_not_hold_are_refused(body: bytes) -> None:
+def test_values_invalid_for_go_types_are_rejected(body: bytes) -> None:
     with pytest.raises(InvalidArgument, match="invalid JSON"):
         json_decoder(ServiceSpec)(body)
 
 
-def test_empty_objects_show_what_go_always_shows() -> None:
-    shown = {
+def test_empty_objects_keep_fields_without_omitempty() -> None:
+    keys = {
         kind: set(json.loads(msgspec.json.encode(kind()))) for kind in (Service, ClusterNetwork)
     }
 
     meta = {"ID", "Version", "CreatedAt", "UpdatedAt", "Spec"}
-    assert {Service: meta | {"Endpoint"}, ClusterNetwork: meta | {"DriverState"}} == shown
+    assert {Service: meta | {"Endpoint"}, ClusterNetwork: meta | {"DriverState"}} == keys
 
 
-def test_a_generic_resource_shows_the_one_that_is_set() -> None:
+def test_generic_resource_omits_unset_variant() -> None:
     resource = GenericResource(NamedResourceSpec=NamedGenericResource("GPU", "UUID1"))
 
     assert b'{"NamedResourceSpec":{"Kind":"GPU","Value":"UUID1"}}' == msgspec.json.encode(resource)
 
 
-def test_states_of_tasks_are_ordered_as_tasks_go_through_them() -> None:
+def test_task_states_are_ordered_by_lifecycle() -> None:
     assert sorted(TaskState, key=lambda state: state.rank) == sorted(TaskState)
     assert TaskState.NEW < TaskState.RUNNING < TaskState.COMPLETE < TaskState.ORPHANED
     assert TaskState.READY >= TaskState.READY

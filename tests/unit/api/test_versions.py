@@ -30,13 +30,13 @@ def test_versions_compare_as_numbers(version: str) -> None:
 
 
 @pytest.mark.parametrize("version", ["1.57", "2.0", "1.100"])
-def test_future_is_refused(version: str) -> None:
+def test_too_new_version_is_rejected(version: str) -> None:
     with pytest.raises(VersionTooNew, match=f"^client version {version} is too new"):
         split_version(f"/v{version}/info")
 
 
-def test_docker_compose_1_gets_what_it_can_read() -> None:
-    """It says the newest version and means 1.44 at most; nobody else is held back."""
+def test_docker_compose_1_is_limited_to_api_1_44() -> None:
+    """It requests the newest version, but understands only 1.44."""
     compose = "docker-compose/1.29.2 docker-py/5.0.3 Linux/6.1"
 
     assert (1, 44) == effective_version(CURRENT, compose)

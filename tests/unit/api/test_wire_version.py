@@ -1,4 +1,4 @@
-"""Nodes of an older release get the tasks that they can read, and no others."""
+"""Nodes of an older release get only tasks whose wire version they support."""
 
 from __future__ import annotations
 
@@ -32,66 +32,66 @@ PLAIN, NEWER = TaskSpec(), TaskSpec(ForceUpdate=1)
 
 @pytest.fixture(autouse=True)
 def second_version(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Have `ForceUpdate` be something that only nodes of a second version read."""
+    """Declare `ForceUpdate` as a field that wire version 2 added."""
     monkeypatch.setitem(wire_version.ADDED, TaskSpec, {"ForceUpdate": 2})
 
 
-def test_a_node_names_what_it_reads_in_its_description() -> None:
+def test_node_advertises_wire_version_in_description() -> None:
     assert (1, 2) == (supported_version(OLD.description), supported_version(NEW.description))
 
 
-def test_what_uses_nothing_new_goes_out_in_the_first_version() -> None:
+def test_value_without_new_fields_needs_version_1() -> None:
     assert (1, 2) == (required_version(PLAIN), required_version(NEWER))
 
 
-def test_tasks_go_where_they_are_read() -> None:
-    made = new_scheduler([OLD, NEW], [*tasks("web", 2, spec=NEWER)])
+def test_scheduler_picks_nodes_that_support_the_version() -> None:
+    scheduler = new_scheduler([OLD, NEW], [*tasks("web", 2, spec=NEWER)])
 
-    assert {"web.1": "new", "web.2": "new"} == assigned_nodes(decide(made))
+    assert {"web.1": "new", "web.2": "new"} == assigned_nodes(decide(scheduler))
 
 
-def test_a_task_that_no_node_reads_says_why_it_waits() -> None:
-    made = new_scheduler([OLD], tasks("web", 1, spec=NEWER))
+def test_task_too_new_for_all_nodes_reports_why_it_is_pending() -> None:
+    scheduler = new_scheduler([OLD], tasks("web", 1, spec=NEWER))
 
     expected = "no suitable node (this task is too new for the Skep version of 1 node)"
-    assert {"web.1": expected} == reasons(decide(made))
+    assert {"web.1": expected} == reasons(decide(scheduler))
 
 
-def test_a_node_that_was_taken_back_loses_what_it_cannot_read() -> None:
+def test_downgraded_node_loses_unsupported_tasks() -> None:
     running = [
-        with_state(each, TaskState.RUNNING)
-        for each in (
+        with_state(task, TaskState.RUNNING)
+        for task in (
             *tasks("new", 1, spec=NEWER, node_id="old"),
             *tasks("plain", 1, spec=PLAIN, node_id="old"),
         )
     ]
 
     assert [("new.1", UNREADABLE)] == [
-        (each.task_id, each.reason) for each in enforce(OLD, running, lambda _: None)
+        (eviction.task_id, eviction.reason) for eviction in enforce(OLD, running, lambda _: None)
     ]
 
 
-def test_a_node_is_never_told_of_a_task_that_it_cannot_read() -> None:
-    """An agent of the first release stops listening at the first thing that it cannot read."""
+def test_assignments_omit_unsupported_tasks() -> None:
+    """An agent of the first release closes its stream at any message that it cannot decode."""
     draft = StoreDraft(empty_state())
     tx = Transaction(draft, 1)
     for service, spec in (("new", NEWER), ("plain", PLAIN)):
-        for each in tasks(service, 1, spec=spec, node_id="old"):
-            tx.tasks.create(with_state(each, TaskState.ASSIGNED))
+        for task in tasks(service, 1, spec=spec, node_id="old"):
+            tx.tasks.create(with_state(task, TaskState.ASSIGNED))
     view = View(draft.freeze(version=1, sequence=1))
 
-    def told(version: int) -> list[str]:
-        return [each.ID for each in NodeAssignments("old", version).all(view).items]
+    def assigned_ids(version: int) -> list[str]:
+        return [task.ID for task in NodeAssignments("old", version).all(view).items]
 
-    assert (["plain.1"], ["new.1", "plain.1"]) == (told(1), told(2))
+    assert (["plain.1"], ["new.1", "plain.1"]) == (assigned_ids(1), assigned_ids(2))
 
 
-def test_the_list_of_nodes_shows_which_ones_are_too_old(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_node_list_marks_outdated_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(render, "VERSION", 2)
 
-    def shown(each) -> str:
-        engine = replace(each.description.Engine, EngineVersion="0.1")
-        described = replace(each, description=replace(each.description, Engine=engine))
+    def engine_version(member) -> str:
+        engine = replace(member.description.Engine, EngineVersion="0.1")
+        described = replace(member, description=replace(member.description, Engine=engine))
         return render.to_api(described, {}).Description.Engine.EngineVersion
 
-    assert ("0.1 (too old for some tasks)", "0.1") == (shown(OLD), shown(NEW))
+    assert ("0.1 (too old for some tasks)", "0.1") == (engine_version(OLD), engine_version(NEW))

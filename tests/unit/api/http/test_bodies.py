@@ -17,12 +17,12 @@ from api.types.containers import ContainerCreateRequest
 
 @pytest.mark.parametrize("rest", ["", ',"Env":null', ',"hostname":"a"'])
 def test_a_command_may_be_a_string(rest: str) -> None:
-    """A list of one then; a list of strings that is none stays refused."""
+    """The string becomes a list of one element. Other list fields still reject a string."""
     decode = json_decoder(ContainerCreateRequest)
 
-    found = decode(f'{{"Cmd":"ls","HostConfig":{{"CapAdd":"ALL"}}{rest}}}'.encode())
+    request = decode(f'{{"Cmd":"ls","HostConfig":{{"CapAdd":"ALL"}}{rest}}}'.encode())
 
-    assert (["ls"], ["ALL"]) == (found.Cmd, found.HostConfig.CapAdd)
+    assert (["ls"], ["ALL"]) == (request.Cmd, request.HostConfig.CapAdd)
     with pytest.raises(InvalidArgument, match=r"Expected `array \| null`, got `str`"):
         decode(f'{{"Cmd":"ls","Env":"A=1"{rest.replace("Env", "Volumes")}}}'.encode())
 

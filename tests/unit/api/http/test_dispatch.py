@@ -1,4 +1,4 @@
-"""Which requests the table answers, with what arguments, and which it leaves to FastAPI."""
+"""Requests that the routing table serves, their arguments, and the fallback to FastAPI."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from starlette.types import Message, Receive, Scope, Send
 from api.http.dispatch import Dispatcher
 
 router = APIRouter()
-seen: list[tuple[str, dict[str, Any]]] = []
+calls: list[tuple[str, dict[str, Any]]] = []
 
 
 async def _agent(request: Request) -> str:
@@ -21,29 +21,31 @@ async def _agent(request: Request) -> str:
 
 @router.get("/images/json")
 async def list_all() -> Response:
-    """Take nothing."""
-    seen.append(("list", {}))
+    """Take no arguments."""
+    calls.append(("list", {}))
     return Response()
 
 
 @router.get("/images/{name:path}/json")
-async def one(name: str, request: Request, agent: Annotated[str, Depends(_agent)]) -> Response:
-    """Take a part of the path, the request and what is made of it."""
+async def inspect_image(
+    name: str, request: Request, agent: Annotated[str, Depends(_agent)]
+) -> Response:
+    """Take a path parameter, the request and a dependency."""
     parameters = request.path_params
-    seen.append(("one", {"name": name, "agent": agent, "parameters": parameters}))
+    calls.append(("inspect", {"name": name, "agent": agent, "parameters": parameters}))
     return Response()
 
 
 @router.get("/networks/{ref}")
 async def network(ref: str) -> Response:
     """Take the last segment."""
-    seen.append(("network", {"ref": ref}))
+    calls.append(("network", {"ref": ref}))
     return Response()
 
 
 @router.get("/typed/{number}")
 async def typed(number: int) -> Response:
-    """Take a number, which is FastAPI's to convert."""
+    """Take a number, which FastAPI must convert."""
     return Response(str(number))
 
 
@@ -55,7 +57,7 @@ async def queried(size: Annotated[int, Query()] = 0) -> Response:
 
 @router.get("/valued")
 async def valued() -> list[str]:
-    """Return a value, which is FastAPI's to encode."""
+    """Return a value, which FastAPI must encode."""
     return []
 
 
@@ -65,21 +67,21 @@ def threaded() -> Response:
     return Response()
 
 
-left: list[str] = []
+fallback_paths: list[str] = []
 
 
-async def _otherwise(scope: Scope, receive: Receive, send: Send) -> None:
-    left.append(scope["path"])
+async def _fallback(scope: Scope, receive: Receive, send: Send) -> None:
+    fallback_paths.append(scope["path"])
 
 
 @pytest.fixture
 def dispatcher() -> Dispatcher:
-    """Lend a table of the routes above."""
+    """Return a dispatcher for the routes above."""
     app = FastAPI()
     app.include_router(router)
-    seen.clear()
-    left.clear()
-    return Dispatcher(iter_route_contexts(app.routes), _otherwise)
+    calls.clear()
+    fallback_paths.clear()
+    return Dispatcher(iter_route_contexts(app.routes), _fallback)
 
 
 async def _get(dispatcher: Dispatcher, path: str, method: str = "GET") -> None:
@@ -98,40 +100,40 @@ async def _get(dispatcher: Dispatcher, path: str, method: str = "GET") -> None:
     await dispatcher(scope, receive, send)
 
 
-async def test_exact_path_goes_before_a_pattern(dispatcher: Dispatcher) -> None:
-    """An image could be called `json` otherwise."""
+async def test_exact_path_wins_over_pattern(dispatcher: Dispatcher) -> None:
+    """Otherwise `json` could be taken for an image's name."""
     await _get(dispatcher, "/images/json")
 
-    assert seen == [("list", {})]
+    assert calls == [("list", {})]
 
 
 async def test_arguments_come_from_path_request_and_dependencies(dispatcher: Dispatcher) -> None:
-    """All kinds at once, and a name with slashes."""
+    """The name may contain slashes."""
     await _get(dispatcher, "/images/host:5000/a/b/json")
 
     name = "host:5000/a/b"
-    assert seen == [("one", {"name": name, "agent": "me", "parameters": {"name": name}})]
+    assert calls == [("inspect", {"name": name, "agent": "me", "parameters": {"name": name}})]
 
 
 async def test_open_ended_pattern_takes_one_segment(dispatcher: Dispatcher) -> None:
-    """`{ref}` does not reach over a slash."""
+    """`{ref}` does not match a slash."""
     await _get(dispatcher, "/networks/a")
     await _get(dispatcher, "/networks/a/b")
 
-    assert seen == [("network", {"ref": "a"})]
-    assert left == ["/networks/a/b"]
+    assert calls == [("network", {"ref": "a"})]
+    assert fallback_paths == ["/networks/a/b"]
 
 
 @pytest.mark.parametrize("path", ["/typed/1", "/queried", "/valued", "/threaded", "/x", "/", ""])
-async def test_what_is_not_simple_is_left_to_the_router(dispatcher: Dispatcher, path: str) -> None:
-    """Conversions, encodings, threads and unknown paths stay FastAPI's."""
+async def test_complex_route_falls_back_to_fastapi(dispatcher: Dispatcher, path: str) -> None:
+    """FastAPI handles conversions, encoding, threads and unknown paths."""
     await _get(dispatcher, path)
 
-    assert left == [path]
+    assert fallback_paths == [path]
 
 
-async def test_other_method_is_left_to_the_router(dispatcher: Dispatcher) -> None:
-    """FastAPI says 405."""
+async def test_other_method_falls_back_to_fastapi(dispatcher: Dispatcher) -> None:
+    """FastAPI responds with 405."""
     await _get(dispatcher, "/images/json", "POST")
 
-    assert left == ["/images/json"]
+    assert fallback_paths == ["/images/json"]

@@ -23,13 +23,13 @@ def test_few_values_are_false(value: str) -> None:
     assert not _arguments(f"all={value}").boolean("all", default=True)
 
 
-def test_default_holds_where_nothing_is_given() -> None:
+def test_default_applies_to_absent_argument() -> None:
     assert _arguments("").boolean("stdout", default=True)
     assert 10 == _arguments("t=").integer("t", 10)
 
 
 @pytest.mark.parametrize("value", ["x", "1.5", "1e3", "9" * 30, "9223372036854775808", "٣"])
-def test_what_is_no_number_is_refused_naming_the_argument(value: str) -> None:
+def test_invalid_integer_is_rejected_with_argument_name(value: str) -> None:
     with pytest.raises(InvalidArgument, match="limit"):
         _arguments(f"limit={value}").integer("limit")
 
@@ -50,7 +50,7 @@ def test_time_is_read_to_the_nanosecond(value: str, expected: int | None) -> Non
 
 
 @pytest.mark.parametrize("value", ["x", "1.x", "1e9", "nan", "1" * 40])
-def test_what_is_no_time_is_refused_naming_the_argument(value: str) -> None:
+def test_invalid_timestamp_is_rejected_with_argument_name(value: str) -> None:
     with pytest.raises(InvalidArgument, match="since"):
         _arguments(f"since={value}").timestamp_ns("since")
 
@@ -72,7 +72,7 @@ def test_arguments_of_newer_versions_are_ignored() -> None:
     assert ("old" in arguments, "new" in arguments) == (True, False)
 
 
-def test_strict_boolean_takes_only_the_words_of_go() -> None:
+def test_strict_boolean_accepts_only_go_literals() -> None:
     """`rotateWorkerToken=f` must not rotate the token."""
     arguments = _arguments("a=T&b=f&c=&d=no")
 

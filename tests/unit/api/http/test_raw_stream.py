@@ -1,4 +1,4 @@
-"""A raw connection whose client has left."""
+"""A raw stream whose client has disconnected."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ import uvloop
 from api.http.raw_stream import RawStream
 
 
-def test_stream_can_be_ended_after_the_client_has_left() -> None:
+def test_stream_can_be_closed_after_client_disconnects() -> None:
     """The transports of uvloop raise errors once they are closed."""
 
-    async def end_late() -> None:
+    async def close_after_disconnect() -> None:
         ours, theirs = socket.socketpair()
-        loop, gone = asyncio.get_running_loop(), asyncio.Event()
+        loop, disconnected = asyncio.get_running_loop(), asyncio.Event()
         transport, _ = await loop.create_unix_connection(asyncio.Protocol, sock=ours)
-        stream = RawStream(transport, gone)
+        stream = RawStream(transport, disconnected)
         transport.set_protocol(stream)
         theirs.close()
         await stream.closed()
@@ -26,4 +26,4 @@ def test_stream_can_be_ended_after_the_client_has_left() -> None:
         stream.write_eof()
         stream.close()
 
-    uvloop.run(end_late())
+    uvloop.run(close_after_disconnect())

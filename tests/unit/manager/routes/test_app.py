@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.api.swagger import Reference
+from tests.api.swagger import SwaggerSpec
 from tests.unit.manager.routes.harness import DATA, WEB, ApiHarness
 
 _DEFAULT_SWAGGER = Path(__file__).parents[5] / "shared" / "docker-api" / "swagger.yaml"
@@ -17,12 +17,12 @@ SWAGGER = Path(os.environ.get("SKEP_SWAGGER", _DEFAULT_SWAGGER))
 
 
 @cache
-def reference() -> Reference:
+def reference() -> SwaggerSpec:
     """Return the Engine API's reference, read once."""
     if not SWAGGER.exists():
         pytest.skip("needs the Engine API's swagger.yaml in $SKEP_SWAGGER")
     loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-    return Reference(yaml.load(SWAGGER.read_text(), loader))
+    return SwaggerSpec(yaml.load(SWAGGER.read_text(), loader))
 
 
 @pytest.mark.parametrize(
@@ -46,4 +46,4 @@ async def test_responses_match_the_reference_schemas(api: ApiHarness, path: str)
 
     schema = reference().schema(path, "GET", 200)
     assert schema is not None
-    assert [] == list(reference().complaints(body, schema))
+    assert [] == list(reference().violations(body, schema))
