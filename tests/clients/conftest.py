@@ -17,7 +17,7 @@ _DAEMON = os.environ.get("SKEP_CLIENT_TESTS", "")
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Skip these tests unless they were asked for."""
+    """Skip these tests unless SKEP_CLIENT_TESTS is set."""
     here = Path(__file__).parent
     for item in items:
         if here in item.path.parents:

@@ -1,4 +1,4 @@
-"""A user's machine: a swarm node and a registry in a network namespace without a way out."""
+"""A user's machine: a swarm node and a registry in a network namespace without internet access."""
 
 from __future__ import annotations
 
@@ -39,15 +39,15 @@ _NO_UPDATE_CHECKS = {
 
 @dataclass
 class Machine:
-    """The node, and a folder that is the home and working directory of a test's programs."""
+    """The node, and the home and working directory of a test's programs."""
 
     host: Host
     home: Path
 
     def docker(self, *arguments: str, stdin: bytes | None = None) -> str:
         """Run the docker command; return its output."""
-        done = self.host.docker(*arguments, stdin=stdin, environment=self._environment({}))
-        return done.stdout.strip()
+        result = self.host.docker(*arguments, stdin=stdin, environment=self._environment({}))
+        return result.stdout.strip()
 
     def inspect(self, *arguments: str) -> Any:
         """Return `docker inspect` of one object."""
@@ -61,14 +61,14 @@ class Machine:
         return path
 
     def run(self, *command: str | Path, check: bool = True, **variables: str) -> str:
-        """Run a program in the machine's network to its end; return its standard output."""
-        done = subprocess.run(
+        """Run a program to completion in the machine's network namespace; return its stdout."""
+        result = subprocess.run(
             self._in_network(command),
             env=self._environment(variables), cwd=self.home, stdin=subprocess.DEVNULL,
             capture_output=True, text=True, timeout=TIMEOUT_S, check=False,
         )  # fmt: skip
-        assert done.returncode == 0 or not check, f"{command}:\n{done.stdout}\n{done.stderr}"
-        return done.stdout
+        assert result.returncode == 0 or not check, f"{command}:\n{result.stdout}\n{result.stderr}"
+        return result.stdout
 
     @contextmanager
     def serve(self, *command: str | Path) -> Iterator[Path]:
@@ -101,9 +101,9 @@ class Machine:
         ]  # fmt: skip
 
     def _environment(self, variables: Mapping[str, str]) -> dict[str, str]:
-        folders = [str(PROGRAMS / folder) for folder in _BINARIES]
+        directories = [str(PROGRAMS / directory) for directory in _BINARIES]
         return {
-            "PATH": os.pathsep.join([*folders, os.environ["PATH"]]),
+            "PATH": os.pathsep.join([*directories, os.environ["PATH"]]),
             "HOME": str(self.home),
             "ANSIBLE_REMOTE_TEMP": str(self.home),
             "LANG": "C.UTF-8",
@@ -130,7 +130,7 @@ def start_machine(*, is_dockerd: bool) -> Iterator[Machine]:
             "storage": {"filesystem": {"rootdirectory": str(machine.home)}},
             "http": {"addr": REGISTRY, "secret": "test"},
         }
-        plugins = {"cliPluginsExtraDirs": [str(folder / "cli-plugins") for folder in CONFIGS]}
+        plugins = {"cliPluginsExtraDirs": [str(directory / "cli-plugins") for directory in CONFIGS]}
         machine.write("../cli/config.json", json.dumps(plugins))
         host.start()
         with machine.serve("docker-registry", "serve", machine.write("c.yml", json.dumps(config))):

@@ -1,4 +1,4 @@
-"""Programs that find containers and tasks by themselves: Traefik, Prometheus and cAdvisor."""
+"""Service discovery by Traefik, Prometheus and cAdvisor."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_traefik_in_a_container_routes_to_containers_and_tasks(machine: Machine)
         "--providers.docker", "--providers.swarm", "--providers.swarm.refreshSeconds=1",
     )  # fmt: skip
 
-    def await_backends(route: str, names: set[str]) -> None:
+    def wait_for_backends(route: str, names: set[str]) -> None:
         """Wait until a series of requests reaches exactly these backends."""
         url, host = f"http://{machine.host.address}:8085/name", f"-HHost: {route}"
         wait_until(
@@ -44,17 +44,17 @@ def test_traefik_in_a_container_routes_to_containers_and_tasks(machine: Machine)
         )
 
     machine.docker("run", "-d", "--network=proxy", "-hbox", *route_labels("box"), *NAMED_SERVER)
-    await_backends("box", {"box"})
+    wait_for_backends("box", {"box"})
 
     create = ("service", "create", "-d", "--network=proxy", "--hostname=task{{.Task.Slot}}")
     machine.docker(*create, "--name=web", "--replicas=2", *route_labels("web"), *NAMED_SERVER)
     by_vip = "--label=traefik.swarm.lbswarm=true"
     machine.docker(*create, "--name=vip", by_vip, *route_labels("vip"), *NAMED_SERVER)
-    await_backends("web", {"task1", "task2"})
-    await_backends("vip", {"task1"})
+    wait_for_backends("web", {"task1", "task2"})
+    wait_for_backends("vip", {"task1"})
 
     machine.docker("service", "scale", "-d", "web=3")
-    await_backends("web", {"task1", "task2", "task3"})
+    wait_for_backends("web", {"task1", "task2", "task3"})
 
 
 def test_prometheus_discovers_each_target_once(machine: Machine) -> None:
@@ -81,9 +81,9 @@ def test_prometheus_discovers_each_target_once(machine: Machine) -> None:
 
     def targets() -> dict[str, list[str]]:
         body = machine.fetch("http://127.0.0.1:9090/api/v1/targets")
-        found = json.loads(body)["data"] if body else {"activeTargets": [], "droppedTargets": []}
+        result = json.loads(body)["data"] if body else {"activeTargets": [], "droppedTargets": []}
         by_job: dict[str, list[str]] = {}
-        for target in (*found["activeTargets"], *found["droppedTargets"]):
+        for target in (*result["activeTargets"], *result["droppedTargets"]):
             labels = target["discoveredLabels"]
             by_job.setdefault(labels["job"], []).append(labels["__address__"])
             if target.get("health") == "up":
@@ -103,25 +103,25 @@ def test_prometheus_discovers_each_target_once(machine: Machine) -> None:
         "services": [ingress_address(machine.inspect("web")["Endpoint"]["VirtualIPs"][0])],
         "tasks": sorted(ingress_address(task["NetworksAttachments"][0]) for task in tasks),
     }
-    program = PROGRAMS / "prometheus/tree/usr/bin/prometheus"
+    binary = PROGRAMS / "prometheus/tree/usr/bin/prometheus"
     flags = ("--config.file=prometheus.yml", "--storage.tsdb.path=data")
 
-    with machine.serve(program, *flags, "--web.listen-address=127.0.0.1:9090"):
+    with machine.serve(binary, *flags, "--web.listen-address=127.0.0.1:9090"):
         wait_until(lambda: targets().keys() == expected.keys(), "targets of each job", 90)
         assert targets() == expected
 
 
-def cadvisor_command(machine: Machine, place: str) -> tuple[str, ...]:
-    program = str(PROGRAMS / "cadvisor/program")
-    if place == "host":
-        return program, f"-docker={machine.host.url}"
+def cadvisor_command(machine: Machine, location: str) -> tuple[str, ...]:
+    binary = str(PROGRAMS / "cadvisor/program")
+    if location == "host":
+        return binary, f"-docker={machine.host.url}"
     mounts = ("/:/rootfs", "/sys:/sys", f"{machine.host.socket}:/var/run/docker.sock")
     volumes = [f"-v{mount}:ro" for mount in mounts]
-    return "docker", "run", "--cgroupns=host", *volumes, IMAGE, f"/rootfs{program}"
+    return "docker", "run", "--cgroupns=host", *volumes, IMAGE, f"/rootfs{binary}"
 
 
-@pytest.mark.parametrize("place", ["host", "container"])
-def test_cadvisor_lists_containers_with_names_and_stats(machine: Machine, place: str) -> None:
+@pytest.mark.parametrize("location", ["host", "container"])
+def test_cadvisor_lists_containers_with_names_and_stats(machine: Machine, location: str) -> None:
     script = "dd if=/dev/zero of=/file bs=1M count=3; echo done; sleep 999"
     machine.docker(
         "run", "-d", "--name=box", "--label=team=web", "-m64m", IMAGE, "sh", "-c", script
@@ -131,13 +131,13 @@ def test_cadvisor_lists_containers_with_names_and_stats(machine: Machine, place:
 
     def has_disk_usage(name: str) -> bool:
         lines = output.read_text().split("\n")[:-1]
-        listed = json.loads(lines[-1]) if lines else None
-        containers.update({item["aliases"][0]: item for item in (listed or {}).values()})
+        snapshot = json.loads(lines[-1]) if lines else None
+        containers.update({item["aliases"][0]: item for item in (snapshot or {}).values()})
         stats = containers.get(name, {}).get("stats") or [{}]
         return any(disk["base_usage"] for disk in stats[-1].get("filesystem", []))
 
     # Without periodic searches, a new container must be recognized when its cgroup appears.
-    command = (*cadvisor_command(machine, place), "-global_housekeeping_interval=1h")
+    command = (*cadvisor_command(machine, location), "-global_housekeeping_interval=1h")
 
     with machine.serve(*command) as output:
         wait_until(lambda: has_disk_usage("box"), "statistics of the running container", 90)

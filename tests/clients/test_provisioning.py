@@ -12,7 +12,7 @@ from tests.integration.node.node import wait_until
 DOCKERFILE = f"FROM {IMAGE}\nRUN echo built >/tmp/built\n"
 
 
-def await_page(machine: Machine, port_and_path: str, text: str) -> None:
+def wait_for_page(machine: Machine, port_and_path: str, text: str) -> None:
     url = f"http://{machine.host.address}:{port_and_path}"
     wait_until(lambda: machine.fetch(url) == text, f"{text!r} at {url}", 60)
 
@@ -26,9 +26,9 @@ def test_ansible_deploys_and_then_changes_nothing(machine: Machine) -> None:
         return re.findall(r"TASK \[community\.docker\.(\w+)\] \*+\nchanged", output)
 
     assert len(play()) == 13
-    await_page(machine, "8081/built", "built\n")
-    await_page(machine, "8081/copied", "copied\n")
-    await_page(machine, "8082/page", "configured")
+    wait_for_page(machine, "8081/built", "built\n")
+    wait_for_page(machine, "8081/copied", "copied\n")
+    wait_for_page(machine, "8082/page", "configured")
     assert play() == []
     assert play("--check") == []
 
@@ -51,8 +51,8 @@ def test_opentofu_applies_updates_and_destroys(machine: Machine) -> None:
 
     for page in ("first", "second"):
         tofu("apply", "-auto-approve", TF_VAR_page=page)
-        await_page(machine, "8083/page", page)
-        await_page(machine, "8084/page", page)
+        wait_for_page(machine, "8083/page", page)
+        wait_for_page(machine, "8084/page", page)
         tofu("plan", "-detailed-exitcode", TF_VAR_page=page)
     tofu("destroy", "-auto-approve", TF_VAR_page=page)
 

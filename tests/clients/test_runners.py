@@ -18,7 +18,7 @@ def test_act_runs_a_job_with_a_service_and_container_steps(machine: Machine) -> 
         "container": IMAGE,
         "services": {"web": {"image": "web", "options": health}},
         "steps": [
-            {"uses": "actions/checkout@v4"},  # act copies the folder, and downloads nothing
+            {"uses": "actions/checkout@v4"},  # act copies the directory, and downloads nothing
             {"run": 'echo "got $(wget -qO- web) and $(cat file)"', "shell": "sh"},
             {"uses": "./action"},
             {"uses": f"docker://{IMAGE}", "with": {"args": "cat by-action"}},

@@ -1,4 +1,4 @@
-"""Updates behind a Traefik with its default poll of 15 s, and without any label for that."""
+"""Updates behind Traefik with its default poll interval of 15 s, and no stop delay label."""
 
 from __future__ import annotations
 
@@ -6,6 +6,6 @@ from tests.integration.cluster.proxies import needs_traefik, run_updates, swarm_
 
 
 @needs_traefik
-def test_no_request_fails_in_an_update_and_a_side_at_zero_gets_none() -> None:
+def test_no_request_fails_in_an_update_and_zero_weight_gets_no_traffic() -> None:
     with swarm_with_traefik() as hosts:
         run_updates(hosts[0], {})

@@ -1,7 +1,7 @@
-"""Data roots of three hosts, written by the first release itself; each as after a power cut.
+"""Data roots of three hosts, written by release 0.1.0 and packed as after a power cut.
 
-`python -m tests.formats.first_release`, as root, makes tests/data/formats/0.1.0.tar.xz from the
-program in the repository's history. The archive is made once, and never changes afterwards.
+`python -m tests.formats.first_release`, as root, builds tests/data/formats/0.1.0.tar.xz with the
+release from the Git history. The archive is built once, and never changes afterwards.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from tests.integration.node.node import wait_until
 
 ARCHIVE = Path(__file__).parents[1] / "data" / "formats" / "0.1.0.tar.xz"
 HOSTS = 3
-# Certificates that are as old as the archive must still open doors.
+# The archived certificates must stay valid for as long as the archive is used.
 TEN_YEARS = "87600h"
 SLEEP = ("busybox", "sleep", "1000000")
 ON_FIRST_HOST = ("--constraint", "node.hostname==host0", "--detach")
@@ -38,37 +38,37 @@ STABLE_FIELDS = {
     "secret": ("ID", "CreatedAt", "Spec"),
     "config": ("ID", "CreatedAt", "Spec"),
 }
-"""What a later release must still say of each kind of objects."""
+"""The `inspect` fields that later releases must report unchanged, by object kind."""
 
 
 @contextmanager
 def archive_hosts(
-    kind: partial[UpgradableHost] | type[UpgradableHost], name: str = "f010"
+    host_class: partial[UpgradableHost] | type[UpgradableHost], name: str = "f010"
 ) -> Iterator[Cluster]:
-    """Lend the three hosts, under the names, addresses and directories that the archive has."""
-    with hosts_on_a_lan(HOSTS, kind, name=name) as hosts:
+    """Yield three hosts with the names, addresses and directories that the archive expects."""
+    with hosts_on_a_lan(HOSTS, host_class, name=name) as hosts:
         yield hosts
 
 
 def inspect_all(host: UpgradableHost) -> dict[str, dict[str, dict[str, Any]]]:
-    """Return what a host says of all its objects, by kind and name."""
+    """Return the stable fields of all objects on a host, by kind and ID."""
     return {kind: _inspect_kind(host, kind, fields) for kind, fields in STABLE_FIELDS.items()}
 
 
 def _inspect_kind(
     host: UpgradableHost, kind: str, fields: tuple[str, ...]
 ) -> dict[str, dict[str, Any]]:
-    listed = {"container": ("ps", "-aq", "--no-trunc"), "image": ("image", "ls", "-q")}
-    refs = host.docker(*listed.get(kind, (kind, "ls", "-q"))).stdout.split()
-    found = json.loads(host.docker(kind, "inspect", *refs).stdout) if refs else []
+    list_commands = {"container": ("ps", "-aq", "--no-trunc"), "image": ("image", "ls", "-q")}
+    refs = host.docker(*list_commands.get(kind, (kind, "ls", "-q"))).stdout.split()
+    objects = json.loads(host.docker(kind, "inspect", *refs).stdout) if refs else []
     return {
-        str(each.get("Id") or each.get("ID") or each["Name"]): {key: each[key] for key in fields}
-        for each in found
+        str(item.get("Id") or item.get("ID") or item["Name"]): {key: item[key] for key in fields}
+        for item in objects
     }
 
 
 def populate(hosts: Cluster) -> None:
-    """Make objects of each kind on the first host, and a swarm of all."""
+    """Create a swarm of all hosts, and objects of every kind on the first host."""
     first = hosts[0]
     docker = first.docker
     create_swarm(hosts, managers=3, heartbeat="5s")
@@ -98,7 +98,7 @@ def populate(hosts: Cluster) -> None:
         "busybox",
         "true",
     )
-    for number in range(60):  # entries for a dump, and for a log behind it
+    for number in range(60):  # enough entries for a Raft snapshot and a log after it
         docker("config", "create", f"filler{number}", "-", stdin=b"x")
     wait_for_tasks(first, "web", 2)
     wait_for_tasks(first, "everywhere", 1)
@@ -139,9 +139,9 @@ def write_archive(hosts: Cluster, archive: Path) -> None:
 
 
 def main() -> None:
-    """Make the archive."""
-    with tempfile.TemporaryDirectory(prefix="skep-release-") as folder:
-        program = unpack_release(FIRST_RELEASE, "0.1.0", Path(folder))
+    """Build the archive."""
+    with tempfile.TemporaryDirectory(prefix="skep-release-") as directory:
+        program = unpack_release(FIRST_RELEASE, "0.1.0", Path(directory))
         with archive_hosts(partial(UpgradableHost, program=program)) as hosts:
             populate(hosts)
             write_archive(hosts, ARCHIVE)

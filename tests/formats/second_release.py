@@ -34,13 +34,13 @@ ROLLOUTS = {"completed": "50:1s,100", "aborted": "10:pause,100", "paused": "10:p
 """The steps of each service with a rollout; its name is the rollout's state."""
 
 
-def buildx(host: Host, *words: str, stdin: bytes | None = None) -> str:
+def buildx(host: Host, *args: str, stdin: bytes | None = None) -> str:
     """Run a command of buildx, and return its output."""
     config = host.root / "cli"
     config.mkdir(exist_ok=True)
     if not (config / "cli-plugins").exists():
         (config / "cli-plugins").symlink_to(CONFIGS[0] / "cli-plugins")
-    return host.docker("buildx", *words, stdin=stdin, timeout_s=120).stdout
+    return host.docker("buildx", *args, stdin=stdin, timeout_s=120).stdout
 
 
 def migrate(program: Path, old: Host, new: Host) -> str:
@@ -58,7 +58,7 @@ def histories(host: Host) -> dict[str, Any]:
     return {route: host.get(route) for route in (*routes, "/services/rotated/revisions")}
 
 
-def _fill_rollouts(host: Host) -> None:
+def _populate_rollouts(host: Host) -> None:
     for name, steps in ROLLOUTS.items():
         labels = ("strategy=canary", f"steps={steps}", "bake=1s")
         flags = [f"--label=skep.rollout.{label}" for label in labels]
@@ -74,17 +74,17 @@ def _fill_rollouts(host: Host) -> None:
         )
         wait_for_tasks(host, name, 1)
         host.docker("service", "update", "-d", "--env-add", "ROUND=2", name)
-    _until_rollout(host, "aborted", "paused")
+    _wait_for_rollout(host, "aborted", "paused")
     host.skep("rollout", "abort", "aborted")
     for name in ROLLOUTS:
-        _until_rollout(host, name, name)
+        _wait_for_rollout(host, name, name)
 
 
-def _until_rollout(host: Host, name: str, state: str) -> None:
+def _wait_for_rollout(host: Host, name: str, state: str) -> None:
     wait_until(lambda: host.get(f"/services/{name}/rollout")["State"] == state, state, 90)
 
 
-def _fill_labelled_services(host: Host) -> None:
+def _populate_labelled_services(host: Host) -> None:
     create = ("service", "create", *ON_FIRST_HOST, "--stop-grace-period=0s")
     host.docker("secret", "create", "--label", "skep.rotate=auto", "token", "-", stdin=b"first")
     host.docker(*create, "--name=rotated", "--secret=token", *SLEEP)
@@ -105,23 +105,23 @@ def _update_state(host: Host, name: str) -> str:
     return str(host.get(f"/services/{name}").get("UpdateStatus", {}).get("State"))
 
 
-def _fill_journal(hosts: Cluster, program: Path) -> None:
+def _populate_journal(hosts: Cluster, program: Path) -> None:
     hosts[1].docker("volume", "create", "migrated")
     Path(hosts[1].get("/volumes/migrated")["Mountpoint"], "file").write_text("rows")
     migrate(program, hosts[1], hosts[0])
 
 
 def main() -> None:
-    """Make the archive."""
-    with tempfile.TemporaryDirectory(prefix="skep-release-") as folder:
-        program = unpack_release(SECOND_RELEASE, "0.2.0", Path(folder))
+    """Build the archive."""
+    with tempfile.TemporaryDirectory(prefix="skep-release-") as directory:
+        program = unpack_release(SECOND_RELEASE, "0.2.0", Path(directory))
         with archive_hosts(partial(UpgradableHost, program=program), NAME) as hosts:
             first = hosts[0]
             populate(hosts)
             buildx(first, "build", "--network=none", "-t", "built:1", "-", stdin=DOCKERFILE)
-            _fill_journal(hosts, program)
-            _fill_labelled_services(first)
-            _fill_rollouts(first)
+            _populate_journal(hosts, program)
+            _populate_labelled_services(first)
+            _populate_rollouts(first)
             (first.root / "histories.json").write_text(json.dumps(histories(first), indent=1))
             write_archive(hosts, ARCHIVE)
 

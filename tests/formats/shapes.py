@@ -1,7 +1,7 @@
-"""What is stored and sent, as text: each Struct with its fields, their types, and which may lack.
+"""Describe stored and transmitted Structs as text: their fields, types, and which are optional.
 
-`python -m tests.formats.shapes > tests/data/formats/RELEASE.txt`, run with a release's program,
-keeps what that release reads. Such a file never changes afterwards.
+`python -m tests.formats.shapes > tests/data/formats/RELEASE.txt`, run on a release, records the
+formats of that release. Such a file never changes afterwards.
 """
 
 from __future__ import annotations
@@ -72,55 +72,55 @@ RENAMED: Mapping[str, str] = {
 }
 
 Shape = dict[str, str]
-"""By `Struct.field`: the type, and a `?` behind it where the field may lack."""
+"""Maps `Struct.field` to its type, followed by `?` if the field is optional."""
 
 
 def shape_of(roots: tuple[type[Struct], ...]) -> Shape:
-    """Return the fields of Structs and of all that they hold; of enumerations the values."""
-    found: Shape = {}
-    waiting: list[type] = [*roots]
+    """Return the fields of these Structs and of all nested ones, and the values of enums."""
+    shape: Shape = {}
+    pending: list[type] = [*roots]
     seen: set[type] = set()
-    while waiting:
-        kind = waiting.pop()
+    while pending:
+        kind = pending.pop()
         if kind in seen:
             continue
         seen.add(kind)
         if issubclass(kind, Enum):
-            found[_name(kind)] = " ".join(sorted(str(each.value) for each in kind))
+            shape[_type_name(kind)] = " ".join(sorted(str(member.value) for member in kind))
             continue
-        for order, field in enumerate(structs.fields(kind)):
-            place = f"[{order}]" if kind.__struct_config__.array_like else ""
-            name = f"{_name(kind)}{place}.{field.encode_name}"
-            found[name] = f"{_name(field.type)}{'' if field.required else '?'}"
-            waiting += _within(field.type)
-    return found
+        for index, field in enumerate(structs.fields(kind)):
+            position = f"[{index}]" if kind.__struct_config__.array_like else ""
+            name = f"{_type_name(kind)}{position}.{field.encode_name}"
+            shape[name] = f"{_type_name(field.type)}{'' if field.required else '?'}"
+            pending += _nested_types(field.type)
+    return shape
 
 
-def _name(kind: Any) -> str:
+def _type_name(kind: Any) -> str:
     """Return a type as text that is the same in every version of Python."""
     kind = getattr(kind, "__value__", kind)
     origin, parts = typing.get_origin(kind), typing.get_args(kind)
     if origin is typing.Annotated:
-        return _name(parts[0])
+        return _type_name(parts[0])
     if origin in (typing.Union, types.UnionType):
-        return " | ".join(sorted(_name(part) for part in parts))
+        return " | ".join(sorted(_type_name(part) for part in parts))
     if origin is typing.Literal:
         return " | ".join(sorted(map(repr, parts)))
     if origin is not None:
-        return f"{origin.__name__}[{', '.join(_name(part) for part in parts)}]"
+        return f"{origin.__name__}[{', '.join(_type_name(part) for part in parts)}]"
     name = getattr(kind, "__name__", str(kind))
     return RENAMED.get(name, name)
 
 
-def _within(kind: Any) -> Iterator[type]:
+def _nested_types(kind: Any) -> Iterator[type]:
     if isinstance(kind, type) and issubclass(kind, Struct | Enum):
         yield kind
     for part in typing.get_args(kind):
-        yield from _within(part)
+        yield from _nested_types(part)
 
 
 def main() -> None:
-    """Print the shapes of this program."""
+    """Print the shapes of this version."""
     for name, roots in FORMATS.items():
         sys.stdout.write(f"# {name}\n")
         for field, kind in sorted(shape_of(roots).items()):

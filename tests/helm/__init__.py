@@ -1,1 +1,1 @@
-"""The chart for Kubernetes: its scripts on real managers, its templates by helm."""
+"""Tests of the Helm chart: its scripts against real managers, and its templates with helm."""

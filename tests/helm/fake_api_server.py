@@ -1,4 +1,4 @@
-"""As much of Kubernetes' API as helm reads while it renders a chart that looks up one object."""
+"""A fake Kubernetes API server, with just enough for helm's `lookup` while it renders a chart."""
 
 from __future__ import annotations
 
@@ -26,11 +26,19 @@ _KINDS = {
 
 
 def _discovery() -> dict[str, object]:
-    """Return the answers by which clients learn what the server has."""
-    versions = [{"groupVersion": each, "version": "v1"} for each in _KINDS if "/" in each]
+    """Return the responses of the API discovery endpoints, by path."""
+    versions = [
+        {"groupVersion": group_version, "version": "v1"}
+        for group_version in _KINDS
+        if "/" in group_version
+    ]
     groups = [
-        {"name": each["groupVersion"].split("/")[0], "versions": [each], "preferredVersion": each}
-        for each in versions
+        {
+            "name": version["groupVersion"].split("/")[0],
+            "versions": [version],
+            "preferredVersion": version,
+        }
+        for version in versions
     ]
     lists = {
         f"/{'apis' if '/' in version else 'api'}/{version}": {
@@ -55,26 +63,26 @@ def _discovery() -> dict[str, object]:
 def fake_api_server(
     name: str, namespace: str, replicas: int, secrets: Sequence[dict[str, Any]] = ()
 ) -> Iterator[str]:
-    """Lend a server that knows only a StatefulSet and these Secrets; yield its URL."""
+    """Run a server that has only one StatefulSet and these Secrets; yield its URL."""
     path = f"/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}"
-    found = {
+    stateful_set = {
         "kind": "StatefulSet",
         "apiVersion": "apps/v1",
         "metadata": {"name": name, "namespace": namespace},
         "spec": {"replicas": replicas},
     }
-    answers = {**_discovery(), path: found}
+    responses = {**_discovery(), path: stateful_set}
     for secret in secrets:
-        answers[f"/api/v1/namespaces/{namespace}/secrets/{secret['metadata']['name']}"] = secret
+        responses[f"/api/v1/namespaces/{namespace}/secrets/{secret['metadata']['name']}"] = secret
     missing = {"kind": "Status", "apiVersion": "v1", "reason": "NotFound", "code": 404}
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            answer = answers.get(self.path.partition("?")[0])
-            self.send_response(404 if answer is None else 200)
+            response = responses.get(self.path.partition("?")[0])
+            self.send_response(404 if response is None else 200)
             self.send_header("Content-Type", "application/json")
             self.end_headers()
-            self.wfile.write(json.dumps(answer or missing).encode())
+            self.wfile.write(json.dumps(response or missing).encode())
 
         def log_message(self, *args: object) -> None:
             pass

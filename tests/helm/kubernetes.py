@@ -1,4 +1,4 @@
-"""A real Kubernetes of three machines, each a container of Skep, on a host without a way out."""
+"""A real Kubernetes cluster of three machines, each a Skep container, on an offline host."""
 
 from __future__ import annotations
 
@@ -22,42 +22,46 @@ from tests.integration.node.node import wait_until
 TOOLS = REPOSITORY / "build/kubernetes"
 CHART = str(REPOSITORY / "helm/skep")
 MACHINES = {f"machine{number}": f"10.232.0.1{number}" for number in range(3)}
-_FIRST = MACHINES["machine0"]
+_FIRST_ADDRESS = MACHINES["machine0"]
 
 
-class Kubernetes:
-    """The cluster as its administrator uses it; the release is called skep."""
+class KubernetesCluster:
+    """An administrator's view of the cluster. The Helm release is named skep."""
 
     def __init__(self, host: Host) -> None:
         self.host = host
         self.shared = host.root / "shared"
         self.certificates = host.root / "certificates"
 
-    def kubectl(self, *words: str, check: bool = True) -> str:
-        """Return what kubectl prints."""
-        return self._tool("kubectl", *words, check=check)
+    def kubectl(self, *args: str, check: bool = True) -> str:
+        """Run kubectl; return its stdout."""
+        return self._run_tool("kubectl", *args, check=check)
 
-    def helm(self, *words: str) -> str:
-        """Return what helm prints."""
-        return self._tool("helm", *words, check=True)
+    def helm(self, *args: str) -> str:
+        """Run helm; return its stdout."""
+        return self._run_tool("helm", *args, check=True)
 
-    def get(self, what: str) -> Any:
+    def get(self, resource: str) -> Any:
         """Return an object, or a list."""
-        return json.loads(self.kubectl("get", what, "-o=json"))
+        return json.loads(self.kubectl("get", resource, "-o=json"))
 
     def install(self, *settings: str) -> None:
         """Install or upgrade the release; return when all its pods are ready."""
-        reached = ("image.tag=test", "api.service.type=NodePort", f"api.addresses={{{_FIRST}}}")
-        flags = [f"--set={each}" for each in (*reached, *settings)]
+        defaults = (
+            "image.tag=test",
+            "api.service.type=NodePort",
+            f"api.addresses={{{_FIRST_ADDRESS}}}",
+        )
+        flags = [f"--set={setting}" for setting in (*defaults, *settings)]
         self.helm("upgrade", "--install", "--reuse-values", "skep", CHART, *flags)
-        for each in self.kubectl("get", "statefulsets,daemonsets", "-o=name").split():
-            self.kubectl("rollout", "status", "--timeout=6m", each)
+        for workload in self.kubectl("get", "statefulsets,daemonsets", "-o=name").split():
+            self.kubectl("rollout", "status", "--timeout=6m", workload)
         self.certificates.mkdir(exist_ok=True)
         for name, content in self.get("secret/skep-client")["data"].items():
             (self.certificates / name).write_bytes(base64.b64decode(content))
 
     def roll_managers(self) -> dict[str, Any]:
-        """Replace all managers' pods by an upgrade; return what `steady_writer.py` saw."""
+        """Replace all manager pods by an upgrade; return the report of `steady_writer.py`."""
         writer = (
             "ip", "netns", "exec", self.host.network.namespace(0),
             "env", f"PYTHONPATH={CHART}/files", sys.executable, "-B",
@@ -68,30 +72,30 @@ class Kubernetes:
             return json.loads(process.communicate()[0])
 
     def address(self, service: str) -> str:
-        """Return where the host reaches a Service."""
-        return f"{_FIRST}:{self.get(f'service/{service}')['spec']['ports'][0]['nodePort']}"
+        """Return the NodePort address of a Service."""
+        return f"{_FIRST_ADDRESS}:{self.get(f'service/{service}')['spec']['ports'][0]['nodePort']}"
 
-    def docker(self, *words: str, check: bool = True) -> str:
-        """Return what the docker command prints, which uses the managers' Service."""
+    def docker(self, *args: str, check: bool = True) -> str:
+        """Run the Docker CLI against the managers' Service; return its stdout."""
         client = ("env", f"DOCKER_CERT_PATH={self.certificates}", "docker", "--tlsverify")
-        return self.host.run(*client, f"-H=tcp://{self.address('skep')}", *words, check=check)
+        return self.host.run(*client, f"-H=tcp://{self.address('skep')}", *args, check=check)
 
-    def on(self, machine: str, *command: str) -> str:
-        """Return what a command prints on a machine."""
+    def run_on(self, machine: str, *command: str) -> str:
+        """Run a command on a machine; return its stdout."""
         return self.host.docker("exec", machine, *command).stdout
 
-    def _tool(self, name: str, *words: str, check: bool) -> str:
+    def _run_tool(self, name: str, *args: str, check: bool) -> str:
         settings = (f"KUBECONFIG={self.shared}/super-admin.conf", f"HOME={self.host.root}")
-        return self.host.run("env", *settings, f"{TOOLS}/bin/{name}", *words, check=check)
+        return self.host.run("env", *settings, f"{TOOLS}/bin/{name}", *args, check=check)
 
 
 @contextmanager
-def kubernetes() -> Iterator[Kubernetes]:
-    """Lend a cluster whose machines have the image skep:test, and free volumes."""
+def kubernetes() -> Iterator[KubernetesCluster]:
+    """Yield a cluster whose machines have the image skep:test and unbound volumes."""
     with hosts_on_a_lan(1) as (host,):
-        cluster = Kubernetes(host)
+        cluster = KubernetesCluster(host)
         cluster.shared.mkdir()
-        _make_images(cluster.shared)
+        _build_images(cluster.shared)
         _start_machines(cluster)
         wait_until(
             lambda: cluster.kubectl("get", "nodes", check=False).count(" Ready ") == len(MACHINES),
@@ -103,7 +107,7 @@ def kubernetes() -> Iterator[Kubernetes]:
         host.remove_containers()
 
 
-def _make_images(shared: Path) -> None:
+def _build_images(shared: Path) -> None:
     pause = ImageSpec(["pause:test"], [busybox_layer()], {"Cmd": ["/bin/sleep", "999999"]})
     with with_busybox(new_node()) as builder:
         build_image(builder, "skep:test")
@@ -114,7 +118,7 @@ def _make_images(shared: Path) -> None:
             builder.docker("save", f"-o={shared}/{name}.tar", name)
 
 
-def _start_machines(cluster: Kubernetes) -> None:
+def _start_machines(cluster: KubernetesCluster) -> None:
     host = cluster.host
     host.start()
     host.docker("load", f"-i={cluster.shared}/machine.tar")
@@ -128,25 +132,27 @@ def _start_machines(cluster: Kubernetes) -> None:
     for phase in (("certs", "all"), ("kubeconfig", "super-admin", "--kubeconfig-dir=/shared")):
         host.docker(*run, "--rm", "--entrypoint=kubeadm", "machine", "init", "phase", *phase,
                     "--cert-dir=/shared/pki", "--kubernetes-version=1.34.0",
-                    f"--apiserver-advertise-address={_FIRST}")  # fmt: skip
+                    f"--apiserver-advertise-address={_FIRST_ADDRESS}")  # fmt: skip
     for name, address in MACHINES.items():
         host.docker(*run, "-d", "--privileged", "--cgroupns=private", "--tmpfs=/run:exec",
                     f"--name={name}", f"-h={name}", f"--ip={address}",
                     "machine", name[-1])  # fmt: skip
 
 
-def _add_volumes(cluster: Kubernetes) -> None:
+def _add_volumes(cluster: KubernetesCluster) -> None:
     for machine in MACHINES:
-        here = {"key": "kubernetes.io/hostname", "operator": "In", "values": [machine]}
+        node_selector = {"key": "kubernetes.io/hostname", "operator": "In", "values": [machine]}
         for number in range(3):
             path = f"/var/lib/volume{number}"
-            cluster.on(machine, "mkdir", path)
+            cluster.run_on(machine, "mkdir", path)
             spec = {
                 "capacity": {"storage": "5Gi"},
                 "accessModes": ["ReadWriteOnce"],
                 "storageClassName": "local",
                 "local": {"path": path},
-                "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
+                "nodeAffinity": {
+                    "required": {"nodeSelectorTerms": [{"matchExpressions": [node_selector]}]}
+                },
             }
             _create(cluster, "v1", "PersistentVolume", {"name": f"{machine}-{number}"}, spec=spec)
     default = {"storageclass.kubernetes.io/is-default-class": "true"}
@@ -156,7 +162,9 @@ def _add_volumes(cluster: Kubernetes) -> None:
     )  # fmt: skip
 
 
-def _create(cluster: Kubernetes, version: str, kind: str, metadata: object, **rest: object) -> None:
+def _create(
+    cluster: KubernetesCluster, version: str, kind: str, metadata: object, **rest: object
+) -> None:
     file = cluster.shared / "object.json"
     file.write_text(json.dumps({"apiVersion": version, "kind": kind, "metadata": metadata, **rest}))
     cluster.kubectl("create", f"-f={file}")

@@ -1,4 +1,4 @@
-"""Write to a cluster without a pause until standard input ends; then print what happened.
+"""Create configs continuously until stdin closes; then print the writes, errors and longest gap.
 
 steady_writer.py HOST:PORT CERTIFICATES, with the chart's scripts on PYTHONPATH.
 """

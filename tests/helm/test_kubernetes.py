@@ -1,4 +1,4 @@
-"""The chart on a real Kubernetes: `make helm-test`. The tests are one story, in this order."""
+"""The chart on a real Kubernetes: `make helm-test`. The tests share a cluster and run in order."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def cluster():
-    with kubernetes() as made:
-        made.helm("install", "--dry-run=server", "skep", CHART)
-        made.install()
-        yield made
+    with kubernetes() as cluster:
+        cluster.helm("install", "--dry-run=server", "skep", CHART)
+        cluster.install()
+        yield cluster
 
 
-def await_managers(cluster, count):
-    """Wait until the swarm has exactly these managers and the agents, all of them well."""
-    wanted = ["Ready/"] * len(MACHINES) + ["Ready/Leader"] + ["Ready/Reachable"] * (count - 1)
+def wait_for_managers(cluster, count):
+    """Wait until the swarm has exactly `count` managers and all agents, all of them ready."""
+    expected = ["Ready/"] * len(MACHINES) + ["Ready/Leader"] + ["Ready/Reachable"] * (count - 1)
     listing = ("node", "ls", "--format={{.Status}}/{{.ManagerStatus}}")
     wait_until(
-        lambda: wanted == sorted(cluster.docker(*listing, check=False).split()), "the nodes", 300
+        lambda: expected == sorted(cluster.docker(*listing, check=False).split()), "the nodes", 300
     )
 
 
@@ -36,13 +36,13 @@ def tasks(cluster):
     return sorted(cluster.docker("service", "ps", "-q", "web").split())
 
 
-def page(cluster):
+def fetch_page(cluster):
     address = f"http://{cluster.address('skep-web')}/key"
     return cluster.host.run("curl", "-s", "-m5", "--noproxy", "*", address, check=False)
 
 
-def test_managers_and_agents_find_one_another(cluster):
-    await_managers(cluster, 3)
+def test_managers_and_agents_form_a_swarm(cluster):
+    wait_for_managers(cluster, 3)
 
     assert "Succeeded" in cluster.helm("test", "skep")
 
@@ -59,19 +59,23 @@ def test_service_with_a_secret_answers_at_its_published_port(cluster):
     cluster.docker("service", "create", "-d", "--name=web", "--replicas=2", "--secret=key",
                    "-p=8080:80", "--no-resolve-image",
                    "busybox", "httpd", "-fh", "/run/secrets")  # fmt: skip
-    cluster.install(*(f"published[0].{it}" for it in ("name=web", "port=8080", "type=NodePort")))
+    cluster.install(
+        *(f"published[0].{setting}" for setting in ("name=web", "port=8080", "type=NodePort"))
+    )
 
-    wait_until(lambda: all(page(cluster) == "hello" for _ in range(20)), "the service", 120)
+    wait_until(lambda: all(fetch_page(cluster) == "hello" for _ in range(20)), "the service", 120)
 
 
 def test_upgrade_of_managers_loses_no_write_and_no_task(cluster):
     before = tasks(cluster)
 
-    seen = cluster.roll_managers()
+    report = cluster.roll_managers()
 
-    await_managers(cluster, 3)
-    assert seen["written"]
-    assert set(seen["written"]) <= set(cluster.docker("config", "ls", "--format={{.Name}}").split())
+    wait_for_managers(cluster, 3)
+    assert report["written"]
+    assert set(report["written"]) <= set(
+        cluster.docker("config", "ls", "--format={{.Name}}").split()
+    )
     assert before == tasks(cluster)
 
 
@@ -80,9 +84,9 @@ def test_upgrade_of_agents_leaves_tasks_running(cluster):
 
     cluster.install("agents.annotations.rolled=once")
 
-    await_managers(cluster, 3)
+    wait_for_managers(cluster, 3)
     assert before == tasks(cluster)
-    assert {"hello"} == {page(cluster) for _ in range(20)}
+    assert {"hello"} == {fetch_page(cluster) for _ in range(20)}
 
 
 def test_first_manager_joins_again_after_the_loss_of_its_volume(cluster):
@@ -91,32 +95,32 @@ def test_first_manager_joins_again_after_the_loss_of_its_volume(cluster):
     cluster.kubectl("delete", "pvc/state-skep-0", "pod/skep-0")
 
     cluster.install()
-    await_managers(cluster, 3)
+    wait_for_managers(cluster, 3)
     assert before not in cluster.docker("node", "ls", "-q")
     assert "web" in cluster.docker("service", "ls")
 
 
-def test_locked_managers_come_back_after_the_loss_of_all_pods(cluster):
+def test_locked_managers_recover_after_the_loss_of_all_pods(cluster):
     cluster.kubectl("delete", "pod", "skep-0", "skep-1", "skep-2", "--now")
 
     cluster.install()
 
-    await_managers(cluster, 3)
-    wait_until(lambda: page(cluster) == "hello", "the service", 120)
+    wait_for_managers(cluster, 3)
+    wait_until(lambda: fetch_page(cluster) == "hello", "the service", 120)
 
 
 def test_managers_are_retired_and_added_again(cluster):
     for count in (1, 3):
         cluster.install(f"managers.replicas={count}")
 
-        await_managers(cluster, count)
+        wait_for_managers(cluster, count)
         assert "Succeeded" in cluster.helm("test", "skep")
 
 
-def test_release_that_is_installed_again_has_its_state(cluster):
+def test_reinstalled_release_keeps_its_state(cluster):
     cluster.helm("uninstall", "--wait", "--cascade=foreground", "skep")
 
     cluster.install()
 
-    await_managers(cluster, 3)
+    wait_for_managers(cluster, 3)
     assert "web" in cluster.docker("service", "ls")

@@ -1,4 +1,4 @@
-"""The chart's scripts: tokens on their way between pods, and the check of `helm test`."""
+"""The chart's scripts: sharing tokens, `helm test`, backups, and retiring managers."""
 
 from __future__ import annotations
 
@@ -24,32 +24,32 @@ _SCRIPTS = Path(__file__).parents[2] / "helm" / "skep" / "files"
 _ACCOUNT_TOKEN = "of-the-pod"
 
 
-class Kubernetes(ThreadingHTTPServer):
-    """As much of Kubernetes' API as patches of Secrets need: it merges them and keeps them."""
+class FakeSecretsApi(ThreadingHTTPServer):
+    """A fake Kubernetes API server that supports only merge patches of Secrets."""
 
     def __init__(self, files: Path) -> None:
-        super().__init__(("127.0.0.1", 0), _Request)
+        super().__init__(("127.0.0.1", 0), _PatchHandler)
         self.secrets: dict[str, dict[str, str]] = {}
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(files / "server.pem", files / "server-key.pem")
         self.socket = context.wrap_socket(self.socket, server_side=True)
 
 
-class _Request(BaseHTTPRequestHandler):
-    server: Kubernetes
+class _PatchHandler(BaseHTTPRequestHandler):
+    server: FakeSecretsApi
 
     def do_PATCH(self) -> None:
         is_allowed = self.headers["Authorization"] == f"Bearer {_ACCOUNT_TOKEN}"
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         prefix, _, name = self.path.rpartition("/")
-        is_right = (prefix, self.headers["Content-Type"]) == (
+        is_valid = (prefix, self.headers["Content-Type"]) == (
             "/api/v1/namespaces/hive/secrets",
             "application/merge-patch+json",
         )
-        if is_allowed and is_right:
-            kept = {key: base64.b64decode(text).decode() for key, text in body["data"].items()}
-            self.server.secrets.setdefault(name, {}).update(kept)
-        self.send_response(200 if is_allowed and is_right else 403)
+        if is_allowed and is_valid:
+            values = {key: base64.b64decode(text).decode() for key, text in body["data"].items()}
+            self.server.secrets.setdefault(name, {}).update(values)
+        self.send_response(200 if is_allowed and is_valid else 403)
         self.end_headers()
         self.wfile.write(b"{}")
 
@@ -59,18 +59,18 @@ class _Request(BaseHTTPRequestHandler):
 
 @pytest.fixture
 def files(tmp_path: Path) -> Path:
-    """Lend certificates, and the files of a service account."""
-    made = make_certificates(tmp_path)
-    (made / "ca.crt").write_bytes((made / "ca.pem").read_bytes())
-    (made / "namespace").write_text("hive")
-    (made / "token").write_text(_ACCOUNT_TOKEN)
-    return made
+    """Provide certificates, and the files of a service account."""
+    directory = make_certificates(tmp_path)
+    (directory / "ca.crt").write_bytes((directory / "ca.pem").read_bytes())
+    (directory / "namespace").write_text("hive")
+    (directory / "token").write_text(_ACCOUNT_TOKEN)
+    return directory
 
 
 @pytest.fixture
-def kubernetes(files: Path) -> Iterator[Kubernetes]:
-    """Lend Kubernetes' API."""
-    with Kubernetes(files) as server:
+def kubernetes(files: Path) -> Iterator[FakeSecretsApi]:
+    """Provide a running fake API server."""
+    with FakeSecretsApi(files) as server:
         thread = threading.Thread(target=server.serve_forever)
         thread.start()
         yield server
@@ -80,16 +80,16 @@ def kubernetes(files: Path) -> Iterator[Kubernetes]:
 
 @pytest.fixture
 def manager(tmp_path: Path) -> Iterator[ManagerProcess]:
-    """Lend a manager that is not started yet."""
-    made = ManagerProcess(tmp_path / "m1")
-    yield made
-    made.kill()
+    """Provide a manager that is not started yet."""
+    process = ManagerProcess(tmp_path / "m1")
+    yield process
+    process.kill()
 
 
 def test_secrets_follow_the_clusters_tokens(
-    manager: ManagerProcess, kubernetes: Kubernetes, files: Path
+    manager: ManagerProcess, kubernetes: FakeSecretsApi, files: Path
 ) -> None:
-    """The Secret of agents never holds what managers join by."""
+    """The agents' Secret never contains the manager token."""
     orders = files / "orders.json"
     orders.write_text('{"Request": {"AutoLockManagers": true}}')
     assert manager.start("--peer", manager.address, "--orders", str(orders))["ready"]
@@ -121,14 +121,14 @@ def test_secrets_follow_the_clusters_tokens(
 
 
 def _start_with_api(manager: ManagerProcess, files: Path, *flags: str) -> tuple[str, Path]:
-    """Start a manager that clients reach over TLS; return where, and their certificates."""
+    """Start a manager with a TLS API; return its address and the client certificates' directory."""
     port = free_port()
-    said = manager.start(
+    startup = manager.start(
         *("--peer", manager.address, "--host", f"tcp://127.0.0.1:{port}", *flags),
         *("--tlscert", str(files / "server.pem"), "--tlskey", str(files / "server-key.pem")),
         *("--tlscacert", str(files / "ca.pem")),
     )
-    assert said["ready"]
+    assert startup["ready"]
     client = files / "client"
     client.mkdir()
     for name, source in (("ca", "ca"), ("cert", "client"), ("key", "client-key")):
@@ -150,26 +150,26 @@ def test_check_succeeds_only_with_all_managers(manager: ManagerProcess, files: P
 
 def test_backup_is_verified_and_replaces_the_oldest(manager: ManagerProcess, files: Path) -> None:
     api = _start_with_api(manager, files)
-    folder, key = files / "backups", files / "key"
-    folder.mkdir()
-    old = [folder / f"cluster-2020010{day}T000000Z.bak" for day in (1, 2)]
+    directory, key = files / "backups", files / "key"
+    directory.mkdir()
+    old = [directory / f"cluster-2020010{day}T000000Z.bak" for day in (1, 2)]
     for path in old:
         path.touch()
 
     key.write_text("no key")
-    assert _run("back_up.py", *api, key, folder, "2") == 1
-    assert sorted(folder.iterdir()) == old
+    assert _run("back_up.py", *api, key, directory, "2") == 1
+    assert sorted(directory.iterdir()) == old
 
     subprocess.run(["bash", "-ec", example("kubernetes.md", "backup-key")], cwd=files, check=True)
-    assert _run("back_up.py", *api, key, folder, "2") == 0
-    kept, new = sorted(folder.iterdir())
+    assert _run("back_up.py", *api, key, directory, "2") == 0
+    kept, new = sorted(directory.iterdir())
     assert (kept, new.stat().st_size > 0) == (old[1], True)
 
 
 def test_retired_managers_leave_no_node(
     manager: ManagerProcess, files: Path, tmp_path: Path
 ) -> None:
-    """The cluster is smaller before their pods end, so it never lacks a majority for them."""
+    """Managers leave Raft before their pods stop, so the cluster never loses its quorum."""
     second = ManagerProcess(tmp_path / "m2")
     api = _start_with_api(manager, files, "--peer", second.address)
     token = tmp_path / "manager-token"
@@ -182,7 +182,7 @@ def test_retired_managers_leave_no_node(
         assert 0 == _run("retire_managers.py", *api, second.address)
 
         assert [manager.address] == [
-            each["ManagerStatus"]["Addr"] for each in manager.get("/nodes")
+            node["ManagerStatus"]["Addr"] for node in manager.get("/nodes")
         ]
         assert 0 == _run("retire_managers.py", *api, second.address)
     finally:

@@ -12,8 +12,8 @@ from tests.integration.node.images import BUSYBOX
 
 __all__ = ["needs_hosts", "swarm"]
 
-_PROGRAMS = ("docker", "runc", "conmon", "nft", "ip", "nsenter", "unshare")
+_BINARIES = ("docker", "runc", "conmon", "nft", "ip", "nsenter", "unshare")
 needs_hosts = pytest.mark.skipif(
-    os.geteuid() != 0 or not BUSYBOX.exists() or not all(map(shutil.which, _PROGRAMS)),
-    reason=f"needs root, busybox-static, {', '.join(_PROGRAMS)}",
+    os.geteuid() != 0 or not BUSYBOX.exists() or not all(map(shutil.which, _BINARIES)),
+    reason=f"needs root, busybox-static, {', '.join(_BINARIES)}",
 )

@@ -25,23 +25,23 @@ def test_three_managers_run_without_an_engine(tmp_path) -> None:
         processes = []
         for host in hosts:
             shutil.copytree(certificates, shell.home(host), dirs_exist_ok=True)
-            own = {
+            replacements = {
                 "--advertise 192.0.2.1": f"--advertise {host.address}",
-                **{f"192.0.2.{each.number + 1}:": f"{each.address}:" for each in hosts},
+                **{f"192.0.2.{host.number + 1}:": f"{host.address}:" for host in hosts},
                 "/var/lib/skep": str(host.root),
                 "/etc/skep/manager-token": str(token),
             }
-            command = example("kubernetes.md", "manager", own)
+            command = example("kubernetes.md", "manager", replacements)
             processes.append(shell.start(host, f"exec >log 2>&1; {command}"))
 
-        def ask(path: str) -> Any:
+        def get_json(path: str) -> Any:
             return json.loads(shell.run(hosts[0], f"{_CURL}{path} || echo []"))
 
-        wait_until(lambda: bool(ask("/swarm")), "the first manager", 60)
-        token.write_text(ask("/swarm")["JoinTokens"]["Manager"] + "\n")
+        wait_until(lambda: bool(get_json("/swarm")), "the first manager", 60)
+        token.write_text(get_json("/swarm")["JoinTokens"]["Manager"] + "\n")
 
         wait_until(
-            lambda: [bool(node.get("ManagerStatus")) for node in ask("/nodes")] == [True] * 3,
+            lambda: [bool(node.get("ManagerStatus")) for node in get_json("/nodes")] == [True] * 3,
             "three managers",
             60,
         )

@@ -31,14 +31,14 @@ def manager(swarm: Cluster) -> Iterator[Host]:
     remove_services(swarm)
 
 
-def make_image(swarm: Cluster, name: str, command: str) -> None:
+def create_image(swarm: Cluster, name: str, command: str) -> None:
     for host in swarm:
         container = host.docker("create", "busybox").stdout.strip()
         host.docker("commit", "-c", f"CMD {command}", "-c", "STOPSIGNAL KILL", container, name)
         host.docker("rm", container)
 
 
-def test_service_returns_to_a_revision(manager: Host) -> None:
+def test_service_rolls_back_to_a_revision(manager: Host) -> None:
     create_service(manager, "web", "--env", "V=1", *SLEEP)
     for version in "234":
         manager.docker("service", "update", "-d", "--env-add", f"V={version}", "web")
@@ -66,8 +66,8 @@ def test_tasks_move_to_a_node_that_returns(swarm: Cluster, manager: Host) -> Non
     wait_until(lambda: bool(swarm[2].docker("ps", "-q").stdout), "a task on the empty node", 60)
 
 
-def test_job_runs_by_its_schedule(swarm: Cluster, manager: Host) -> None:
-    make_image(swarm, "backup:1", "true")
+def test_job_runs_on_its_cron_schedule(swarm: Cluster, manager: Host) -> None:
+    create_image(swarm, "backup:1", "true")
     shell.run(manager, example("services.md", "schedule"))
     manager.docker("service", "rm", "backup")
 
@@ -81,7 +81,7 @@ def test_job_runs_by_its_schedule(swarm: Cluster, manager: Host) -> None:
 
 
 def test_service_starts_after_its_dependencies(swarm: Cluster, manager: Host) -> None:
-    make_image(swarm, "web:1", "sleep 1000")
+    create_image(swarm, "web:1", "sleep 1000")
 
     shell.run(manager, example("services.md", "depends-on"))
 

@@ -1,4 +1,4 @@
-"""The examples of cluster-setup.md, swarm.md and operations.md, in the life of one cluster."""
+"""The examples of cluster-setup.md, swarm.md and operations.md, run in order on one cluster."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ pytestmark = needs_hosts
 
 @pytest.fixture(scope="module")
 def hosts() -> Iterator[Cluster]:
-    """Lend two managers and a worker, made by the manual; each test continues the one before."""
+    """Provide two managers and a worker, set up as in the manual; the tests build on each other."""
     with hosts_on_a_lan(3) as hosts:
         start_all(hosts)
         address = {"10.0.0.1": hosts[0].address}
-        printed = shell.run(hosts[0], example("cluster-setup.md", "init", address))
-        worker_token, manager_token = re.findall(r"SWMTKN-\S+", printed)
+        output = shell.run(hosts[0], example("cluster-setup.md", "init", address))
+        worker_token, manager_token = re.findall(r"SWMTKN-\S+", output)
         for host, token in ((hosts[1], manager_token), (hosts[2], worker_token)):
             shell.run(host, example("cluster-setup.md", "join", {**address, "SWMTKN-1-...": token}))
         wait_for_managers(hosts[0], 2)
@@ -43,8 +43,8 @@ def hosts() -> Iterator[Cluster]:
 
 
 def join_as_printed(host: Host, manager: Host, role: str) -> None:
-    printed = shell.run(manager, f"docker swarm join-token {role}")
-    shell.run(host, *re.findall(r"docker swarm join --token .*", printed))
+    output = shell.run(manager, f"docker swarm join-token {role}")
+    shell.run(host, *re.findall(r"docker swarm join --token .*", output))
 
 
 def test_nodes_have_their_roles(hosts: Cluster) -> None:

@@ -1,4 +1,4 @@
-"""The ranges in pyproject.toml are true: `pipx install` reads nothing else."""
+"""The version ranges in pyproject.toml must be accurate: `pipx install` reads nothing else."""
 
 from __future__ import annotations
 

@@ -23,13 +23,13 @@ def test_fails_the_first_time():
 def test_one_failure_in_two_runs_is_listed(tmp_path: Path) -> None:
     (tmp_path / "test_sample.py").write_text(SUITE)
 
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-m", "tests.flaky", "--runs=2", "--load=1", f"--logs={tmp_path}",
          "--", f"--rootdir={tmp_path}", str(tmp_path)],
         cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False,
     )  # fmt: skip
 
-    assert done.returncode == 1
-    assert done.stdout.splitlines()[2:] == [
+    assert result.returncode == 1
+    assert result.stdout.splitlines()[2:] == [
         "failed 1 of 2 times: test_sample::test_fails_the_first_time"
     ]

@@ -1,4 +1,4 @@
-"""The check of generated stubs: passes while fresh, fails with the file's name when not."""
+"""`run_protos.sh --check` passes while generated stubs are up to date, and names stale ones."""
 
 from __future__ import annotations
 
@@ -14,51 +14,51 @@ SOURCE = 'syntax = "proto3";\npackage skep.v1;\nmessage Beat { uint64 term = 1; 
 
 
 @pytest.fixture
-def tree(tmp_path: Path) -> Path:
+def repository(tmp_path: Path) -> Path:
     """Return a repository with one .proto and nothing generated."""
     (tmp_path / "packaging").mkdir()
     shutil.copy(REPOSITORY / "packaging/protos.sh", tmp_path / "packaging")
-    folder = tmp_path / "protos/skep/v1"
-    folder.mkdir(parents=True)
-    (folder / "beat.proto").write_text(SOURCE)
+    directory = tmp_path / "protos/skep/v1"
+    directory.mkdir(parents=True)
+    (directory / "beat.proto").write_text(SOURCE)
     (tmp_path / ".venv").symlink_to(Path(sys.prefix))
     return tmp_path
 
 
-def protos(tree: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
-    """Run the script."""
-    command = ["bash", str(tree / "packaging/protos.sh"), *arguments]
+def run_protos(repository: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Run packaging/protos.sh in the repository."""
+    command = ["bash", str(repository / "packaging/protos.sh"), *arguments]
     return subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
 
 
-def test_missing_stub_is_named(tree: Path) -> None:
-    checked = protos(tree, "--check")
+def test_missing_stub_is_named(repository: Path) -> None:
+    result = run_protos(repository, "--check")
 
-    assert 1 == checked.returncode
-    assert "protos/skep/v1/beat_pb2.py is not fresh: run make protos" in checked.stderr
+    assert 1 == result.returncode
+    assert "protos/skep/v1/beat_pb2.py is not fresh: run make protos" in result.stderr
 
 
-def test_generated_stubs_are_fresh_until_the_source_changes(tree: Path) -> None:
-    assert 0 == protos(tree).returncode
-    assert 0 == protos(tree, "--check").returncode
+def test_generated_stubs_are_fresh_until_the_source_changes(repository: Path) -> None:
+    assert 0 == run_protos(repository).returncode
+    assert 0 == run_protos(repository, "--check").returncode
 
-    source = tree / "protos/skep/v1/beat.proto"
+    source = repository / "protos/skep/v1/beat.proto"
     source.write_text(SOURCE.replace("term", "epoch"))
 
-    assert 1 == protos(tree, "--check").returncode
+    assert 1 == run_protos(repository, "--check").returncode
 
 
-def test_stub_without_source_is_named(tree: Path) -> None:
-    assert 0 == protos(tree).returncode
-    (tree / "protos/skep/v1/beat.proto").unlink()
+def test_stub_without_source_is_named(repository: Path) -> None:
+    assert 0 == run_protos(repository).returncode
+    (repository / "protos/skep/v1/beat.proto").unlink()
 
-    checked = protos(tree, "--check")
+    result = run_protos(repository, "--check")
 
-    assert 1 == checked.returncode
-    assert "beat_pb2.py has no .proto any more" in checked.stderr
+    assert 1 == result.returncode
+    assert "beat_pb2.py has no .proto any more" in result.stderr
 
 
-def test_no_protos_at_all_is_fine(tree: Path) -> None:
-    (tree / "protos/skep/v1/beat.proto").unlink()
+def test_check_passes_without_any_proto(repository: Path) -> None:
+    (repository / "protos/skep/v1/beat.proto").unlink()
 
-    assert 0 == protos(tree, "--check").returncode
+    assert 0 == run_protos(repository, "--check").returncode

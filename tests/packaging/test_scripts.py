@@ -1,4 +1,4 @@
-"""The set-up scripts parse, and tell what is missing where they cannot install it."""
+"""The setup scripts parse, and name the missing packages that they cannot install."""
 
 from __future__ import annotations
 
@@ -22,12 +22,14 @@ def test_script_is_executable_and_parses(script: Path) -> None:
 
 @pytest.fixture
 def bare_path(tmp_path: Path) -> Path:
-    """Return a directory for PATH with the shell's own tools, and none of what Skep needs."""
+    """Return a directory for PATH with basic shell tools and none of Skep's dependencies."""
     for tool in ("bash", "id", "grep", "ldd", "cat", "env", "dirname"):
-        found = next(
-            Path(each) / tool for each in ("/usr/bin", "/bin") if (Path(each) / tool).exists()
+        binary = next(
+            Path(directory) / tool
+            for directory in ("/usr/bin", "/bin")
+            if (Path(directory) / tool).exists()
         )
-        (tmp_path / tool).symlink_to(found)
+        (tmp_path / tool).symlink_to(binary)
     return tmp_path
 
 
@@ -35,8 +37,8 @@ def bare_path(tmp_path: Path) -> Path:
 def test_missing_packages_are_named_where_there_is_no_apt(
     bare_path: Path, purpose: str, code: int
 ) -> None:
-    """`make up` cannot go on without them; tests go on, and skip."""
-    ran = subprocess.run(
+    """`make up` fails without them; the tests continue, and skip."""
+    result = subprocess.run(
         ["bash", str(PACKAGING / "system_packages.sh"), purpose],
         env={"PATH": str(bare_path)},
         capture_output=True,
@@ -45,6 +47,6 @@ def test_missing_packages_are_named_where_there_is_no_apt(
         timeout=20,
     )
 
-    assert code == ran.returncode
-    assert "runc conmon nftables" in ran.stderr
-    assert ("docker-registry" in ran.stderr) == (purpose == "test")
+    assert code == result.returncode
+    assert "runc conmon nftables" in result.stderr
+    assert ("docker-registry" in result.stderr) == (purpose == "test")

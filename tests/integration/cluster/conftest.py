@@ -1,4 +1,4 @@
-"""Fixtures of the tests on several hosts: networks of namespaces, a daemon in each."""
+"""Fixtures for multi-host tests: network namespaces on a LAN, with one daemon in each."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.integration.node.images import BUSYBOX
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Skip these tests, with the reason, where the machine lacks a part of them."""
+    """Skip these tests, with a reason, if the machine lacks root or a required binary."""
     needed = ("docker", "runc", "conmon", "nft", "ip", "nsenter", "unshare")
     missing = [name for name in needed if shutil.which(name) is None]
     reason = ""
@@ -33,24 +33,24 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 @pytest.fixture
-def lan_of() -> Iterator[Callable[[int], Cluster]]:
-    """Lend a function that makes hosts whose daemons are started."""
+def start_hosts() -> Iterator[Callable[[int], Cluster]]:
+    """Provide a factory that creates hosts and starts their daemons."""
     with ExitStack() as stack:
 
-        def make(size: int) -> Cluster:
+        def create_hosts(size: int) -> Cluster:
             hosts = stack.enter_context(hosts_on_a_lan(size))
             start_all(hosts)
             return hosts
 
-        yield make
+        yield create_hosts
 
 
 @pytest.fixture(scope="module")
 def swarm(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """Lend a swarm with the image of busybox to all tests of a module.
+    """Provide one swarm, with the busybox image loaded, to all tests of a module.
 
-    The module may say how many HOSTS (three), how many of them are MANAGERS (the first one), and
-    its HEARTBEAT (the default, for agents that are to be back before they are missed).
+    The module may set HOSTS (default 3), MANAGERS (default 1; the first hosts) and HEARTBEAT
+    (default 5s, so that a restarted agent is back before its node is marked down).
     """
     module = request.module
     with hosts_on_a_lan(getattr(module, "HOSTS", 3)) as hosts:

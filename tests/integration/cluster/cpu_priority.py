@@ -1,4 +1,4 @@
-"""Processor time for the containers of a cluster before anything else on the machine."""
+"""Give a cluster's containers CPU priority over everything else on the machine."""
 
 from __future__ import annotations
 
@@ -7,19 +7,23 @@ from pathlib import Path
 from tests.integration.cluster.hosts import Cluster
 
 _CGROUP_ROOT = Path("/sys/fs/cgroup")
-_MAX_WEIGHTS = {"cpu.shares": "262144", "cpu.weight": "10000"}  # version 1, version 2
+_MAX_WEIGHTS = {"cpu.shares": "262144", "cpu.weight": "10000"}  # cgroup v1, v2
 
 
 def prioritize_containers(hosts: Cluster) -> None:
-    """Have the containers that these hosts have, and get, run as soon as they have work.
+    """Give the maximum CPU weight to the parent cgroup of these hosts' containers.
 
-    Their common group counts as much as one process of others. On a busy machine servers in it do
-    not come to accept what the kernel holds for them, nine connections for busybox's: it drops
-    what comes then, and a test would take that for lost on the way.
+    By default that cgroup weighs as much as one other process. On a busy machine its servers then
+    accept too slowly, the listen backlog (nine connections in busybox) overflows, and the kernel
+    drops new connections. A test would mistake that for packet loss.
     """
-    group = f"skep-{hosts[0].name}"
-    places = [_CGROUP_ROOT / "cpu" / group, _CGROUP_ROOT / group]
-    files = [(place / name, most) for place in places for name, most in _MAX_WEIGHTS.items()]
-    for file, most in files:
+    cgroup = f"skep-{hosts[0].name}"
+    directories = [_CGROUP_ROOT / "cpu" / cgroup, _CGROUP_ROOT / cgroup]
+    files = [
+        (directory / name, weight)
+        for directory in directories
+        for name, weight in _MAX_WEIGHTS.items()
+    ]
+    for file, weight in files:
         if file.exists():
-            file.write_text(most)
+            file.write_text(weight)

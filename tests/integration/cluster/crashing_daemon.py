@@ -1,8 +1,8 @@
 """Run `skep daemon` on a host, and kill it at a step that the test chooses.
 
-A step is what changes something outside of the daemon: messages to the kernel about links, rules,
-commits of records, namespaces that are kept or let go, files that come and go, programs that are
-started, and questions to a manager. The daemon dies before it takes the step.
+A step is any side effect outside the daemon: a netlink message, an nftables change, a database
+commit, mounting or unmounting a namespace, creating or removing a file, spawning a process, or a
+request to a manager. The daemon is killed just before the step.
 """
 
 from __future__ import annotations
@@ -30,32 +30,32 @@ _AUDIT_EVENTS = {
 
 @dataclass
 class CrashingHost(Host):
-    """A host whose daemon is killed at the n-th step from when it `crash_at_step`."""
+    """A host whose daemon is killed at the step set by `crash_at_step`."""
 
     @property
     def daemon(self) -> list[str]:
-        """The daemon's command line, as it is in the host."""
-        program, flag, _, *words = super().daemon
-        self._steps_left.parent.mkdir(parents=True, exist_ok=True)
-        self._steps_left.write_bytes(_COUNT.pack(0))
+        """The daemon's command line inside the host."""
+        program, flag, _, *args = super().daemon
+        self._counter_file.parent.mkdir(parents=True, exist_ok=True)
+        self._counter_file.write_bytes(_COUNT.pack(0))
         return [
             "env",
-            f"{_COUNTER_VARIABLE}={self._steps_left}",
+            f"{_COUNTER_VARIABLE}={self._counter_file}",
             program,
             flag,
             "tests.integration.cluster.crashing_daemon",
-            *words,
+            *args,
         ]
 
     def crash_at_step(self, step: int) -> None:
-        """Let it die at this of the steps to come; 0 for at none."""
-        with self._steps_left.open("r+b") as file:
+        """Kill the daemon at this step, counted from now; 0 disables the crash."""
+        with self._counter_file.open("r+b") as file:
             file.write(_COUNT.pack(step))
 
     def has_crashed(self) -> bool:
-        """Tell whether it took all its steps, and is gone then; it lives on if it did not."""
-        (left,) = _COUNT.unpack(self._steps_left.read_bytes())
-        if left:
+        """Return whether the daemon reached the step and exited; if not, disable the crash."""
+        (steps_left,) = _COUNT.unpack(self._counter_file.read_bytes())
+        if steps_left:
             self.crash_at_step(0)
             return False
         assert self.process is not None
@@ -63,28 +63,28 @@ class CrashingHost(Host):
         return True
 
     @property
-    def _steps_left(self) -> Path:
+    def _counter_file(self) -> Path:
         return self.root / "steps-left"
 
 
 def _install_hooks(path: str) -> None:
     with Path(path).open("r+b") as file:
-        left = mmap.mmap(file.fileno(), _COUNT.size)
+        steps_left = mmap.mmap(file.fileno(), _COUNT.size)
     lock = threading.Lock()
 
-    def take(*_: object) -> None:
+    def count_step(*_: object) -> None:
         with lock:
-            (count,) = _COUNT.unpack(left[: _COUNT.size])
+            (count,) = _COUNT.unpack(steps_left[: _COUNT.size])
             if count:
-                left[: _COUNT.size] = _COUNT.pack(count - 1)
+                steps_left[: _COUNT.size] = _COUNT.pack(count - 1)
             if count == 1:
                 os.kill(os.getpid(), signal.SIGKILL)
 
-    _count_calls(take)
-    sys.addaudithook(lambda event, _: take() if event in _AUDIT_EVENTS else None)
+    _count_calls(count_step)
+    sys.addaudithook(lambda event, _: count_step() if event in _AUDIT_EVENTS else None)
 
 
-def _count_calls(take: Callable[..., None]) -> None:
+def _count_calls(count_step: Callable[..., None]) -> None:
     from sqlalchemy import Engine, event  # noqa: PLC0415  (after the tests' own imports)
 
     from agent.overlay.sync import OverlaySync  # noqa: PLC0415
@@ -92,29 +92,29 @@ def _count_calls(take: Callable[..., None]) -> None:
     from engine.adapters.network.netlink_socket import NetlinkSocket  # noqa: PLC0415
     from engine.adapters.network.nftables import NftContext  # noqa: PLC0415
 
-    event.listen(Engine, "commit", take)
+    event.listen(Engine, "commit", count_step)
     for owner, name in (
         (NetlinkSocket, "send"), (NftContext, "run"),
         (netns, "mount"), (netns, "detach"),
     ):  # fmt: skip
-        setattr(owner, name, _with_step(getattr(owner, name), take))
+        setattr(owner, name, _with_step(getattr(owner, name), count_step))
     attach = OverlaySync.attach
 
     async def counted_attach(*arguments: Any) -> Any:
-        take()
-        place = await attach(*arguments)
-        take()
-        return place
+        count_step()
+        attachment = await attach(*arguments)
+        count_step()
+        return attachment
 
     setattr(OverlaySync, "attach", counted_attach)  # noqa: B010  (mypy knows it as a method)
 
 
-def _with_step(call: Callable[..., Any], take: Callable[..., None]) -> Callable[..., Any]:
-    def counted(*arguments: Any, **named: Any) -> Any:
-        take()
-        return call(*arguments, **named)
+def _with_step(call: Callable[..., Any], count_step: Callable[..., None]) -> Callable[..., Any]:
+    def wrapper(*arguments: Any, **keywords: Any) -> Any:
+        count_step()
+        return call(*arguments, **keywords)
 
-    return counted
+    return wrapper
 
 
 if __name__ == "__main__":

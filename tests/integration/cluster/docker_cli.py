@@ -1,4 +1,4 @@
-"""What the docker command of this machine knows: Debian 12's is of 2020, and has no newer flags."""
+"""Skip tests that need a recent Docker CLI: Debian 12's is from 2020 and lacks newer flags."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ import pytest
 
 
 def needs_docker_cli(major: int) -> pytest.MarkDecorator:
-    """Skip where the docker command is older than this version."""
+    """Skip the test if the Docker CLI is older than this major version."""
     reason = f"needs a docker command of version {major} or newer"
     return pytest.mark.skipif(0 < _version() < major, reason=reason)
 
 
 @cache
 def _version() -> int:
-    """Return the command's major version, 0 where there is none."""
+    """Return the CLI's major version, or 0 if it is not installed."""
     if shutil.which("docker") is None:
         return 0
-    shown = subprocess.run(
+    output = subprocess.run(
         ["docker", "--version"], capture_output=True, text=True, check=True
     ).stdout
-    return int(shown.removeprefix("Docker version ").partition(".")[0])
+    return int(output.removeprefix("Docker version ").partition(".")[0])

@@ -1,4 +1,4 @@
-"""A host whose daemon is Debian's dockerd, in a network namespace as ours are."""
+"""A host that runs Debian's dockerd instead of Skep, in the same kind of network namespace."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ def path_with(directory: Path) -> str:
 
 @dataclass
 class DockerHost(Host):
-    """One dockerd, with a containerd, a bridge and rules of its own."""
+    """A dockerd with its own containerd, bridge and firewall rules."""
 
     packages: Path = REFERENCE_DIRECTORY
     configuration: str = "{}"
 
     @property
     def daemon(self) -> list[str]:
-        """The daemon's command line, as it is in the host."""
+        """The daemon's command line inside the host."""
         path = path_with(self.packages)
         dockerd = shutil.which("dockerd", path=path)
         assert dockerd is not None
@@ -58,7 +58,7 @@ class DockerHost(Host):
 def docker_beside_skep(
     configuration: str = "{}", packages: Path = DOCKER_26
 ) -> Iterator[tuple[DockerHost, Host]]:
-    """Lend both daemons on one host, as a user has them before a migration."""
+    """Run dockerd and Skep on one host, as before a migration."""
     with hosts_on_a_lan(1) as (skep,):
         docker = DockerHost(
             skep.root / "d", skep.name, (*skep.flags, "--exec-opt=native.cgroupdriver=cgroupfs"),

@@ -1,4 +1,4 @@
-"""What `skep network doctor` says on every host."""
+"""Assert that `skep network doctor` reports no problems."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ _NO_PROBLEMS = "The networks match the managers' state.\n"
 
 
 def wait_until_doctor_passes(hosts: Sequence[Host]) -> None:
-    """Wait until the doctor finds nothing anywhere; fail with what it found last."""
+    """Wait until the doctor passes on every host; on timeout, fail with its last output."""
     for host in hosts:
-        said: list[str] = []
+        outputs: list[str] = []
 
-        def is_sound(host: Host = host, said: list[str] = said) -> bool:
-            said.append(host.skep("network", "doctor", check=False))
-            return said[-1] == _NO_PROBLEMS
+        def has_passed(host: Host = host, outputs: list[str] = outputs) -> bool:
+            outputs.append(host.skep("network", "doctor", check=False))
+            return outputs[-1] == _NO_PROBLEMS
 
         try:
-            wait_until(is_sound, f"{host.hostname} to be sound", 30)
+            wait_until(has_passed, f"the doctor to pass on {host.hostname}", 30)
         except AssertionError as error:
-            raise AssertionError(f"{error}: {said[-1]}") from None
+            raise AssertionError(f"{error}: {outputs[-1]}") from None

@@ -4,8 +4,8 @@ The server speaks HTTP/1.1 with keep-alive and HTTP/2 without TLS, and finishes 
 it is stopped. It is this machine's HAProxy with a Lua script. Its environment:
 
     VERSION    sent in the header `X-Version`
-    STATUS     of every answer; 200
-    DELAY_MS   before every answer; 0. The query `?delay_ms=N` overrides it
+    STATUS     of every response; 200
+    DELAY_MS   before every response; 0. The query `?delay_ms=N` overrides it
     PORT       80. The server also answers at port 81
 
 The body is JSON: `version`, `task` (the host name), `client`, `path`, and the request's `headers`.
@@ -100,8 +100,10 @@ end)
 def web_archive(versions: Mapping[str, Mapping[str, str]] = VERSIONS) -> bytes:
     """Return an archive with the image `web:TAG` for each version."""
     assert HAPROXY is not None
-    linked = subprocess.run(["ldd", HAPROXY], capture_output=True, text=True, check=True).stdout
-    files = [ImageFile(path[1:], Path(path).read_bytes()) for path in re.findall(r"/\S+", linked)]
+    ldd_output = subprocess.run(["ldd", HAPROXY], capture_output=True, text=True, check=True).stdout
+    files = [
+        ImageFile(path[1:], Path(path).read_bytes()) for path in re.findall(r"/\S+", ldd_output)
+    ]
     files += [
         ImageFile("serve", Path(HAPROXY).read_bytes()),
         ImageFile("serve.cfg", _CONFIG),
@@ -111,8 +113,8 @@ def web_archive(versions: Mapping[str, Mapping[str, str]] = VERSIONS) -> bytes:
     config = {"Cmd": ["/serve", "-db", "-f", "/serve.cfg"], "StopSignal": "SIGUSR1"}
     defaults = {"PATH": "/bin", "STATUS": "200", "DELAY_MS": "0", "PORT": "80"}
     images = []
-    for tag, own in versions.items():
-        environment = {**defaults, "VERSION": tag, **own}
+    for tag, overrides in versions.items():
+        environment = {**defaults, "VERSION": tag, **overrides}
         variables = [f"{name}={value}" for name, value in environment.items()]
         images.append(ImageSpec([f"web:{tag}"], layers, {**config, "Env": variables}))
     return docker_archive(images)
@@ -126,7 +128,7 @@ def load_web(hosts: Cluster, versions: Mapping[str, Mapping[str, str]] = VERSION
 
 
 def cut_power(host: Host) -> None:
-    """End a host's processes, mounts and firewall, as a reboot does; `start` boots it again."""
+    """Drop a host's processes, mounts and firewall rules, as a reboot does; `start` boots it."""
     host.crash()
     kill_all(host.network.processes(host.number))
     for mount in reversed(host.mounts()):
@@ -153,7 +155,7 @@ def virtual_address(manager: Host, service: str, network: str) -> str:
 
 @dataclass(frozen=True)
 class GatewayResponse:
-    """An HTTP answer; header names are in lower case."""
+    """An HTTP response; header names are in lower case."""
 
     status: int
     headers: Mapping[str, str]
@@ -172,29 +174,29 @@ class GatewayResponse:
 
 @dataclass
 class ResponseCounts:
-    """Answers by version, whatever their status, and a line for each failed request."""
+    """Response counts by version, whatever their status, and a line for each failed request."""
 
     versions: Counter[str] = field(default_factory=Counter)
     failures: list[str] = field(default_factory=list)
 
     def percent(self, version: str) -> float:
-        """Return a version's share of the answers."""
+        """Return a version's share of the responses."""
         return 100 * self.versions[version] / self.versions.total()
 
 
 class Connection(http.client.HTTPConnection):
-    """A kept HTTP/1.1 connection from a network namespace. `opened` counts its TCP connections."""
+    """An HTTP/1.1 keep-alive connection from a namespace. `opened` counts TCP connections."""
 
-    def __init__(self, space: Path, address: str, port: int, timeout_s: float = _TIMEOUT_S) -> None:
+    def __init__(self, netns: Path, address: str, port: int, timeout_s: float = _TIMEOUT_S) -> None:
         super().__init__(address, port, timeout=timeout_s)
-        self._space = space
+        self._netns = netns
         self.opened = 0
 
     def connect(self) -> None:
         """Open the TCP connection; `get` does so when there is none."""
 
         def connect_inside() -> socket.socket:
-            enter_network(self._space)
+            enter_network(self._netns)
             return socket.create_connection((self.host, self.port), self.timeout)
 
         with ThreadPoolExecutor(1) as pool:
@@ -223,37 +225,39 @@ class Connection(http.client.HTTPConnection):
         tally = tally or ResponseCounts()
         for _ in range(requests):
             try:
-                answer = self.get(path, headers)
+                response = self.get(path, headers)
             except (OSError, http.client.HTTPException) as error:
                 tally.failures.append(repr(error))
                 continue
-            if answer.version:
-                tally.versions[answer.version] += 1
-            if answer.status != 200:
-                tally.failures.append(f"status {answer.status} from {answer.version or 'a proxy'}")
+            if response.version:
+                tally.versions[response.version] += 1
+            if response.status != 200:
+                tally.failures.append(
+                    f"status {response.status} from {response.version or 'a proxy'}"
+                )
         return tally
 
 
 def get(
-    space: Path, address: str, port: int, path: str = "/", headers: Mapping[str, str] | None = None
+    netns: Path, address: str, port: int, path: str = "/", headers: Mapping[str, str] | None = None
 ) -> GatewayResponse:
     """Send one request on a new connection. Errors: OSError, HTTPException."""
-    with closing(Connection(space, address, port)) as connection:
+    with closing(Connection(netns, address, port)) as connection:
         return connection.get(path, headers)
 
 
 def wait_until_routed(
-    space: Path, address: str, port: int, version: str, headers: Mapping[str, str] | None = None
+    netns: Path, address: str, port: int, version: str, headers: Mapping[str, str] | None = None
 ) -> None:
     """Wait until a version answers a new connection through a gateway."""
 
     def is_routed() -> bool:
         try:
-            with closing(Connection(space, address, port, timeout_s=2)) as connection:
-                answer = connection.get("/", headers)
+            with closing(Connection(netns, address, port, timeout_s=2)) as connection:
+                response = connection.get("/", headers)
         except (OSError, http.client.HTTPException):
             return False
-        return answer.version == version and "x-forwarded-for" in answer.echo["headers"]
+        return response.version == version and "x-forwarded-for" in response.echo["headers"]
 
     wait_until(is_routed, f"version {version} behind a gateway at {address}:{port}", 60)
 
@@ -266,18 +270,18 @@ def steady_requests(
     pause_s: float = 0.01,
 ) -> Iterator[ResponseCounts]:
     """Send requests on a connection in the background until the block ends; then close it."""
-    tally, is_over = ResponseCounts(), threading.Event()
+    tally, stop = ResponseCounts(), threading.Event()
 
     def send() -> None:
         while True:
             connection.count(1, path, headers, tally)
-            if is_over.wait(pause_s):
+            if stop.wait(pause_s):
                 return
 
     with closing(connection), ThreadPoolExecutor(1) as pool:
-        sending = pool.submit(send)
+        sender = pool.submit(send)
         try:
             yield tally
         finally:
-            is_over.set()
-            sending.result()
+            stop.set()
+            sender.result()

@@ -1,4 +1,4 @@
-"""A host of a cluster: a daemon in a network and under a host name of its own."""
+"""A cluster host: a daemon with its own network namespace and hostname."""
 
 from __future__ import annotations
 
@@ -28,65 +28,65 @@ class Host(Node):
 
     @property
     def network(self) -> Lan:
-        """The network that it is on."""
+        """The LAN that the host is attached to."""
         assert self.lan is not None
         return self.lan
 
     @property
     def hostname(self) -> str:
-        """What the host calls itself."""
+        """The hostname inside the host's UTS namespace."""
         return f"host{self.number}"
 
     @property
     def address(self) -> str:
-        """Where the other hosts find it."""
+        """The host's IPv4 address on the LAN."""
         return self.network.address(self.number)
 
     @property
     def address6(self) -> str:
-        """Where they find it over IPv6."""
+        """The host's IPv6 address on the LAN."""
         return self.network.address6(self.number)
 
     @property
     def daemon(self) -> list[str]:
-        """The daemon's command line, as it is in the host."""
+        """The daemon's command line inside the host."""
         return super().command
 
     @property
     def command(self) -> list[str]:
-        """The daemon's command line, entered from the machine's own namespaces.
+        """The command line that enters the host's namespaces and starts the daemon.
 
-        `ip netns exec` would hide the control groups behind a fresh /sys; nsenter does not.
+        It uses nsenter because `ip netns exec` would hide the cgroups behind a fresh /sys.
         """
-        space = f"/run/netns/{self.network.namespace(self.number)}"
+        netns = f"/run/netns/{self.network.namespace(self.number)}"
         return [
-            "nsenter", f"--net={space}",
+            "nsenter", f"--net={netns}",
             "unshare", "--uts", "sh", "-c", 'hostname "$1"; shift; exec "$@"', "-", self.hostname,
             *self.daemon,
         ]  # fmt: skip
 
     def run(self, *command: str, check: bool = True) -> str:
-        """Run a command in the host's network; return what it prints."""
-        space = self.network.namespace(self.number)
-        return run("ip", "netns", "exec", space, *command, check=check)
+        """Run a command in the host's network namespace; return its stdout."""
+        netns = self.network.namespace(self.number)
+        return run("ip", "netns", "exec", netns, *command, check=check)
 
     def info(self) -> dict[str, Any]:
-        """Return what `docker info` says of the swarm."""
-        found: dict[str, Any] = json.loads(self.docker("info", "-f", "{{json .Swarm}}").stdout)
-        return found
+        """Return the Swarm section of `docker info`."""
+        swarm_info: dict[str, Any] = json.loads(self.docker("info", "-f", "{{json .Swarm}}").stdout)
+        return swarm_info
 
     def get(self, target: str) -> Any:
-        """Return what a GET of the API answers, decoded."""
-        with send_request(self.socket, "GET", target) as answer:
-            return json.loads(answer.read())
+        """Send a GET request to the API; return the decoded JSON."""
+        with send_request(self.socket, "GET", target) as response:
+            return json.loads(response.read())
 
     def manager_pid(self) -> int | None:
-        """Return the process of the local manager; None when there is none."""
+        """Return the PID of the local manager, or None if none runs."""
         assert self.process is not None
         for pid in descendants([self.process.pid]):
             with suppress(FileNotFoundError, ProcessLookupError):
-                words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-                if b"manager" in words:
+                args = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+                if b"manager" in args:
                     return pid
         return None
 
@@ -96,34 +96,34 @@ class Host(Node):
         assert pid is not None, "no manager runs"
         kill_all([pid])
 
-    def skep(self, *words: str, check: bool = True) -> str:
-        """Run one of our own commands against this daemon; return what it prints."""
-        return run(sys.executable, "-m", "agent", *words, "-H", self.url, check=check)
+    def skep(self, *args: str, check: bool = True) -> str:
+        """Run a `skep` command against this daemon; return its stdout."""
+        return run(sys.executable, "-m", "agent", *args, "-H", self.url, check=check)
 
     def crash(self) -> None:
-        """End daemon and manager at one blow, as a machine that freezes up for ever would."""
+        """SIGKILL the daemon and the manager together; containers keep running."""
         assert self.process is not None
         kill_all(self.daemon_pids())
         self.process.wait()
 
     def freeze(self) -> None:
-        """SIGSTOP daemon and manager: alive, but silent."""
+        """SIGSTOP the daemon and the manager, so that they exist but do not respond."""
         for pid in self.daemon_pids():
             os.kill(pid, signal.SIGSTOP)
 
     def thaw(self) -> None:
-        """SIGCONT them."""
+        """SIGCONT the daemon and the manager."""
         for pid in self.daemon_pids():
             os.kill(pid, signal.SIGCONT)
 
     def limit_disk(self, size_mib: int) -> None:
-        """Put the data root on a small disk; before the daemon's first start."""
+        """Mount a small tmpfs on the data root. Call this before the daemon's first start."""
         data = self.root / "data"
         data.mkdir(parents=True, exist_ok=True)
         run("mount", "-t", "tmpfs", "-o", f"size={size_mib}m,mode=0711", "tmpfs", str(data))
 
     def fill_disk(self) -> None:
-        """Leave no free byte on the small disk."""
+        """Fill the tmpfs of `limit_disk` to the last byte."""
         with suppress(OSError), (self.root / "data" / "filler").open("ab", buffering=0) as filler:
             while filler.write(bytes(_CHUNK)):
                 pass
@@ -132,18 +132,18 @@ class Host(Node):
                 pass
 
     def free_disk(self) -> None:
-        """Give the space back."""
+        """Free the space that `fill_disk` took."""
         (self.root / "data" / "filler").unlink()
 
     def destroy(self) -> None:
-        """Take away all that it is and has, as it stands: containers, monitors, daemon, manager."""
+        """Kill the host's containers, monitors, daemon and manager, and remove its files."""
         kill_all(self.network.processes(self.number))
         if self.process is not None:
             self.process.wait()
-        self._sweep()
+        self._remove_files()
 
-    def _sweep(self) -> None:
-        # Bridge and table go with the namespace; mounts and directories do not.
+    def _remove_files(self) -> None:
+        # Deleting the namespace removes the bridge and nftables, but not mounts or directories.
         data = self.root / "data"
         for mount in reversed(self.mounts()):
             subprocess.run(["umount", "-l", mount], capture_output=True, check=False)
@@ -151,7 +151,7 @@ class Host(Node):
         assert not data.exists(), f"{data} is still there"
 
     def daemon_pids(self) -> list[int]:
-        """Return the daemon's and the manager's processes, without monitors and containers."""
+        """Return the PIDs of the daemon and the manager, without monitors and containers."""
         if self.process is None or self.process.poll() is not None:
             return []
         manager = self.manager_pid()

@@ -1,4 +1,4 @@
-"""Hosts of one network, each with a daemon of its own; nothing of them is left in the end."""
+"""Create hosts on one LAN, each with its own daemon, and clean up after them."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ Cluster = list[Host]
 
 
 @contextmanager
-def hosts_on_a_lan(size: int, kind: type[Host] = Host, name: str = "") -> Iterator[Cluster]:
-    """Lend `size` hosts, not started yet; in the end nothing of them is left.
+def hosts_on_a_lan(size: int, host_class: type[Host] = Host, name: str = "") -> Iterator[Cluster]:
+    """Yield `size` hosts that are not started yet; on exit, assert that nothing is left.
 
-    With a name, directories are the same each time: what hosts keep can be put back there.
+    With a `name`, every run uses the same directories, so archived data can be restored there.
     """
     roots = [Path(tempfile.gettempdir(), f"skep-{name}-{number}") for number in range(size)]
     if not name:
@@ -31,7 +31,7 @@ def hosts_on_a_lan(size: int, kind: type[Host] = Host, name: str = "") -> Iterat
         roots = [Path(tempfile.mkdtemp(prefix=f"skep-{name}-{n}-")) for n in range(size)]
     lan = Lan(name, size)
     hosts = [
-        kind(
+        host_class(
             roots[number],
             name,
             ("--cgroup-parent", f"/skep-{name}"),
@@ -41,7 +41,7 @@ def hosts_on_a_lan(size: int, kind: type[Host] = Host, name: str = "") -> Iterat
         for number in range(size)
     ]
     with ExitStack() as stack:
-        stack.callback(_remove_groups, name)
+        stack.callback(_remove_cgroups, name)
         stack.callback(lan.destroy)
         for host in hosts:
             stack.callback(host.destroy)
@@ -51,22 +51,22 @@ def hosts_on_a_lan(size: int, kind: type[Host] = Host, name: str = "") -> Iterat
 
 
 def start_all(hosts: Cluster) -> None:
-    """Start their daemons side by side."""
+    """Start the hosts' daemons concurrently."""
     with ThreadPoolExecutor(len(hosts)) as pool:
         list(pool.map(lambda host: host.start(), hosts))
 
 
-def _remove_groups(name: str) -> None:
-    """Remove the groups of the containers that a crash left without a daemon."""
+def _remove_cgroups(name: str) -> None:
+    """Remove the cgroups of containers that a crashed daemon left behind."""
     for top in Path("/sys/fs/cgroup").glob(f"*/skep-{name}"):
-        for group in (*sorted(top.glob("**/"), reverse=True), top):
-            wait_until(partial(_is_removed, group), f"{group} to be free")
+        for cgroup in (*sorted(top.glob("**/"), reverse=True), top):
+            wait_until(partial(_is_removed, cgroup), f"{cgroup} to be free")
 
 
-def _is_removed(group: Path) -> bool:
+def _is_removed(cgroup: Path) -> bool:
     with suppress(FileNotFoundError):
         try:
-            group.rmdir()
+            cgroup.rmdir()
         except OSError as error:
             if error.errno != errno.EBUSY:
                 raise

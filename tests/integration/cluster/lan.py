@@ -1,7 +1,7 @@
-"""A local network of hosts, each a network namespace, joined by a bridge in a namespace of its own.
+"""A simulated LAN: one network namespace per host, joined by a bridge in another namespace.
 
-Nothing of it is in the machine's own namespace but the names of the namespaces; deleting those
-takes links, addresses and rules along. So many networks can stand beside one another.
+Only the namespaces' names exist on the machine itself, and deleting them removes all links,
+addresses and rules. Many LANs can therefore exist at the same time.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from tests.integration.node.node import wait_until
 _PREFIX = "10.231.0."
 _PREFIX6 = "fd23:1::"
 _FIRST_HOST = 11
-_QUIET = """
+_DISABLE_BRIDGE_NETFILTER = """
 setting=/proc/sys/net/bridge/bridge-nf-call-{family}
 [ ! -e $setting ] || echo 0 >$setting
 """
-_CUT = """
+_PARTITION_RULES = """
 table bridge cut {
   set pairs { type ipv4_addr . ipv4_addr; }
   chain forward {
@@ -37,29 +37,29 @@ table bridge cut {
 
 @dataclass
 class Lan:
-    """`size` namespaces, numbered from 0; `name` makes theirs unlike those of other networks."""
+    """`size` namespaces, numbered from 0. `name` distinguishes them from those of other LANs."""
 
     name: str
     size: int
     _cuts: set[tuple[int, int]] = field(default_factory=set, init=False)
 
     def build(self) -> None:
-        """Make the namespaces, the bridge and the links between them."""
+        """Create the namespaces, the bridge and the links between them."""
         run("ip", "netns", "add", self._switch)
         self._in_switch("ip", "link", "add", "lan", "type", "bridge")
         self._in_switch("ip", "link", "set", "lan", "up")
-        # A cable looks into no packet. A kernel without br_netfilter has no such settings.
+        # A real switch filters no packets. A kernel without br_netfilter lacks these settings.
         for family in ("iptables", "ip6tables", "arptables"):
-            self._in_switch("sh", "-c", _QUIET.format(family=family))
+            self._in_switch("sh", "-c", _DISABLE_BRIDGE_NETFILTER.format(family=family))
         subprocess.run(
             ["ip", "netns", "exec", self._switch, "nft", "-f", "-"],
-            input=_CUT, text=True, check=True, capture_output=True,
+            input=_PARTITION_RULES, text=True, check=True, capture_output=True,
         )  # fmt: skip
         for number in range(self.size):
             self._add_host(number)
 
     def destroy(self) -> None:
-        """Take all of it away, processes included; fine if half of it is there."""
+        """Kill all processes and delete the namespaces; this also works on a partly built LAN."""
         for number in range(self.size):
             with suppress(FileNotFoundError):
                 kill_all(self.processes(number))
@@ -79,52 +79,54 @@ class Lan:
         return f"{_PREFIX6}{_FIRST_HOST + number}"
 
     def processes(self, number: int) -> list[int]:
-        """Return the processes of a host: those in its network, its gateway, and their children."""
+        """Return a host's PIDs: the processes in its namespace, its gateway, and their children."""
         inode = os.stat(f"/run/netns/{self.namespace(number)}").st_ino
         script = re.compile(rf"/skep-{self.name}-{number}(-\w+)?/exec/gateway/".encode())
         return descendants(
-            pid for pid in _all_pids() if _network_of(pid) == inode or script.search(_command(pid))
+            pid
+            for pid in _all_pids()
+            if _netns_inode(pid) == inode or script.search(_read_cmdline(pid))
         )
 
     def cut(self, *senders: int, to: Iterable[int]) -> None:
-        """Drop what these hosts send to those; the other way stays open."""
+        """Drop packets from `senders` to the hosts in `to`; the reverse direction stays open."""
         self._change("add", {(a, b) for a in senders for b in to if a != b} - self._cuts)
 
     def partition(self, *one_side: int) -> None:
-        """Drop everything, both ways, between these hosts and the others."""
-        others = [each for each in range(self.size) if each not in one_side]
+        """Drop all packets, in both directions, between these hosts and the others."""
+        others = [number for number in range(self.size) if number not in one_side]
         self.cut(*one_side, to=others)
         self.cut(*others, to=one_side)
 
     def heal(self) -> None:
-        """Let everything pass again."""
+        """Remove all cuts and partitions."""
         self._change("delete", set(self._cuts))
 
     def unplug(self, number: int) -> None:
-        """Take the cable out: the host sees its link go down."""
+        """Take the host's switch port down, so that the host sees its link go down."""
         self._in_switch("ip", "link", "set", f"port{number}", "down")
 
     def plug(self, number: int) -> None:
-        """Put it back."""
+        """Bring the host's switch port up again."""
         self._in_switch("ip", "link", "set", f"port{number}", "up")
 
     @property
     def _switch(self) -> str:
         return f"skep-{self.name}-lan"
 
-    def _change(self, verb: str, pairs: set[tuple[int, int]]) -> None:
+    def _change(self, operation: str, pairs: set[tuple[int, int]]) -> None:
         if not pairs:
             return
-        listed = ", ".join(f"{self.address(a)} . {self.address(b)}" for a, b in pairs)
-        self._in_switch("nft", verb, "element", "bridge", "cut", "pairs", f"{{ {listed} }}")
+        elements = ", ".join(f"{self.address(a)} . {self.address(b)}" for a, b in pairs)
+        self._in_switch("nft", operation, "element", "bridge", "cut", "pairs", f"{{ {elements} }}")
         self._cuts ^= pairs
 
     def _add_host(self, number: int) -> None:
-        space = self.namespace(number)
-        run("ip", "netns", "add", space)
+        netns = self.namespace(number)
+        run("ip", "netns", "add", netns)
         self._in_switch(
             "ip", "link", "add", f"port{number}", "type", "veth",
-            "peer", "name", "eth0", "netns", space,
+            "peer", "name", "eth0", "netns", netns,
         )  # fmt: skip
         self._in_switch("ip", "link", "set", f"port{number}", "master", "lan", "up")
         for command in (
@@ -133,32 +135,32 @@ class Lan:
             ("ip", "addr", "add", f"{self.address6(number)}/64", "dev", "eth0", "nodad"),
             ("ip", "link", "set", "eth0", "up"),
         ):
-            run("ip", "netns", "exec", space, *command)
+            run("ip", "netns", "exec", netns, *command)
 
     def _in_switch(self, *command: str) -> None:
         run("ip", "netns", "exec", self._switch, *command)
 
 
 def run(*command: str, check: bool = True) -> str:
-    """Run a command; return what it prints, or fail with what it complains of."""
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if check and done.returncode != 0:
-        message = f"{' '.join(command)}: {done.stderr or done.stdout}"
+    """Run a command and return its stdout; if it fails, raise AssertionError with its stderr."""
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    if check and result.returncode != 0:
+        message = f"{' '.join(command)}: {result.stderr or result.stdout}"
         raise AssertionError(message)
-    return done.stdout
+    return result.stdout
 
 
 def kill_all(pids: Iterable[int]) -> None:
-    """SIGKILL at once, and wait until none of them is left."""
-    doomed = list(pids)
-    for pid in doomed:
+    """SIGKILL the processes, and wait until all have exited."""
+    targets = list(pids)
+    for pid in targets:
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
-    wait_until(lambda: not any(map(is_alive, doomed)), f"the end of {doomed}")
+    wait_until(lambda: not any(map(is_alive, targets)), f"the end of {targets}")
 
 
 def is_alive(pid: int) -> bool:
-    """Tell whether a process still runs; one that is dead but not waited for does not."""
+    """Return whether a process still runs; a zombie does not."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] not in "ZX"
     except (FileNotFoundError, ProcessLookupError):
@@ -169,14 +171,14 @@ def _all_pids() -> list[int]:
     return [int(entry) for entry in os.listdir("/proc") if entry.isdecimal()]
 
 
-def _network_of(pid: int) -> int:
+def _netns_inode(pid: int) -> int:
     try:
         return os.stat(f"/proc/{pid}/ns/net").st_ino
     except OSError:
         return 0
 
 
-def _command(pid: int) -> bytes:
+def _read_cmdline(pid: int) -> bytes:
     try:
         return Path(f"/proc/{pid}/cmdline").read_bytes()
     except OSError:
@@ -184,17 +186,17 @@ def _command(pid: int) -> bytes:
 
 
 def descendants(pids: Iterable[int]) -> list[int]:
-    """Return these processes, their children, and theirs."""
+    """Return these processes and all their descendants."""
     children: dict[int, list[int]] = {}
     for pid in _all_pids():
         with suppress(FileNotFoundError, ProcessLookupError):
             parent = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
             children.setdefault(parent, []).append(pid)
-    found: dict[int, None] = {}
-    waiting = list(pids)
-    while waiting:
-        pid = waiting.pop()
-        if pid not in found:
-            found[pid] = None
-            waiting += children.get(pid, [])
-    return list(found)
+    visited: dict[int, None] = {}
+    pending = list(pids)
+    while pending:
+        pid = pending.pop()
+        if pid not in visited:
+            visited[pid] = None
+            pending += children.get(pid, [])
+    return list(visited)

@@ -1,4 +1,4 @@
-"""`docker service logs -f`, running all along, and what it has shown."""
+"""Run `docker service logs -f` in the background, and parse its output."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from typing import Any
 from tests.integration.cluster.host import Host
 from tests.integration.node.node import TIMEOUT_SCALE
 
-# Numbers its lines, ten a second, and ends when it is asked to.
+# Prints ten numbered lines per second, and exits on SIGTERM.
 PRINT_COUNTER = (
     "busybox", "sh", "-c",
     "trap exit TERM; i=0; while i=$((i+1)); do echo line $i; usleep 100000; done",
@@ -25,20 +25,20 @@ _LINE = re.compile(r"(\S+)@\S+ +\| line (\d+)")
 
 @dataclass
 class LogFollower:
-    """What was shown so far; a task is called as the command calls it: service.slot.id."""
+    """A running `docker service logs -f`. It names tasks SERVICE.SLOT.ID."""
 
     output_file: Path
     process: subprocess.Popen[bytes]
 
     def line_numbers(self) -> dict[str, list[int]]:
-        """Return the numbers of the lines, by task, in the order that they came."""
-        found: dict[str, list[int]] = defaultdict(list)
+        """Return the line numbers received so far, by task and in order of arrival."""
+        numbers: dict[str, list[int]] = defaultdict(list)
         for name, number in _LINE.findall(self.output_file.read_text(errors="replace")):
-            found[name].append(int(number))
-        return found
+            numbers[name].append(int(number))
+        return numbers
 
     def interrupt(self) -> str:
-        """End the command as a user does, by ^C; return what it complained of."""
+        """Stop the command with SIGINT, as ^C does; return its stderr."""
         self.process.send_signal(signal.SIGINT)
         self.process.wait(10 * TIMEOUT_SCALE)
         assert self.process.stderr is not None
@@ -46,21 +46,21 @@ class LogFollower:
 
 
 def task_name(task: dict[str, Any], service: str) -> str:
-    """Return what the command calls a task of a service."""
+    """Return the name that `docker service logs` prints for a task."""
     return f"{service}.{task['Slot']}.{task['ID']}"
 
 
 @contextmanager
 def follow_logs(manager: Host, service: str) -> Iterator[LogFollower]:
     """Follow a service's logs at a manager until the end of the block."""
-    out = manager.root / f"followed-{service}"
-    with out.open("wb") as file:
+    output_file = manager.root / f"followed-{service}"
+    with output_file.open("wb") as file:
         process = subprocess.Popen(
             ["docker", "-H", manager.url, "service", "logs", "-f", "--no-trunc", service],
             stdout=file, stderr=subprocess.PIPE,
         )  # fmt: skip
     try:
-        yield LogFollower(out, process)
+        yield LogFollower(output_file, process)
     finally:
         process.kill()
         process.wait()

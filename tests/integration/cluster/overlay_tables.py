@@ -1,4 +1,4 @@
-"""The kernels' tables of an overlay network beside what the engines say of their containers."""
+"""Compare an overlay network's neighbour and FDB tables with the containers that really run."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.integration.node.node import wait_until
 
 
 def wait_for_correct_tables(hosts: Cluster, network_id: str, timeout_s: float = 30) -> None:
-    """Wait until every kernel has an entry for each container elsewhere, and no other."""
+    """Wait until every host has exactly one entry for each container address on other hosts."""
     try:
         wait_until(
             lambda: not find_mismatches(hosts, network_id), "the tables to be right", timeout_s
@@ -23,55 +23,53 @@ def wait_for_correct_tables(hosts: Cluster, network_id: str, timeout_s: float = 
 
 
 def find_mismatches(hosts: Cluster, network_id: str) -> dict[str, object]:
-    """Return by host what its kernel has and should have, where that is not the same."""
-    places = container_hosts(hosts, network_id)
-    found: dict[str, object] = {}
+    """Return the actual and expected entries of each host on which they differ."""
+    host_numbers = container_hosts(hosts, network_id)
+    mismatches: dict[str, object] = {}
     for host in hosts:
         others = {
             address: hosts[number].address
-            for address, number in places.items()
+            for address, number in host_numbers.items()
             if number != host.number
         }
-        should = others if host.number in places.values() else None
-        has = kernel_entries(host, network_id)
-        if has != should:
-            found[host.hostname] = {"has": has, "should": should}
-    return found
+        expected = others if host.number in host_numbers.values() else None
+        actual = kernel_entries(host, network_id)
+        if actual != expected:
+            mismatches[host.hostname] = {"actual": actual, "expected": expected}
+    return mismatches
 
 
 def container_hosts(hosts: Cluster, network_id: str) -> dict[str, int]:
-    """Return the number of the host by address of the containers that run on a network."""
-    found: dict[str, int] = {}
+    """Map the address of each running container on a network to the number of its host."""
+    host_numbers: dict[str, int] = {}
     for host in hosts:
         ids = host.docker("ps", "-q", "--no-trunc").stdout.split()
-        shown = json.loads(host.docker("inspect", *ids).stdout) if ids else []
-        for endpoint in (each for box in shown for each in _endpoints(box)):
+        containers = json.loads(host.docker("inspect", *ids).stdout) if ids else []
+        for endpoint in (
+            endpoint for container in containers for endpoint in _endpoints(container)
+        ):
             if endpoint["NetworkID"] == network_id:
-                own = endpoint["IPAddress"], endpoint["GlobalIPv6Address"]
-                found |= dict.fromkeys((each for each in own if each), host.number)
-    return found
+                addresses = endpoint["IPAddress"], endpoint["GlobalIPv6Address"]
+                host_numbers |= dict.fromkeys((ip for ip in addresses if ip), host.number)
+    return host_numbers
 
 
 def kernel_entries(host: Host, network_id: str) -> dict[str, str] | None:
-    """Return the node by address that the kernel sends to; None where there is no network."""
-    space = host.root / "exec" / "overlay" / network_id
-    if not space.exists():
+    """Map each overlay address to the node that the kernel sends to; None without the network."""
+    netns = host.root / "exec" / "overlay" / network_id
+    if not netns.exists():
         return None
-    nodes = {
-        each["mac"]: each["dst"] for each in _run_json(space, "bridge", "fdb") if "dst" in each
-    }
-    neighbours = {each["dst"]: each["lladdr"] for each in _run_json(space, "ip", "neigh")}
-    found = {address: nodes.get(mac, "nowhere") for address, mac in neighbours.items()}
+    nodes = {row["mac"]: row["dst"] for row in _run_json(netns, "bridge", "fdb") if "dst" in row}
+    neighbours = {row["dst"]: row["lladdr"] for row in _run_json(netns, "ip", "neigh")}
+    entries = {address: nodes.get(mac, "nowhere") for address, mac in neighbours.items()}
     strays = nodes.keys() - neighbours.values()
-    return found | {f"no address is of {mac}": nodes[mac] for mac in strays}
+    return entries | {f"no address for {mac}": nodes[mac] for mac in strays}
 
 
-def _endpoints(box: dict[str, Any]) -> list[dict[str, Any]]:
-    return list(box["NetworkSettings"]["Networks"].values())
+def _endpoints(container: dict[str, Any]) -> list[dict[str, Any]]:
+    return list(container["NetworkSettings"]["Networks"].values())
 
 
-def _run_json(space: Path, command: str, *words: str) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = json.loads(
-        run("nsenter", f"--net={space}", command, "-j", *words)
-    )
-    return found
+def _run_json(netns: Path, command: str, *args: str) -> list[dict[str, Any]]:
+    rows: list[dict[str, Any]] = json.loads(run("nsenter", f"--net={netns}", command, "-j", *args))
+    return rows

@@ -1,7 +1,7 @@
-"""Pebble, an ACME authority for tests, with a DNS server of its own.
+"""Pebble, an ACME CA for tests, with its own DNS server.
 
-Both run in a network namespace, or on this machine's loopback. The authority resolves every name
-by that server, and fetches challenges from the address that the test sets.
+Both run in a network namespace, or on this machine's loopback. The CA resolves every name
+through that server, and fetches challenges from the address that the test sets.
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ _ENVIRONMENT = {"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE
 
 @dataclass
 class Pebble:
-    """The authority. `enter` is the command that enters its network namespace."""
+    """A Pebble CA. `enter` is the command that enters its network namespace."""
 
-    folder: Path
+    work_dir: Path
     address: str
     ports: Sequence[int]
     enter: Sequence[str] = ()
@@ -49,21 +49,21 @@ class Pebble:
 
     @property
     def directory_ca(self) -> Path:
-        """The file with the certificate of the authority's own API."""
-        return self.folder / "api.crt"
+        """The file with the certificate of the CA's own API."""
+        return self.work_dir / "api.crt"
 
     @property
     def root(self) -> Path:
         """The file with the root of the certificates that it issues."""
-        return self.folder / "root.crt"
+        return self.work_dir / "root.crt"
 
     def start(self) -> None:
-        """Start a new authority; all names resolve to its own address."""
+        """Start a new CA; all names resolve to its own address."""
         api, management, dns, dns_management = (f"{self.address}:{port}" for port in self.ports)
         if not self.directory_ca.exists():
-            own = make_certificate(self.address)
-            self.directory_ca.write_bytes(own.chain)
-            (self.folder / "api.key").write_bytes(own.key)
+            certificate = make_certificate(self.address)
+            self.directory_ca.write_bytes(certificate.chain)
+            (self.work_dir / "api.key").write_bytes(certificate.key)
         config = {
             "listenAddress": api,
             "managementListenAddress": management,
@@ -71,7 +71,7 @@ class Pebble:
             "privateKey": "api.key",
             "httpPort": self.challenge_port,
         }
-        (self.folder / "config.json").write_text(json.dumps({"pebble": config}))
+        (self.work_dir / "config.json").write_text(json.dumps({"pebble": config}))
         self._spawn(
             *("pebble-challtestsrv", f"-dns01={dns}", f"-management={dns_management}"),
             *(f"-defaultIPv4={self.address}", "-defaultIPv6="),
@@ -83,28 +83,28 @@ class Pebble:
         self.root.write_text(self._curl(urls[-1]))
 
     def stop(self) -> None:
-        """End the authority, which forgets its accounts and orders."""
+        """Stop the CA, which forgets its accounts and orders."""
         while self._processes:
             process = self._processes.pop()
             process.kill()
             process.wait()
 
     def resolve(self, name: str, address: str) -> None:
-        """Let the authority fetch the challenges of a name from this address."""
+        """Let the CA fetch the challenges of a name from this address."""
         url = f"http://{self.address}:{self.ports[3]}"
         self._curl(f"{url}/clear-a", "-d", json.dumps({"host": name}))
         self._curl(f"{url}/add-a", "-d", json.dumps({"host": name, "addresses": [address]}))
 
     def orders(self) -> int:
         """Return the number of orders so far."""
-        return (self.folder / "pebble.log").read_text().count("Added order")
+        return (self.work_dir / "pebble.log").read_text().count("Added order")
 
     def _spawn(self, *command: str) -> None:
-        with (self.folder / f"{command[0]}.log").open("wb") as log:
+        with (self.work_dir / f"{command[0]}.log").open("wb") as log:
             self._processes.append(
                 subprocess.Popen(
                     [*self.enter, *command],
-                    cwd=self.folder,
+                    cwd=self.work_dir,
                     env={"PATH": os.environ["PATH"], **_ENVIRONMENT},
                     stdout=log,
                     stderr=log,
@@ -118,37 +118,37 @@ class Pebble:
 
 @contextmanager
 def pebble_on(host: Host) -> Iterator[Pebble]:
-    """Run the authority in a host's network namespace."""
+    """Run the CA in a host's network namespace."""
     enter = ("nsenter", f"--net=/run/netns/{host.network.namespace(host.number)}")
-    with _running(host.address, (14000, 15000, 8053, 8055), enter, 80) as pebble:
+    with _run_pebble(host.address, (14000, 15000, 8053, 8055), enter, 80) as pebble:
         yield pebble
 
 
 @contextmanager
 def pebble_on_loopback(challenge_port: int) -> Iterator[Pebble]:
-    """Run the authority on free ports of this machine."""
-    # No outgoing connection takes a port of this address before the authority listens on it.
+    """Run the CA on free ports of this machine."""
+    # No outgoing connection takes a port of this address before the CA listens on it.
     address = f"127.14.{os.getpid() >> 7 & 255}.{os.getpid() % 128 + 1}"
     with ExitStack() as stack:
         sockets = [stack.enter_context(socket.create_server((address, 0))) for _ in range(4)]
-        ports = [each.getsockname()[1] for each in sockets]
-    with _running(address, ports, (), challenge_port) as pebble:
+        ports = [sock.getsockname()[1] for sock in sockets]
+    with _run_pebble(address, ports, (), challenge_port) as pebble:
         yield pebble
 
 
 def use_pebble(manager: Host, pebble: Pebble) -> None:
-    """Make the authority that of a cluster. Call it before any service asks for `acme`."""
+    """Configure a cluster to use this CA. Call it before any service asks for `acme`."""
     manager.docker("config", "create", "acme-ca", str(pebble.directory_ca))
     labels = f"skep.acme.directory={pebble.directory}", "skep.acme.ca=acme-ca"
     manager.skep("cluster", "label", *labels)
 
 
 @contextmanager
-def _running(
+def _run_pebble(
     address: str, ports: Sequence[int], enter: Sequence[str], challenge_port: int
 ) -> Iterator[Pebble]:
-    with tempfile.TemporaryDirectory(prefix="pebble-") as folder:
-        pebble = Pebble(Path(folder), address, ports, enter, challenge_port)
+    with tempfile.TemporaryDirectory(prefix="pebble-") as work_dir:
+        pebble = Pebble(Path(work_dir), address, ports, enter, challenge_port)
         try:
             pebble.start()
             yield pebble

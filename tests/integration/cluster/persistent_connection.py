@@ -1,4 +1,4 @@
-"""A connection that is held all along, from one network namespace to another."""
+"""A long-lived TCP connection between two network namespaces, with continuous echo traffic."""
 
 from __future__ import annotations
 
@@ -16,29 +16,29 @@ _PAUSE_S = 0.02
 
 
 class EchoConnection:
-    """`echoes` counts what came back; `failure` is why there will be no more."""
+    """The client side. `echoes` counts echoed bytes; `failure` is the error that ended the loop."""
 
     def __init__(self, connection: socket.socket) -> None:
         self.echoes = 0
         self.failure = ""
         self._connection = connection
-        self._thread = threading.Thread(target=self._talk, daemon=True)
-        self._is_over = False
+        self._thread = threading.Thread(target=self._send_loop, daemon=True)
+        self._is_closed = False
         self._thread.start()
 
     def wait_for_echo(self) -> None:
-        """Return when more came back."""
+        """Wait until another round trip completes."""
         before = self.echoes
         wait_until(lambda: self.echoes > before + 1, f"an echo ({self.failure})", 60)
 
     def close(self) -> None:
-        """Say no more."""
-        self._is_over = True
+        """Stop sending and close the connection."""
+        self._is_closed = True
         self._connection.close()
 
-    def _talk(self) -> None:
+    def _send_loop(self) -> None:
         try:
-            while not self._is_over:
+            while not self._is_closed:
                 self._connection.sendall(b"x")
                 if not self._connection.recv(1):
                     self.failure = "hung up"
@@ -53,10 +53,10 @@ class EchoConnection:
 def echo_connection(
     source: Path, target: Path, address: str, port: int = 7777
 ) -> Iterator[EchoConnection]:
-    """Hold a connection from a namespace to an address in another."""
+    """Keep a connection open from one namespace to an address in another."""
     with in_namespace(target, lambda: socket.create_server((address, port))) as listener:
         client = in_namespace(source, lambda: socket.create_connection((address, port), 5))
-        # A peer that is cut off for a while is no failure.
+        # A temporary partition must not count as a failure.
         client.settimeout(None)
         server, _ = listener.accept()
         threading.Thread(target=_echo, args=(server,), daemon=True).start()
@@ -70,5 +70,5 @@ def echo_connection(
 
 def _echo(connection: socket.socket) -> None:
     with suppress(OSError):
-        while heard := connection.recv(1):
-            connection.sendall(heard)
+        while received := connection.recv(1):
+            connection.sendall(received)

@@ -52,7 +52,7 @@ _LISTEN_LATE = "--entrypoint=sh -c 'sleep 1; exec /serve -db -f /serve.cfg'"
 
 @contextmanager
 def swarm_with_traefik(flags: str = "") -> Iterator[Cluster]:
-    """Lend a manager and a worker with the manual's Traefik, which also gets these flags."""
+    """Yield a manager and a worker that run the manual's Traefik, with these extra flags."""
     with hosts_on_a_lan(2) as hosts:
         manager = hosts[0]
         manager.flags = (*manager.flags, "--metrics-addr", f"{manager.address}:9323")
@@ -92,27 +92,27 @@ class Site:
         return Connection(host_netns(self.host), self.host.address, self.port, timeout_s)
 
     def wait_for(
-        self, is_wanted: Callable[[list[GatewayResponse]], bool], what: str, **headers: str
+        self, predicate: Callable[[list[GatewayResponse]], bool], description: str, **headers: str
     ) -> GatewayResponse:
-        """Wait until a dozen answers in a row are as wanted; return the last one."""
-        answers: list[GatewayResponse] = []
+        """Wait until twelve consecutive responses satisfy a predicate; return the last one."""
+        responses: list[GatewayResponse] = []
 
         def is_served() -> bool:
             try:
                 with closing(self.connect(timeout_s=2)) as connection:
-                    sent = {"Host": self.name, **headers}
-                    answers[:] = [connection.get("/", sent) for _ in range(12)]
+                    request_headers = {"Host": self.name, **headers}
+                    responses[:] = [connection.get("/", request_headers) for _ in range(12)]
             except (OSError, http.client.HTTPException):
                 return False
-            return is_wanted(answers)
+            return predicate(responses)
 
-        wait_until(is_served, f"{what} at {self.name}:{self.port}", _TIMEOUT_S)
-        return answers[-1]
+        wait_until(is_served, f"{description} at {self.name}:{self.port}", _TIMEOUT_S)
+        return responses[-1]
 
     def wait_for_versions(self, *versions: str, **headers: str) -> GatewayResponse:
         """Wait until exactly these versions answer."""
         return self.wait_for(
-            lambda answers: {answer.version for answer in answers} == set(versions),
+            lambda responses: {response.version for response in responses} == set(versions),
             f"versions {versions}",
             **headers,
         )
@@ -140,7 +140,7 @@ class RoutedService:
             "--update-monitor=1ms", "--stop-grace-period=1s", *label_flags(labels), *flags, "web:1",
         )  # fmt: skip
         self.plain.wait_for(
-            lambda got: len({a.version and a.echo["task"] for a in got}) == 2, "both"
+            lambda responses: len({a.version and a.echo["task"] for a in responses}) == 2, "both"
         )
         cookie = self._sticky.wait_for_versions("1").headers["set-cookie"].partition(";")[0]
         clients = [{"Host": self.plain.name}, {"Host": self._sticky.name, "Cookie": cookie}]
@@ -204,7 +204,9 @@ def switch_blue_green(service: RoutedService) -> None:
         # Traefik shows a new router only after a poll, which has seen the preview's tasks too.
         marker = {f"traefik.http.routers.{name}.rule": f"Host(`{name}`) || Host(`polled`)"}
         manager.docker("service", "update", "-d", *label_flags(marker, "--label-add"), name)
-        Site(manager, TRAEFIK_PORT, "polled").wait_for(lambda got: got[0].status == 200, "a poll")
+        Site(manager, TRAEFIK_PORT, "polled").wait_for(
+            lambda responses: responses[0].status == 200, "a poll"
+        )
         with closing(service.plain.connect()) as connection:
             versions = connection.count(40, headers={"Host": name}).versions
         assert versions == {"1": 40}, versions
@@ -216,7 +218,7 @@ def switch_blue_green(service: RoutedService) -> None:
 
 
 def run_updates(manager: Host, labels: Mapping[str, str]) -> None:
-    """Run each kind of update on a service of its own, side by side, since they mostly wait."""
+    """Run each kind of update on its own service, concurrently, since they mostly wait."""
     updates = (roll_stop_first, roll_start_first_and_scale_down, abort_canary, switch_blue_green)
     with ThreadPoolExecutor(len(updates)) as pool:
         results = [

@@ -1,4 +1,4 @@
-"""Programs of earlier releases, out of the repository's history, and hosts that run them."""
+"""Unpack earlier releases from the Git history, and run hosts on them."""
 
 from __future__ import annotations
 
@@ -16,24 +16,26 @@ SECOND_RELEASE = "8131e9b"
 _REPOSITORY = Path(__file__).parents[3]
 
 
-def unpack_release(commit: str, version: str, folder: Path) -> Path:
-    """Lay a release into a folder, as if installed; skip where history lacks it."""
+def unpack_release(commit: str, version: str, directory: Path) -> Path:
+    """Unpack a release into a directory as if installed; skip the test if the commit is missing."""
     archive = subprocess.run(
         ["git", "-C", str(_REPOSITORY), "archive", commit], capture_output=True, check=False
     )
     if archive.returncode != 0:
         pytest.skip(f"needs {commit} in the repository's history")
-    subprocess.run(["tar", "-x", "-C", str(folder)], input=archive.stdout, check=True)
-    name = tomllib.loads((folder / "pyproject.toml").read_text())["project"]["name"]
-    about = folder / f"{name.replace('-', '_')}-{version}.dist-info"
-    about.mkdir()
-    (about / "METADATA").write_text(f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n")
-    return folder
+    subprocess.run(["tar", "-x", "-C", str(directory)], input=archive.stdout, check=True)
+    name = tomllib.loads((directory / "pyproject.toml").read_text())["project"]["name"]
+    dist_info = directory / f"{name.replace('-', '_')}-{version}.dist-info"
+    dist_info.mkdir()
+    (dist_info / "METADATA").write_text(
+        f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n"
+    )
+    return directory
 
 
 @dataclass
 class UpgradableHost(Host):
-    """A host whose daemon runs from `program`, a folder; from this checkout without one."""
+    """A host whose daemon runs from the directory `program`, or from this checkout if None."""
 
     program: Path | None = None
 
@@ -43,7 +45,7 @@ class UpgradableHost(Host):
         return ["env", "-C", str(self.program or _REPOSITORY), *super().daemon]
 
     def change_release(self, program: Path | None) -> None:
-        """Stop the daemon in order, and start it from another program."""
+        """Stop the daemon gracefully, and start it from another release."""
         self.stop()
         self.program = program
         self.start()

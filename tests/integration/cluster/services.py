@@ -1,4 +1,4 @@
-"""Services of a swarm of hosts, through the docker CLI and the API."""
+"""Create services and wait for their tasks, through the Docker CLI and the API."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from tests.integration.node.node import wait_until
 
 
 def load_busybox(hosts: Cluster) -> None:
-    """Have the image on all hosts."""
+    """Load the busybox image on all hosts."""
     archive = busybox_archive()
     with ThreadPoolExecutor(len(hosts)) as pool:
         list(pool.map(lambda host: host.docker("load", stdin=archive), hosts))
 
 
 def remove_services(swarm: Cluster) -> None:
-    """Remove all services, and see their containers go."""
+    """Remove all services, and wait until their containers are gone and all nodes are ready."""
     manager = swarm[0]
     if services := manager.docker("service", "ls", "-q").stdout.split():
         manager.docker("service", "rm", *services)
@@ -35,39 +35,39 @@ def wait_until_empty(hosts: Cluster) -> None:
     """Wait until no host has a container."""
     for host in hosts:
         wait_until(
-            lambda each=host: not each.docker("ps", "-aq").stdout,  # type: ignore[misc] # bound
+            lambda host=host: not host.docker("ps", "-aq").stdout,  # type: ignore[misc] # bound
             f"the containers of {host.hostname} to go",
         )
 
 
-def create_service(manager: Host, name: str, *words: str) -> None:
-    """Create a service, not waited for."""
-    manager.docker("service", "create", "-d", "--name", name, "--stop-grace-period", "0s", *words)
+def create_service(manager: Host, name: str, *args: str) -> None:
+    """Create a service without waiting for it to converge."""
+    manager.docker("service", "create", "-d", "--name", name, "--stop-grace-period", "0s", *args)
 
 
 def tasks(manager: Host, name: str) -> list[dict[str, Any]]:
-    """Return a service's tasks as the API has them, newest first."""
+    """Return a service's tasks from the API, newest first."""
     filters = quote(json.dumps({"service": [name]}))
-    found: list[dict[str, Any]] = manager.get(f"/tasks?filters={filters}")
-    return sorted(found, key=lambda each: str(each["CreatedAt"]), reverse=True)
+    service_tasks: list[dict[str, Any]] = manager.get(f"/tasks?filters={filters}")
+    return sorted(service_tasks, key=lambda task: str(task["CreatedAt"]), reverse=True)
 
 
 def running_tasks(manager: Host, name: str) -> list[dict[str, Any]]:
-    """Return those that run and should."""
+    """Return the tasks whose actual and desired states are both running."""
     return [
-        each
-        for each in tasks(manager, name)
-        if each["Status"]["State"] == "running" and each["DesiredState"] == "running"
+        task
+        for task in tasks(manager, name)
+        if task["Status"]["State"] == "running" and task["DesiredState"] == "running"
     ]
 
 
 def wait_for_tasks(manager: Host, name: str, count: int) -> list[dict[str, Any]]:
-    """Return the running tasks once there are so many."""
-    found: list[dict[str, Any]] = []
+    """Wait until exactly `count` tasks of a service run; return them."""
+    running: list[dict[str, Any]] = []
 
-    def are_so_many() -> bool:
-        found[:] = running_tasks(manager, name)
-        return len(found) == count
+    def has_count() -> bool:
+        running[:] = running_tasks(manager, name)
+        return len(running) == count
 
-    wait_until(are_so_many, f"{count} tasks of {name}", 40)
-    return found
+    wait_until(has_count, f"{count} tasks of {name}", 40)
+    return running

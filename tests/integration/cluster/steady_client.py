@@ -1,9 +1,10 @@
-"""A client that asks at a steady rate, whatever becomes of the answers: a process in any network.
+"""A load generator that sends HTTP requests at a constant rate, from any network namespace.
 
-As a program with the arguments ADDRESS PORT RATE, it starts at once, and ends when its input
-does; then it prints what became of the requests, as JSON. Each is a connection of its own. A
-request counts as lost when it is refused or reset, has no good answer, or none within ten seconds.
-It takes precedence over others on the machine: what they leave it is not what it is to tell.
+Run with the arguments ADDRESS PORT RATE, it sends until stdin closes, then prints statistics as
+JSON. Each request uses a new connection. A request is lost if it is refused or reset, or gets no
+200 response within ten seconds.
+
+The process raises its own priority, so that other load on the machine does not skew the results.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ _STARTED = b"\n"
 
 
 class LostRequest(Struct, frozen=True):
-    """A request that had no good answer: when it was sent, seconds of the monotonic clock."""
+    """A failed request. `at_s` is the time when it was sent, on the monotonic clock."""
 
     at_s: float
     took_s: float
@@ -39,7 +40,7 @@ class LostRequest(Struct, frozen=True):
 
 
 class RequestStats(Struct):
-    """What became of all requests; `late` counts the answers that took more than a second."""
+    """Statistics of all requests; `late` counts those that took more than a second."""
 
     sent: int = 0
     late: int = 0
@@ -48,32 +49,32 @@ class RequestStats(Struct):
 
 
 class _Request(asyncio.Protocol):
-    """One connection: asks, and reads to the end, for the server hangs up."""
+    """One connection: sends the request, and reads until the server closes."""
 
     def __init__(self, done: asyncio.Future[None]) -> None:
         self._done = done
-        self._heard = b""
+        self._response = b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         cast("asyncio.Transport", transport).write(_REQUEST)
 
     def data_received(self, data: bytes) -> None:
-        self._heard += data
+        self._response += data
 
     def connection_lost(self, exc: Exception | None) -> None:
         if self._done.done():
             return
-        if exc is None and not self._heard.startswith(_OK_STATUS_LINES):
-            exc = ConnectionError(f"answered {self._heard[:40]!r}")
+        if exc is None and not self._response.startswith(_OK_STATUS_LINES):
+            exc = ConnectionError(f"answered {self._response[:40]!r}")
         if exc is None:
             self._done.set_result(None)
         else:
             self._done.set_exception(exc)
 
 
-async def _send_request(address: str, port: int, account: RequestStats) -> None:
+async def _send_request(address: str, port: int, stats: RequestStats) -> None:
     loop = asyncio.get_running_loop()
-    began_s = time.monotonic()
+    started_s = time.monotonic()
     done: asyncio.Future[None] = loop.create_future()
     transport: asyncio.BaseTransport | None = None
     why = ""
@@ -86,73 +87,73 @@ async def _send_request(address: str, port: int, account: RequestStats) -> None:
     finally:
         if transport is not None:
             transport.close()
-    took_s = time.monotonic() - began_s
-    account.worst_s = max(account.worst_s, took_s)
-    account.late += took_s > 1
+    took_s = time.monotonic() - started_s
+    stats.worst_s = max(stats.worst_s, took_s)
+    stats.late += took_s > 1
     if why:
-        account.lost.append(LostRequest(began_s, took_s, why))
+        stats.lost.append(LostRequest(started_s, took_s, why))
 
 
 async def _send_at_rate(address: str, port: int, rate: float) -> RequestStats:
-    """Ask until standard input ends.
+    """Send requests until stdin closes.
 
-    What a busy machine kept it from asking it does not make up for: many at once would be no steady
-    rate, and more than the nine that the kernel holds for busybox's server.
+    Requests that a busy machine delayed are skipped: a burst would not be a constant rate, and
+    would overflow the listen backlog of busybox's server, which holds nine connections.
     """
-    account = RequestStats()
+    stats = RequestStats()
     loop = asyncio.get_running_loop()
     sys.stdout.buffer.write(_STARTED)
     sys.stdout.buffer.flush()
-    over = asyncio.Event()
-    loop.add_reader(sys.stdin.fileno(), over.set)
+    stop = asyncio.Event()
+    loop.add_reader(sys.stdin.fileno(), stop.set)
     due_s = time.monotonic()
-    under_way: set[asyncio.Task[None]] = set()
-    while not over.is_set():
+    in_flight: set[asyncio.Task[None]] = set()
+    while not stop.is_set():
         now_s = time.monotonic()
         due_s = max(due_s, now_s - 2 * _TICK_S)
         while due_s <= now_s:
             due_s += 1 / rate
-            account.sent += 1
-            task = loop.create_task(_send_request(address, port, account))
-            under_way.add(task)
-            task.add_done_callback(under_way.discard)
+            stats.sent += 1
+            task = loop.create_task(_send_request(address, port, stats))
+            in_flight.add(task)
+            task.add_done_callback(in_flight.discard)
         await asyncio.sleep(_TICK_S)
-    await asyncio.gather(*under_way)
-    return account
+    await asyncio.gather(*in_flight)
+    return stats
 
 
 @contextmanager
-def steady_load(space: Path, address: str, port: int, rate: float) -> Iterator[RequestStats]:
-    """Ask from a network namespace; when it is over, the account tells what became of it."""
+def steady_load(netns: Path, address: str, port: int, rate: float) -> Iterator[RequestStats]:
+    """Send requests from a network namespace while the block runs; the stats are set on exit."""
     command = [
         "nsenter",
-        f"--net={space}",
+        f"--net={netns}",
         sys.executable,
         "-m",
         "tests.integration.cluster.steady_client",
     ]
-    account = RequestStats()
+    stats = RequestStats()
     with subprocess.Popen(
         [*command, address, str(port), str(rate)], stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as client:
         assert client.stdout is not None
         try:
             client.stdout.read(len(_STARTED))
-            yield account
+            yield stats
         finally:
-            told, _ = client.communicate(timeout=60)
+            output, _ = client.communicate(timeout=60)
         assert client.returncode == 0, f"the client ended with {client.returncode}"
-        heard = msgspec.json.decode(told, type=RequestStats)
+        result = msgspec.json.decode(output, type=RequestStats)
     for name in RequestStats.__struct_fields__:
-        setattr(account, name, getattr(heard, name))
+        setattr(stats, name, getattr(result, name))
 
 
 def main() -> None:
-    """Ask, then tell."""
+    """Send requests, then print the statistics."""
     address, port, rate = sys.argv[1:]
     os.nice(_NICENESS)
-    account = uvloop.run(_send_at_rate(address, int(port), float(rate)))
-    sys.stdout.buffer.write(msgspec.json.encode(account))
+    stats = uvloop.run(_send_at_rate(address, int(port), float(rate)))
+    sys.stdout.buffer.write(msgspec.json.encode(stats))
 
 
 if __name__ == "__main__":

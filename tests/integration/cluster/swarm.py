@@ -1,4 +1,4 @@
-"""A swarm on hosts of a network: made and looked at through the docker CLI alone."""
+"""Create and inspect a swarm of test hosts through the Docker CLI."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, start_all
 from tests.integration.node.node import wait_until
 
-# Long enough for an election among managers that share two processors.
+# Long enough for an election among managers that share two CPUs.
 ELECTION_TIMEOUT_S = 60.0
 
 
 def init_swarm(first: Host, *flags: str) -> str:
-    """Make a swarm with this host as its only manager; return what the CLI says."""
+    """Run `docker swarm init` on a host; return the CLI's output."""
     return first.docker("swarm", "init", *flags).stdout
 
 
@@ -28,13 +28,13 @@ def join_token(manager: Host, role: str) -> str:
 
 
 def join(host: Host, via: Host, role: str, *flags: str) -> str:
-    """Let a host join in a role; return what the CLI says."""
+    """Join a host to the swarm in a role; return the CLI's output."""
     address = f"{via.address}:2377"
     return host.docker("swarm", "join", "--token", join_token(via, role), *flags, address).stdout
 
 
 def create_swarm(hosts: Cluster, managers: int, heartbeat: str = "1s") -> None:
-    """Start all hosts and make them a swarm with so many managers, the first ones."""
+    """Start all hosts and create a swarm in which the first `managers` hosts are managers."""
     start_all(hosts)
     first, *others = hosts
     init_swarm(first, "--dispatcher-heartbeat", heartbeat)
@@ -51,40 +51,42 @@ def nodes(manager: Host) -> dict[str, dict[str, Any]]:
 
 
 def output_or_error(manager: Host, *command: str) -> str:
-    """Return what a manager prints, or its error, without failing."""
-    done = manager.docker(*command, check=False)
-    return done.stdout.strip() or done.stderr.strip()
+    """Run a Docker command that may fail; return its stdout, or else its stderr."""
+    result = manager.docker(*command, check=False)
+    return result.stdout.strip() or result.stderr.strip()
 
 
-def change_role(manager: Host, verb: str, name: str) -> None:
-    """Promote or demote a node at once, whatever the leader does with it at the moment."""
-    manager.docker("node", verb, name)
+def change_role(manager: Host, operation: str, name: str) -> None:
+    """Run `docker node promote` or `demote`, without waiting for an earlier role change."""
+    manager.docker("node", operation, name)
 
 
 def is_leaderless(manager: Host) -> bool:
-    """Tell whether a manager says that it knows no leader."""
+    """Return whether a manager reports that the swarm has no leader."""
     return "The swarm does not have a leader" in output_or_error(manager, "node", "ls")
 
 
 def wait_for_managers(manager: Host, count: int) -> None:
-    """Wait until so many managers are reachable and vote, by the word of this one.
+    """Wait until this manager reports `count` managers, all of them reachable voters.
 
-    A manager that has just joined catches up before it has a vote; until then it helps nobody.
+    A manager that has just joined must catch up before it votes and counts towards the quorum.
     """
 
-    def is_so() -> bool:
+    def has_voters() -> bool:
         try:
-            found_ = manager.get("/cluster/status")
+            status = manager.get("/cluster/status")
         except SkepError:
             return False
-        voters = [each for each in found_["Members"] if each["IsVoter"] and each["IsReachable"]]
-        return bool(found_["HasQuorum"]) and len(voters) == len(found_["Members"]) == count
+        voters = [
+            member for member in status["Members"] if member["IsVoter"] and member["IsReachable"]
+        ]
+        return bool(status["HasQuorum"]) and len(voters) == len(status["Members"]) == count
 
-    wait_until(is_so, f"{count} managers at {manager.hostname}", ELECTION_TIMEOUT_S)
+    wait_until(has_voters, f"{count} managers at {manager.hostname}", ELECTION_TIMEOUT_S)
 
 
 def wait_for_node_state(manager: Host, host: Host, state: str) -> None:
-    """Wait until a host has this state, by the word of a manager."""
+    """Wait until a manager reports this state for a host."""
     wait_until(
         lambda: nodes(manager)[host.hostname]["Status"] == state,
         f"{host.hostname} to be {state}",
@@ -93,38 +95,38 @@ def wait_for_node_state(manager: Host, host: Host, state: str) -> None:
 
 
 def write_with_retry(manager: Host, timeout_s: float = 10) -> str:
-    """Write something; return its name once a write was acknowledged.
+    """Create configs until a write is acknowledged; return that config's name.
 
-    Each try has a name of its own: what became of one that failed may be unknown.
+    Each attempt uses a new name, because the outcome of a failed write may be unknown.
     """
     names: list[str] = []
 
     def is_acknowledged() -> bool:
         names.append(f"c{secrets.token_hex(4)}")
-        done = manager.docker("config", "create", names[-1], "/etc/hosts", check=False)
-        return done.returncode == 0
+        result = manager.docker("config", "create", names[-1], "/etc/hosts", check=False)
+        return result.returncode == 0
 
     wait_until(is_acknowledged, f"a write at {manager.hostname}", timeout_s)
     return names[-1]
 
 
 def configs(manager: Host) -> set[str]:
-    """Return the names of the configs that a manager shows."""
+    """Return the names of the configs that a manager lists."""
     return set(manager.docker("config", "ls", "--format", "{{.Name}}").stdout.split())
 
 
 def leader_of(hosts: Sequence[Host]) -> Host:
-    """Return the host whose manager leads, by the word of the first that answers."""
-    found_: list[Host] = []
+    """Return the leader's host, as reported by the first host that knows a leader."""
+    leaders: list[Host] = []
 
-    def is_known() -> bool:
+    def has_leader() -> bool:
         for host in hosts:
-            done = host.docker("node", "ls", "--format", "{{json .}}", check=False)
-            for row in map(json.loads, done.stdout.splitlines()):
+            result = host.docker("node", "ls", "--format", "{{json .}}", check=False)
+            for row in map(json.loads, result.stdout.splitlines()):
                 if row["ManagerStatus"] == "Leader":
-                    found_[:] = [each for each in hosts if each.hostname == row["Hostname"]]
-                    return bool(found_)
+                    leaders[:] = [host for host in hosts if host.hostname == row["Hostname"]]
+                    return bool(leaders)
         return False
 
-    wait_until(is_known, "a leader", ELECTION_TIMEOUT_S)
-    return found_[0]
+    wait_until(has_leader, "a leader", ELECTION_TIMEOUT_S)
+    return leaders[0]

@@ -82,7 +82,7 @@ def test_container_is_created_without_warnings(host: Host, program: str) -> None
 
 
 @pytest.mark.parametrize("name", ["crane: save", "syft: save"])
-def test_saved_layers_have_one_form(host: Host, name: str) -> None:
+def test_saved_layers_are_all_uncompressed(host: Host, name: str) -> None:
     layers = [make_layer([ImageFile(file, b"content")]) for file in ("base", "top")]
     item = {"Config": "config", "RepoTags": ["app:latest"], "Layers": ["base", "top"]}
     members = {
@@ -130,7 +130,7 @@ def test_published_task_has_one_ingress_address(host: Host) -> None:
     assert [len(network["Addresses"]) for network in task["NetworksAttachments"]] == [1]
 
 
-def test_traced_client_is_told_of_a_snapshotter_only_while_it_builds(host: Host) -> None:
+def test_info_reports_a_snapshotter_only_while_buildx_is_connected(host: Host) -> None:
     def has_snapshotter() -> bool:
         return "driver-type" in dict(replay(host, "buildx: info")["DriverStatus"])
 

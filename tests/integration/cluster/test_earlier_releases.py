@@ -1,4 +1,4 @@
-"""Data roots that earlier releases wrote open whole."""
+"""Data roots that earlier releases wrote open without loss."""
 
 from __future__ import annotations
 
@@ -17,15 +17,19 @@ from tests.integration.cluster.swarm import wait_for_managers, wait_for_node_sta
 from tests.integration.node.node import wait_until
 
 
-def filled(found: Any) -> Any:
-    """Leave out what is empty: some releases name a field that has nothing, and some do not."""
-    if isinstance(found, dict):
-        return {k: v for k, each in found.items() if (v := filled(each)) not in (None, "", {}, [])}
-    return [filled(each) for each in found] if isinstance(found, list) else found
+def without_empty(value: Any) -> Any:
+    """Drop empty values recursively: some releases omit empty fields and others do not."""
+    if isinstance(value, dict):
+        return {
+            k: v
+            for k, item in value.items()
+            if (v := without_empty(item)) not in (None, "", {}, [])
+        }
+    return [without_empty(item) for item in value] if isinstance(value, list) else value
 
 
 def open_archive(hosts: Cluster, archive: Path) -> None:
-    """Start three managers after a power cut: with a dump, and a log behind it."""
+    """Start three managers from an archive taken at a power cut, with a snapshot and a log."""
     first = hosts[0]
     run("tar", "-C", str(first.root.parent), "--xattrs", "-xJf", str(archive))
     for host in hosts:
@@ -38,9 +42,10 @@ def open_archive(hosts: Cluster, archive: Path) -> None:
 
 
 def read_in_task(host: UpgradableHost, service: str, *paths: str) -> str:
-    """Return files of a task once one runs on the host.
+    """Wait until a task runs on the host; return the contents of files in it.
 
-    Ask the engine: managers show the tasks of before the power cut as running until agents report.
+    This queries the engine: managers list the tasks from before the power cut as running until
+    the agents report.
     """
     listing = ("ps", "-q", "--filter", f"label=com.docker.swarm.service.name={service}")
     wait_until(lambda: bool(host.docker(*listing).stdout), f"a task of {service}", 60)
@@ -50,15 +55,15 @@ def read_in_task(host: UpgradableHost, service: str, *paths: str) -> str:
 def check_objects(first: UpgradableHost, except_service: str = "") -> None:
     """Compare all objects with the archive's list, and use some of them."""
     expected = json.loads((first.root / "seen.json").read_text())
-    found = inspect_all(first)
+    actual = inspect_all(first)
     for kind, fields in STABLE_FIELDS.items():
         before = {
-            name: {key: each[key] for key in fields}
-            for name, each in expected[kind].items()
-            if kind != "service" or each["Spec"]["Name"] != except_service
+            name: {key: item[key] for key in fields}
+            for name, item in expected[kind].items()
+            if kind != "service" or item["Spec"]["Name"] != except_service
         }
-        now = {name: found[kind].get(name) for name in before}
-        assert filled(now) == filled(before), kind
+        now = {name: actual[kind].get(name) for name in before}
+        assert without_empty(now) == without_empty(before), kind
     docker = first.docker
     assert "3" == docker("inspect", "-f", "{{.State.ExitCode}}", "ended").stdout.strip()
     assert "out\n" == docker("logs", "ended").stdout
@@ -71,14 +76,14 @@ def check_objects(first: UpgradableHost, except_service: str = "") -> None:
     assert "hush\ncolour = blue\n" == files
 
 
-def is_part(before: Any, now: Any) -> bool:
-    """Return whether an answer still has all keys and values of an earlier one."""
+def is_subset(before: Any, now: Any) -> bool:
+    """Return whether a response still has all keys and values of an earlier one."""
     if isinstance(before, dict) and isinstance(now, dict):
-        return all(is_part(value, now.get(key)) for key, value in before.items())
+        return all(is_subset(value, now.get(key)) for key, value in before.items())
     return bool(before == now)
 
 
-def test_what_the_first_release_stored_opens_whole() -> None:
+def test_data_of_the_first_release_opens_with_all_objects() -> None:
     with archive_hosts(UpgradableHost) as hosts:
         open_archive(hosts, ARCHIVE)
 
@@ -99,7 +104,9 @@ def test_data_of_the_second_release_opens_with_histories_caches_and_journal() ->
         for name in (*second_release.ROLLOUTS, "rotated"):
             route = f"/services/{name}/revisions"
             for old, new in zip(reversed(before[route]), reversed(now[route]), strict=False):
-                assert is_part(filled({**old, "IsCurrent": None}), filled(new)), name
+                assert is_subset(without_empty({**old, "IsCurrent": None}), without_empty(new)), (
+                    name
+                )
             assert len(now[route]) >= len(before[route])
         for name in second_release.ROLLOUTS:
             route = f"/services/{name}/rollout"

@@ -1,4 +1,4 @@
-"""Encrypted networks of a swarm, by the docker command; where the kernel has IPsec ESP."""
+"""Encrypted overlay networks, through the Docker CLI. Needs a kernel with IPsec ESP."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from tests.integration.cluster.test_overlay import (
     create_network,
     host_netns,
     resolve,
-    sandbox,
     short_ids,
+    task_netns,
     try_http_get,
 )
 from tests.integration.node.node import wait_until
@@ -23,16 +23,16 @@ from tests.integration.node.packet_capture import capture_packets, needs_esp
 HOSTS = 2
 
 
-def states(host: Host) -> set[str]:
-    """Return the indexes of the host's associations."""
+def list_spis(host: Host) -> set[str]:
+    """Return the SPIs of the host's IPsec security associations."""
     words = host.run("ip", "xfrm", "state").split()
-    return {words[place + 1] for place, word in enumerate(words) if word == "spi"}
+    return {words[index + 1] for index, word in enumerate(words) if word == "spi"}
 
 
-def rotate_every(manager: Host, time: str) -> None:
-    """Set the time between rotations of the keys."""
+def set_key_rotation(manager: Host, interval: str) -> None:
+    """Set the interval between key rotations."""
     swarm = manager.get("/swarm")
-    spec = {**swarm["Spec"], "Labels": {"skep.overlay.key-rotation": time}}
+    spec = {**swarm["Spec"], "Labels": {"skep.overlay.key-rotation": interval}}
     with send_request(
         manager.socket, "POST", f"/swarm/update?version={swarm['Version']['Index']}", spec
     ):
@@ -40,40 +40,42 @@ def rotate_every(manager: Host, time: str) -> None:
 
 
 @needs_esp
-def test_tasks_speak_encrypted_while_keys_change_and_leave_nothing(swarm: Cluster) -> None:
-    """From the first task to the last one, with nobody having to look after anything."""
+def test_traffic_stays_encrypted_during_key_rotation_and_ipsec_is_cleaned_up(
+    swarm: Cluster,
+) -> None:
+    """IPsec is set up for the first task and removed after the last, with no manual step."""
     manager, worker = swarm
-    made = create_network(manager, "vault_net", "--opt", "encrypted")
-    vni = made["Options"]["com.docker.network.driver.overlay.vxlanid_list"]
+    network = create_network(manager, "vault_net", "--opt", "encrypted")
+    vni = network["Options"]["com.docker.network.driver.overlay.vxlanid_list"]
     with capture_packets(host_netns(worker)) as seen:
         create_service(
             manager, "api", "--mode", "global", "--network", "vault_net", *HOSTNAME_SERVER
         )
         tasks = wait_for_tasks(manager, "api", 2)
-        place = sandbox(swarm, tasks[0])
-        wait_until(lambda: len(resolve(place, "tasks.api")) == 2, "both to be found")
-        virtual = resolve(place, "api")[0]
+        netns = task_netns(swarm, tasks[0])
+        wait_until(lambda: len(resolve(netns, "tasks.api")) == 2, "both tasks to resolve")
+        vip = resolve(netns, "api")[0]
         wait_until(
-            lambda: {try_http_get(place, virtual, 80) for _ in range(8)} == short_ids(tasks),
+            lambda: {try_http_get(netns, vip, 80) for _ in range(8)} == short_ids(tasks),
             "both to answer",
         )
 
-        before = [states(host) for host in swarm]
-        with steady_load(place, virtual, 80, rate=20) as account:
-            rotate_every(manager, "5s")
+        before = [list_spis(host) for host in swarm]
+        with steady_load(netns, vip, 80, rate=20) as stats:
+            set_key_rotation(manager, "5s")
             for host, old in zip(swarm, before, strict=True):
-                wait_until(lambda at=host, was=old: not was & states(at), "all new keys", 60)  # type: ignore[misc] # bound
-            rotate_every(manager, "12h")
+                wait_until(lambda host=host, was=old: not was & list_spis(host), "all new keys", 60)  # type: ignore[misc] # bound
+            set_key_rotation(manager, "12h")
 
-    assert account.lost == []
+    assert stats.lost == []
     assert "esp" in seen
     assert f"vxlan {vni}" not in seen
-    assert [len(each) for each in before] == [4, 4]
+    assert [len(spis) for spis in before] == [4, 4]
     wait_until_doctor_passes(swarm)
     manager.docker("service", "rm", "api")
     wait_until_empty(swarm)
     for host in swarm:
-        wait_until(lambda at=host: not states(at), "the associations to go")  # type: ignore[misc] # bound
+        wait_until(lambda host=host: not list_spis(host), "the associations to go")  # type: ignore[misc] # bound
         assert host.run("ip", "xfrm", "policy") == ""
         assert "-esp" not in host.run("nft", "list", "tables")
     manager.docker("network", "rm", "vault_net")

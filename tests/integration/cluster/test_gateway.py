@@ -72,41 +72,41 @@ def _services(swarm: Cluster) -> None:
     for host in swarm:
         wait_until_routed(host_netns(manager), host.address, 8080, "1")
         wait_until_routed(host_netns(manager), host.address, 80, "1", SHOP)
-    wait_until_routed(*inside(swarm), "1")
+    wait_until_routed(*vip_endpoint(swarm), "1")
 
 
-def inside(swarm: Cluster) -> tuple[Path, str, int]:
-    """Return the way from a container to the virtual address of `web`."""
+def vip_endpoint(swarm: Cluster) -> tuple[Path, str, int]:
+    """Return the client container's namespace, and the virtual address and port of `web`."""
     return container_netns(swarm[1], "client"), virtual_address(swarm[0], "web", "front"), 80
 
 
-def gateway_space(host: Host) -> Path:
+def gateway_netns(host: Host) -> Path:
     return host.root / "exec/netns/gateway-sbox"
 
 
 def gateway_processes(host: Host) -> dict[int, str]:
     """Return the names of a host's gateway processes by pid."""
-    found = {}
+    names = {}
     for pid in host.network.processes(host.number):
         with suppress(OSError):
             if Path(f"/proc/{pid}/cwd").readlink().is_relative_to(host.root / "exec/gateway"):
-                found[pid] = Path(f"/proc/{pid}/comm").read_text().strip()
-    return found
+                names[pid] = Path(f"/proc/{pid}/comm").read_text().strip()
+    return names
 
 
 def gateway_addresses(host: Host) -> list[str]:
-    lines = host.run("nsenter", f"--net={gateway_space(host)}", "ip", "-o", "address").splitlines()
+    lines = host.run("nsenter", f"--net={gateway_netns(host)}", "ip", "-o", "address").splitlines()
     return [line.split()[3].partition("/")[0] for line in lines if "scope global" in line]
 
 
 @contextmanager
-def no_failed_request(swarm: Cluster) -> Iterator[None]:
+def assert_no_failed_request(swarm: Cluster) -> Iterator[None]:
     """Send slow requests by host name, published port and virtual address while the block runs."""
     outside = host_netns(swarm[0])
     connections = [
         Connection(outside, swarm[2].address, 80),
         Connection(outside, swarm[1].address, 8080),
-        Connection(*inside(swarm)),
+        Connection(*vip_endpoint(swarm)),
     ]
     with ExitStack() as stack:
         tallies = [
@@ -127,7 +127,7 @@ def update(manager: Host, version: str, strategy: str, steps: str = "20:pause,10
     )  # fmt: skip
 
 
-def until_only(manager: Host, version: str) -> None:
+def wait_for_only_version(manager: Host, version: str) -> None:
     """Wait until `web` has two tasks of a version, and all others have ended."""
 
     def versions() -> list[str]:
@@ -140,35 +140,38 @@ def until_only(manager: Host, version: str) -> None:
     wait_for_tasks(manager, "web", 2)
 
 
-def until_answers(connection: Connection, versions: set[str]) -> None:
+def wait_for_versions(connection: Connection, versions: set[str]) -> None:
     wait_until(lambda: set(connection.count(50).versions) == versions, f"versions {versions}", 60)
 
 
 def test_task_sees_the_address_of_the_client_on_every_node(swarm: Cluster) -> None:
     client = swarm[0]
     for host in swarm[1:]:
-        for address, own in (host.address, client.address), (host.address6, client.address6):
+        for address, client_address in (
+            (host.address, client.address),
+            (host.address6, client.address6),
+        ):
             for port in 80, 8080:
                 echo = get(host_netns(client), address, port, headers=SHOP).echo
-                assert echo["headers"]["x-forwarded-for"] == own
+                assert echo["headers"]["x-forwarded-for"] == client_address
 
 
 def test_host_and_containers_reach_the_gateway_by_addresses_of_their_own_node(
     swarm: Cluster,
 ) -> None:
     host = swarm[1]
-    ways = [(host_netns(host), address) for address in ("127.0.0.1", "::1", host.address)]
-    for space, address in [*ways, (container_netns(host, "client"), host.address)]:
+    endpoints = [(host_netns(host), address) for address in ("127.0.0.1", "::1", host.address)]
+    for netns, address in [*endpoints, (container_netns(host, "client"), host.address)]:
         for port in 80, 8080:
-            assert "x-forwarded-for" in get(space, address, port, headers=SHOP).echo["headers"]
+            assert "x-forwarded-for" in get(netns, address, port, headers=SHOP).echo["headers"]
 
 
 def test_requests_of_one_connection_reach_all_tasks(swarm: Cluster) -> None:
     shell.run(swarm[0], example("gateway.md", "by-request"))
-    way = host_netns(swarm[0]), swarm[2].address, 8090
-    wait_until_routed(*way, "1")
+    endpoint = host_netns(swarm[0]), swarm[2].address, 8090
+    wait_until_routed(*endpoint, "1")
 
-    with closing(Connection(*way)) as connection:
+    with closing(Connection(*endpoint)) as connection:
         wait_until(
             lambda: len({connection.get().echo["task"] for _ in range(4)}) == 2, "both tasks"
         )
@@ -177,21 +180,24 @@ def test_requests_of_one_connection_reach_all_tasks(swarm: Cluster) -> None:
     swarm[0].docker("service", "rm", "api")
 
 
-def test_virtual_address_of_ipv6_leads_to_the_gateway(swarm: Cluster) -> None:
+def test_ipv6_virtual_address_leads_to_the_gateway(swarm: Cluster) -> None:
     endpoint = swarm[0].get("/services/web")["Endpoint"]
     (address,) = (ip["Addr"] for ip in endpoint["VirtualIPs"] if ip["Addr"].startswith("fd77:"))
 
-    answer = get(container_netns(swarm[1], "client"), address.partition("/")[0], 80)
+    response = get(container_netns(swarm[1], "client"), address.partition("/")[0], 80)
 
-    assert answer.echo["headers"]["x-forwarded-for"].startswith("fd77:")
+    assert response.echo["headers"]["x-forwarded-for"].startswith("fd77:")
 
 
 def test_other_ports_of_the_service_bypass_the_gateway(swarm: Cluster) -> None:
-    space, address, _ = inside(swarm)
+    netns, address, _ = vip_endpoint(swarm)
 
-    answers = get(space, address, 81), get(host_netns(swarm[0]), swarm[2].address, 8081)
+    responses = get(netns, address, 81), get(host_netns(swarm[0]), swarm[2].address, 8081)
 
-    assert ["x-forwarded-for" in answer.echo["headers"] for answer in answers] == [False, False]
+    assert ["x-forwarded-for" in response.echo["headers"] for response in responses] == [
+        False,
+        False,
+    ]
 
 
 def test_client_in_the_subnet_of_an_overlay_network_keeps_its_address(swarm: Cluster) -> None:
@@ -212,12 +218,12 @@ def test_client_in_the_subnet_of_an_overlay_network_keeps_its_address(swarm: Clu
 def test_first_connection_on_a_new_network_goes_through_the_gateway(swarm: Cluster) -> None:
     script = "until wget -qO- hidden; do :; done"
 
-    done = swarm[2].docker("run", "--rm", "--network", "back", "busybox", "sh", "-c", script)
+    result = swarm[2].docker("run", "--rm", "--network", "back", "busybox", "sh", "-c", script)
 
-    assert "x-forwarded-for" in done.stdout
+    assert "x-forwarded-for" in result.stdout
 
 
-def test_gateway_keeps_networks_apart(swarm: Cluster) -> None:
+def test_gateway_isolates_networks(swarm: Cluster) -> None:
     host = swarm[1]
     host.docker("run", "-d", "--name", "insider", "--network", "back", "busybox", "sleep", "1d")
     hidden = virtual_address(swarm[0], "hidden", "back")
@@ -232,16 +238,20 @@ def test_gateway_keeps_networks_apart(swarm: Cluster) -> None:
         host.run("nsenter", f"--net={client}", "ip", "route", "add", address, "via", front)
     ports = [80, 443, *range(FIRST_PORT, FIRST_PORT + 8)]
 
-    def version_at(way: tuple[Path, str, int]) -> str:
-        with closing(Connection(*way, timeout_s=1)) as connection:
+    def version_at(endpoint: tuple[Path, str, int]) -> str:
+        with closing(Connection(*endpoint, timeout_s=1)) as connection:
             tally = connection.count(1, headers=SHOP)
         return "".join(tally.versions)
 
-    def reachable(space: Path, targets: list[str]) -> list[tuple[str, str]]:
-        ways = [(space, address, port) for address in targets for port in ports]
-        with ThreadPoolExecutor(len(ways)) as pool:
-            versions = pool.map(version_at, ways)
-        return [(way[1], found) for way, found in zip(ways, versions, strict=True) if found]
+    def reachable(netns: Path, targets: list[str]) -> list[tuple[str, str]]:
+        endpoints = [(netns, address, port) for address in targets for port in ports]
+        with ThreadPoolExecutor(len(endpoints)) as pool:
+            versions = pool.map(version_at, endpoints)
+        return [
+            (endpoint[1], version)
+            for endpoint, version in zip(endpoints, versions, strict=True)
+            if version
+        ]
 
     (ingress,) = (address for address in addresses if address.startswith("10.0.0."))
     assert reachable(client, others) == [(front, "1")]
@@ -250,40 +260,42 @@ def test_gateway_keeps_networks_apart(swarm: Cluster) -> None:
     host.docker("rm", "-f", "insider")
 
 
-def test_gateway_is_no_container_and_no_fault(swarm: Cluster) -> None:
+def test_gateway_is_not_listed_as_a_container_and_passes_the_doctor(swarm: Cluster) -> None:
     assert swarm[2].get("/networks/front")["Containers"] == {}
     wait_until_doctor_passes(swarm)
 
 
-def test_rollouts_divide_requests_of_old_connections_and_fail_none(swarm: Cluster) -> None:
+def test_rollouts_split_requests_on_existing_connections_without_failures(swarm: Cluster) -> None:
     manager = swarm[0]
     published = Connection(host_netns(manager), swarm[2].address, 8080)
-    virtual = Connection(*inside(swarm))
-    with closing(published), closing(virtual), no_failed_request(swarm):
-        assert [each.count(1).versions for each in (published, virtual)] == [{"1": 1}] * 2
+    virtual = Connection(*vip_endpoint(swarm))
+    with closing(published), closing(virtual), assert_no_failed_request(swarm):
+        assert [connection.count(1).versions for connection in (published, virtual)] == [
+            {"1": 1}
+        ] * 2
 
         update(manager, "2", "canary")
         for connection in published, virtual:
-            until_answers(connection, {"1", "2"})
+            wait_for_versions(connection, {"1", "2"})
             tally = connection.count(1000)
             assert (tally.percent("2"), tally.failures) == (pytest.approx(20, abs=2), [])
         manager.skep("rollout", "abort", "web")
-        until_only(manager, "1")
+        wait_for_only_version(manager, "1")
         assert virtual.count(50) == ResponseCounts(versions={"1": 50})
 
         update(manager, "2", "canary")
-        until_answers(published, {"1", "2"})
+        wait_for_versions(published, {"1", "2"})
         update(manager, "3", "canary")
-        until_answers(published, {"1", "3"})
+        wait_for_versions(published, {"1", "3"})
         manager.skep("rollout", "promote", "web")
-        until_only(manager, "3")
+        wait_for_only_version(manager, "3")
 
         update(manager, "1", "rolling")
-        until_only(manager, "1")
+        wait_for_only_version(manager, "1")
         assert [published.opened, virtual.opened] == [1, 1]
 
 
-def test_killed_proxy_comes_back_with_its_routes(swarm: Cluster) -> None:
+def test_killed_proxy_restarts_with_its_routes(swarm: Cluster) -> None:
     host = swarm[2]
     killed = {pid for pid, name in gateway_processes(host).items() if name == "haproxy"}
     assert killed
@@ -301,7 +313,7 @@ def test_killed_and_stopped_daemons_lose_no_request(swarm: Cluster) -> None:
     fresh = Connection(host_netns(swarm[0]), swarm[2].address, 80)
     closing_headers = {**SHOP, "Connection": "close"}
 
-    with no_failed_request(swarm), steady_requests(fresh, headers=closing_headers) as tally:
+    with assert_no_failed_request(swarm), steady_requests(fresh, headers=closing_headers) as tally:
         swarm[1].kill()
         swarm[2].stop()
         start_all(swarm[1:])
@@ -343,7 +355,7 @@ def test_nothing_is_left_after_the_last_route(swarm: Cluster) -> None:
     swarm[0].docker("service", "rm", "web", "hidden")
 
     for host in swarm[:2]:
-        wait_until(lambda host=host: not gateway_space(host).exists(), "the end of the gateway", 60)
+        wait_until(lambda host=host: not gateway_netns(host).exists(), "the end of the gateway", 60)
         assert (gateway_processes(host), (host.root / "exec/gateway").exists()) == ({}, False)
         assert "gateway" not in host.run("nft", "list", "tables")
         assert host.run("ss", "-Htan", "state", "all", "( sport = :443 )") == ""

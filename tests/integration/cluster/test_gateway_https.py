@@ -1,4 +1,4 @@
-"""HTTPS on three managers, with pebble as the authority and curl as the client."""
+"""HTTPS on three managers, with Pebble as the ACME CA and curl as the client."""
 
 from __future__ import annotations
 
@@ -39,9 +39,9 @@ TIMEOUT_S = 90
 @pytest.fixture(scope="module", autouse=True)
 def pebble(swarm: Cluster) -> Iterator[Pebble]:
     load_web(swarm)
-    with pebble_on(swarm[0]) as authority:
-        use_pebble(swarm[0], authority)
-        yield authority
+    with pebble_on(swarm[0]) as ca:
+        use_pebble(swarm[0], ca)
+        yield ca
 
 
 @pytest.fixture
@@ -53,7 +53,7 @@ def manager(swarm: Cluster) -> Iterator[Host]:
     remove_services(swarm)
 
 
-def create(manager: Host, names: list[str]) -> None:
+def create_acme_service(manager: Host, names: list[str]) -> None:
     manager.docker(
         *("service", "create", "-d", "--name", "web", "--label", "skep.http.port=80"),
         *("--label", f"skep.http.host={','.join(names)}"),
@@ -71,7 +71,7 @@ def fetch(client: Host, node: Host, name: str, root: Path) -> dict | None:
     return json.loads(body) if body else None
 
 
-def until_verified(nodes: Cluster, name: str, root: Path) -> None:
+def wait_for_https(nodes: Cluster, name: str, root: Path) -> None:
     for node in nodes:
         wait_until(
             lambda node=node: fetch(nodes[0], node, name, root),
@@ -80,7 +80,7 @@ def until_verified(nodes: Cluster, name: str, root: Path) -> None:
         )
 
 
-def until_problems(hosts: Cluster, count: int) -> None:
+def wait_for_problems(hosts: Cluster, count: int) -> None:
     for host in hosts:
         wait_until(
             lambda host=host: len(host.get("/cluster/gateway")["Problems"]) == count,
@@ -89,14 +89,14 @@ def until_problems(hosts: Cluster, count: int) -> None:
         )
 
 
-def test_judge_aborts_a_bad_canary_and_a_follower_shows_its_numbers(swarm, manager):
+def test_analysis_aborts_a_bad_canary_and_a_follower_reports_its_metrics(swarm, manager):
     manager.docker(
         *("service", "create", "-d", "--name", "web", "-p", "8080:80"),
         *("--label", "skep.http.port=80", "--label", "skep.rollout.strategy=canary"),
         *("--label", "skep.rollout.steps=20:pause,100", "web:1"),
     )
-    entrance = host_netns(manager), swarm[2].address, 8080
-    wait_until_routed(*entrance, "1")
+    endpoint = host_netns(manager), swarm[2].address, 8080
+    wait_until_routed(*endpoint, "1")
     leader = leader_of(swarm)
     follower = next(host for host in swarm if host is not leader)
 
@@ -104,7 +104,7 @@ def test_judge_aborts_a_bad_canary_and_a_follower_shows_its_numbers(swarm, manag
         return follower.get("/services/web/rollout")["Sides"]
 
     follower.docker("service", "update", "-d", "--image", "web:2", "web")
-    with closing(Connection(*entrance)) as client:
+    with closing(Connection(*endpoint)) as client:
         tally = ResponseCounts()
         wait_until(lambda: client.count(50, tally=tally).versions["2"] >= 20, "the canary", 60)
         wait_until(
@@ -114,10 +114,10 @@ def test_judge_aborts_a_bad_canary_and_a_follower_shows_its_numbers(swarm, manag
     assert (sides()[1]["WantedShare"], sides()[1]["Errors"]) == (20, 0)
 
     follower.docker("service", "update", "-d", "--image", "web:bad", "web")
-    with steady_requests(Connection(*entrance)):
-        watched = follower.skep("rollout", "status", "-w", "--timeout", "90s", "web", check=False)
+    with steady_requests(Connection(*endpoint)):
+        output = follower.skep("rollout", "status", "-w", "--timeout", "90s", "web", check=False)
 
-    assert "rollout aborted: errors: " in watched
+    assert "rollout aborted: errors: " in output
     bad, replaced = json.loads(follower.skep("rollout", "history", "--json", "web"))
     assert (bad["NewImage"], bad["Checks"][0]["State"]) == ("web:bad", "failing")
     assert bad["Sides"][1]["Errors"] == bad["Sides"][1]["Requests"] >= 5
@@ -139,7 +139,7 @@ def test_opening_example_catches_a_bad_canary_behind_https(swarm, manager, pebbl
     assert '"version":"1"' in output
     assert "aborted" in output
     assert manager.get("/services/web")["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] == "web:1"
-    until_verified(swarm, HOST, pebble.root)
+    wait_for_https(swarm, HOST, pebble.root)
 
 
 def test_every_node_answers_challenges_and_a_new_leader_does_not_order_again(
@@ -150,10 +150,10 @@ def test_every_node_answers_challenges_and_a_new_leader_does_not_order_again(
         pebble.resolve(name, host.address)
     before = pebble.orders()
 
-    create(manager, names)
+    create_acme_service(manager, names)
 
     for name in names:
-        until_verified(swarm, name, pebble.root)
+        wait_for_https(swarm, name, pebble.root)
     assert pebble.orders() == before + 3
     plain = get(host_netns(manager), swarm[1].address, 80, "/a?b", {"Host": names[0]})
     assert plain.headers["location"] == f"https://{names[0]}/a?b"
@@ -171,7 +171,7 @@ def test_every_node_answers_challenges_and_a_new_leader_does_not_order_again(
     hosts = ",".join([*names, "new.example.com"])
     others[0].docker("service", "update", "-d", "--label-add", f"skep.http.host={hosts}", "web")
 
-    until_verified(swarm, "new.example.com", pebble.root)
+    wait_for_https(swarm, "new.example.com", pebble.root)
     assert pebble.orders() == before + 4
     for host in swarm:
         routes = host.get("/cluster/gateway")["Routes"]
@@ -184,7 +184,7 @@ def test_certificate_from_a_secret_is_rotated_without_touching_tasks(swarm, mana
     (home / "fullchain.pem").write_bytes(first.chain)
     (home / "privkey.pem").write_bytes(first.key)
     shell.run(manager, example("gateway.md", "certificate-secret"))
-    until_verified(swarm, HOST, home / "fullchain.pem")
+    wait_for_https(swarm, HOST, home / "fullchain.pem")
     tasks = [task["ID"] for task in running_tasks(manager, "web")]
 
     (home / "privkey.pem").write_bytes(second.key)
@@ -194,26 +194,24 @@ def test_certificate_from_a_secret_is_rotated_without_touching_tasks(swarm, mana
     rotation = shell.run(manager, example("gateway.md", "certificate-rotation"))
 
     assert "it goes to web" in rotation
-    until_verified(swarm, HOST, home / "fullchain.pem")
+    wait_for_https(swarm, HOST, home / "fullchain.pem")
     assert [task["ID"] for task in running_tasks(manager, "web")] == tasks
     assert "in use" in manager.docker("secret", "rm", "shop-tls", check=False).stderr
-    shown = manager.skep("gateway", "status", check=False).splitlines()[1].split()
-    assert shown[:5] == [HOST, "web", "80", "secret", "shop-tls"]
+    columns = manager.skep("gateway", "status", check=False).splitlines()[1].split()
+    assert columns[:5] == [HOST, "web", "80", "secret", "shop-tls"]
 
 
-def test_old_certificate_serves_on_and_doctor_warns_while_the_authority_is_down(
-    swarm, manager, pebble
-):
-    """The last test: it ends the authority."""
-    create(manager, [HOST])
-    until_verified(swarm, HOST, pebble.root)
-    until_problems(swarm, 0)
+def test_old_certificate_is_served_and_doctor_warns_while_the_ca_is_down(swarm, manager, pebble):
+    """Must run last, because it stops the CA."""
+    create_acme_service(manager, [HOST])
+    wait_for_https(swarm, HOST, pebble.root)
+    wait_for_problems(swarm, 0)
 
     pebble.stop()
     # Another directory makes a renewal due at once.
     manager.skep("cluster", "label", f"skep.acme.directory={pebble.directory}?again")
 
-    until_problems(swarm, 1)
+    wait_for_problems(swarm, 1)
     warnings = swarm[1].skep("doctor", check=False)
     assert f"gateway: the certificate of {HOST} expires at" in warnings
     assert "its renewal failed: cannot reach" in warnings

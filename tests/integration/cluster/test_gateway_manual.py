@@ -1,4 +1,4 @@
-"""Host names, and who meets a new version, by the manual's examples; draining past a leader."""
+"""The manual's examples of host routing and rollout audiences; draining across a failover."""
 
 from contextlib import closing
 
@@ -38,11 +38,13 @@ def _no_services_afterwards(swarm):
     remove_services(swarm)
 
 
-def until_version(swarm, version, headers, port=8082, path="/"):
+def wait_for_version(swarm, version, headers, port=8082, path="/"):
     """Wait until a version answers such requests on every node."""
     for host in swarm:
         wait_until(
-            lambda at=host: get(host_netns(at), at.address, port, path, headers).version == version,
+            lambda host=host: (
+                get(host_netns(host), host.address, port, path, headers).version == version
+            ),
             f"version {version} for {headers} on {host.hostname}",
         )
 
@@ -53,35 +55,37 @@ def test_services_share_a_host_name_by_paths(swarm):
     assert '"version":"2"' in output
     for host in swarm:
         wait_until_routed(host_netns(swarm[0]), host.address, 80, "1", {"Host": "www.example.com"})
-    until_version(swarm, "2", {"Host": "example.com"}, 80, "/orders")
-    until_version(swarm, "1", {"Host": "example.com"}, 80, "/orders.html")
-    thief = "--label=skep.http.port=80", "--label=skep.http.host=example.com", "web:3"
-    refusal = swarm[1].docker("service", "create", "-d", *thief, check=False).stderr
+    wait_for_version(swarm, "2", {"Host": "example.com"}, 80, "/orders")
+    wait_for_version(swarm, "1", {"Host": "example.com"}, 80, "/orders.html")
+    conflicting_args = "--label=skep.http.port=80", "--label=skep.http.host=example.com", "web:3"
+    refusal = swarm[1].docker("service", "create", "-d", *conflicting_args, check=False).stderr
     assert "host example.com is already in use by service 'site'" in refusal
 
 
-def test_header_preview_and_sticky_users_meet_the_new_version_until_an_abort(swarm):
+def test_header_preview_and_sticky_clients_get_the_new_version_until_an_abort(swarm):
     shell.run(swarm[0], example("rollouts.md", "audience"))
-    until_version(swarm, "2", CANARY)
-    until_version(swarm, "2", PREVIEW, 80)
-    space = host_netns(swarm[0])
-    with closing(Connection(space, swarm[1].address, 8082)) as connection:
+    wait_for_version(swarm, "2", CANARY)
+    wait_for_version(swarm, "2", PREVIEW, 80)
+    netns = host_netns(swarm[0])
+    with closing(Connection(netns, swarm[1].address, 8082)) as connection:
         assert connection.count(50).versions == {"1": 50}
 
         swarm[0].skep("rollout", "promote", "app")
 
-        answers = []
-        wait_until(lambda: answers.append(connection.get()) or answers[-1].version == "2", "10 %")
-    user = {"Cookie": answers[-1].headers["set-cookie"].partition(";")[0]}
-    until_version(swarm, "2", user)
-    with closing(Connection(space, swarm[2].address, 8082)) as connection:
+        responses = []
+        wait_until(
+            lambda: responses.append(connection.get()) or responses[-1].version == "2", "10 %"
+        )
+    user = {"Cookie": responses[-1].headers["set-cookie"].partition(";")[0]}
+    wait_for_version(swarm, "2", user)
+    with closing(Connection(netns, swarm[2].address, 8082)) as connection:
         assert connection.count(50, headers=user).versions == {"2": 50}
 
     swarm[0].skep("rollout", "abort", "app")
 
-    until_version(swarm, "1", user)
-    until_version(swarm, "1", CANARY)
-    until_version(swarm, "1", PREVIEW, 80)
+    wait_for_version(swarm, "1", user)
+    wait_for_version(swarm, "1", CANARY)
+    wait_for_version(swarm, "1", PREVIEW, 80)
 
 
 def test_old_task_finishes_its_request_although_the_leader_is_killed(swarm):
@@ -98,23 +102,23 @@ def test_old_task_finishes_its_request_although_the_leader_is_killed(swarm):
         "docker service update -d --image web:2 web\n"
         "skep rollout status --until-paused web",
     )
-    space = host_netns(other)
+    netns = host_netns(other)
     for host in swarm:
-        wait_until_routed(space, host.address, 8083, "1")
+        wait_until_routed(netns, host.address, 8083, "1")
     with (
-        closing(Connection(space, other.address, 8083, timeout_s=60)) as slow,
-        steady_requests(Connection(space, leader.address, 8083)) as tally,
+        closing(Connection(netns, other.address, 8083, timeout_s=60)) as slow,
+        steady_requests(Connection(netns, leader.address, 8083)) as tally,
     ):
         slow.request("GET", "/?delay_ms=8000")
         other.skep("rollout", "promote", "web")
         wait_until(lambda: other.get("/services/web/rollout")["State"] == "baking", "the switch")
         other.skep("rollout", "complete", "web")
-        until_version(swarm, "2", {}, 8083)
+        wait_for_version(swarm, "2", {}, 8083)
 
         leader.kill_manager()
 
-        answer = slow.getresponse()
-        assert (answer.status, answer.getheader("x-version")) == (200, "1")
+        response = slow.getresponse()
+        assert (response.status, response.getheader("x-version")) == (200, "1")
         containers = "ps", "-q", "--filter=label=com.docker.swarm.service.name=web"
         wait_until(lambda: len(other.docker(*containers).stdout.split()) == 1, "the old task", 60)
     assert tally.failures == []

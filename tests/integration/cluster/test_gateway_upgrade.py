@@ -46,7 +46,7 @@ def deploy(manager, tag):
     return shell.run(manager, f"TAG={tag} docker stack deploy -d -c stack.yml shop")
 
 
-def state(manager):
+def rollout_state(manager):
     return manager.get("/services/shop_web/rollout")["State"]
 
 
@@ -58,36 +58,38 @@ def test_old_worker_balances_by_connection_until_it_is_upgraded(tmp_path):
         load_web(hosts, {**VERSIONS, "hang": {"DELAY_MS": "600000"}})
         manager.docker("secret", "create", "token", "-", stdin=b"first")
         (shell.home(manager) / "stack.yml").write_text(STACK)
-        space = host_netns(manager)
+        netns = host_netns(manager)
         deploy(manager, "1")
         wait_for_tasks(manager, "shop_web", 3)
-        wait_until_routed(space, new.address, 80, "1", SHOP)
-        wait_until_routed(space, new.address, 8080, "1")
-        assert "x-forwarded-for" not in get(space, old.address, 8080).echo["headers"]
+        wait_until_routed(netns, new.address, 80, "1", SHOP)
+        wait_until_routed(netns, new.address, 8080, "1")
+        assert "x-forwarded-for" not in get(netns, old.address, 8080).echo["headers"]
 
         assert old.hostname in deploy(manager, "hang")
-        wait_until(lambda: state(manager) == "paused", "the gate", 60)
-        with closing(Connection(space, new.address, 80, timeout_s=0.5)) as impatient:
+        wait_until(lambda: rollout_state(manager) == "paused", "the gate", 60)
+        with closing(Connection(netns, new.address, 80, timeout_s=0.5)) as impatient:
             wait_until(
-                lambda: impatient.count(4, headers=SHOP) and state(manager) == "aborted",
+                lambda: impatient.count(4, headers=SHOP) and rollout_state(manager) == "aborted",
                 "the abort of a version that hangs",
                 60,
             )
 
-        with steady_requests(Connection(space, new.address, 80), headers=SHOP) as tally:
+        with steady_requests(Connection(netns, new.address, 80), headers=SHOP) as tally:
             deploy(manager, "2")
-            wait_until(lambda: state(manager) == "paused", "the gate", 60)
+            wait_until(lambda: rollout_state(manager) == "paused", "the gate", 60)
             shell.run(manager, "echo second | skep secret rotate token -")
             old.change_release(None)
             wait_for_node_state(manager, old, "Ready")
-            wait_until_routed(space, old.address, 80, "2", SHOP)
-            with closing(Connection(space, old.address, 8080)) as kept:
-                wait_until(lambda: 23 <= kept.count(200).percent("2") <= 27, "the exact share", 60)
+            wait_until_routed(netns, old.address, 80, "2", SHOP)
+            with closing(Connection(netns, old.address, 8080)) as connection:
+                wait_until(
+                    lambda: 23 <= connection.count(200).percent("2") <= 27, "the exact share", 60
+                )
             shell.run(manager, "docker service rollback -q shop_web")
         assert tally.failures == []
 
         shell.run(manager, "docker stack rm shop")
         for host in hosts:
             wait_until(
-                lambda at=host: "gateway" not in at.run("nft", "list", "tables"), "the end", 90
+                lambda host=host: "gateway" not in host.run("nft", "list", "tables"), "the end", 90
             )

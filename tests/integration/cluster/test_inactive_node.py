@@ -1,4 +1,4 @@
-"""A node in no swarm: the docker CLI is told so in the words that it and its users know."""
+"""A node outside any swarm: Docker's error messages, metrics, and `swarm init` and `leave`."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ from tests.integration.cluster.services import create_service, load_busybox, wai
 
 @pytest.fixture(scope="module")
 def host() -> Iterator[Host]:
-    """Lend a host with two addresses."""
-    with hosts_on_a_lan(1) as (made,):
-        made.run("ip", "addr", "add", "10.231.1.1/24", "dev", "eth0")
-        made.flags = (*made.flags, "--metrics-addr", "127.0.0.1:9323")
-        made.start()
-        yield made
+    """Provide a host with two addresses."""
+    with hosts_on_a_lan(1) as (host,):
+        host.run("ip", "addr", "add", "10.231.1.1/24", "dev", "eth0")
+        host.flags = (*host.flags, "--metrics-addr", "127.0.0.1:9323")
+        host.start()
+        yield host
 
 
 @pytest.mark.parametrize(
     "command",
     ["node ls", "service ls", "secret ls", "config ls", "swarm ca", "swarm join-token worker"],
 )
-def test_what_managers_answer_is_refused(host: Host, command: str) -> None:
+def test_manager_commands_are_refused(host: Host, command: str) -> None:
     result = host.docker(*command.split(), check=False)
 
     assert 1 == result.returncode
@@ -39,14 +39,14 @@ def test_what_managers_answer_is_refused(host: Host, command: str) -> None:
     )
 
 
-def test_there_is_nothing_to_leave(host: Host) -> None:
+def test_leave_is_refused_outside_a_swarm(host: Host) -> None:
     result = host.docker("swarm", "leave", check=False)
 
     assert "Error response from daemon: This node is not part of a swarm\n" == result.stderr
 
 
-def test_init_asks_which_address_is_meant(host: Host) -> None:
-    """The CLI adds its advice where the message begins as it knows it."""
+def test_init_with_several_addresses_requires_advertise_addr(host: Host) -> None:
+    """The CLI appends its advice only if the message starts with Docker's words."""
     result = host.docker("swarm", "init", check=False)
 
     assert (
@@ -56,7 +56,7 @@ def test_init_asks_which_address_is_meant(host: Host) -> None:
     )
 
 
-def test_a_join_with_nonsense_is_refused(host: Host) -> None:
+def test_join_with_invalid_token_is_refused(host: Host) -> None:
     result = host.docker(
         "swarm",
         "join",
@@ -72,7 +72,7 @@ def test_a_join_with_nonsense_is_refused(host: Host) -> None:
     assert "inactive" == host.info()["LocalNodeState"]
 
 
-def test_a_join_that_reaches_nobody_says_so_and_leaves_nothing(host: Host) -> None:
+def test_join_with_unreachable_manager_fails_and_leaves_no_state(host: Host) -> None:
     token = f"SWMTKN-1-{'1' * 50}-{'2' * 25}"
 
     result = host.docker(
@@ -85,39 +85,41 @@ def test_a_join_that_reaches_nobody_says_so_and_leaves_nothing(host: Host) -> No
     assert not (host.root / "data" / "swarm").exists()
 
 
-def measured(host: Host) -> dict[tuple[str, ...], float]:
-    """Return what Prometheus finds, by name and values of labels; no two lines are of one thing."""
+def scrape_metrics(host: Host) -> dict[tuple[str, ...], float]:
+    """Return the metric samples by name and label values; assert that none is duplicated."""
     text = host.run("busybox", "wget", "-q", "-O", "-", "http://127.0.0.1:9323/metrics")
-    samples = [each for family in text_string_to_metric_families(text) for each in family.samples]
-    found = {(each.name, *each.labels.values()): each.value for each in samples}
-    assert len(samples) == len(found)
-    return found
+    samples = [
+        sample for family in text_string_to_metric_families(text) for sample in family.samples
+    ]
+    values = {(sample.name, *sample.labels.values()): sample.value for sample in samples}
+    assert len(samples) == len(values)
+    return values
 
 
-def test_prometheus_finds_node_and_services_at_one_address(host: Host) -> None:
-    """Also on a node without a manager, which has containers and a disk all the same."""
-    alone = measured(host)
+def test_node_and_service_metrics_share_one_endpoint(host: Host) -> None:
+    """A node without a manager still reports container and disk metrics."""
+    before_init = scrape_metrics(host)
     host.docker("swarm", "init", "--advertise-addr", "10.231.0.11")
     load_busybox([host])
     create_service(host, "web", "--replicas", "2", "--network", "none", "busybox", "sleep", "1000")
     wait_for_tasks(host, "web", 2)
 
-    found = measured(host)
+    in_swarm = scrape_metrics(host)
 
     host.docker("swarm", "leave", "--force")
-    assert 0 < alone["skep_disk_free_bytes", str(host.root / "data")]
-    assert 0 == alone["engine_daemon_container_states_containers", "running"]
-    assert 2 == found["engine_daemon_container_states_containers", "running"]
-    assert 2 == found["skep_service_tasks_wanted", "web"]
-    assert 2 == found["skep_service_tasks_running", "web"]
-    days = (found["skep_certificate_end_timestamp_seconds",] - time.time()) / 86400
+    assert 0 < before_init["skep_disk_free_bytes", str(host.root / "data")]
+    assert 0 == before_init["engine_daemon_container_states_containers", "running"]
+    assert 2 == in_swarm["engine_daemon_container_states_containers", "running"]
+    assert 2 == in_swarm["skep_service_tasks_wanted", "web"]
+    assert 2 == in_swarm["skep_service_tasks_running", "web"]
+    days = (in_swarm["skep_certificate_end_timestamp_seconds",] - time.time()) / 86400
     assert 89 < days < 91
 
 
-def test_the_last_manager_takes_the_swarm_with_it_and_leaves_the_machine_as_it_was(
+def test_last_manager_leaving_removes_all_swarm_resources(
     host: Host,
 ) -> None:
-    """Standalone containers go on, also one that was on a network of the swarm."""
+    """Standalone containers keep running, even one that was attached to an overlay network."""
     load_busybox([host])
     sleep = ("busybox", "sleep", "1000")
     host.docker("run", "-d", "--name", "mine", "--stop-timeout", "0", *sleep)

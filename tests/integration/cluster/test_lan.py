@@ -1,4 +1,4 @@
-"""The hosts that all other tests here stand on: joined, parted, crashed, and gone without trace."""
+"""Tests of the multi-host harness itself: connectivity, partitions, crashes and cleanup."""
 
 from __future__ import annotations
 
@@ -13,43 +13,43 @@ from tests.integration.node.images import busybox_archive
 from tests.integration.node.node import wait_until
 
 
-def reaches(a: Host, b: Host) -> bool:
-    """Tell whether a ping goes there and comes back."""
-    space = a.network.namespace(a.number)
-    ping = ["ip", "netns", "exec", space, "busybox", "ping", "-c1", "-W1", b.address]
+def can_ping(a: Host, b: Host) -> bool:
+    """Return whether host `a` gets a reply to a ping from host `b`."""
+    netns = a.network.namespace(a.number)
+    ping = ["ip", "netns", "exec", netns, "busybox", "ping", "-c1", "-W1", b.address]
     return subprocess.run(ping, capture_output=True, check=False).returncode == 0
 
 
-def test_hosts_reach_one_another_until_they_are_parted() -> None:
-    """A ping needs both ways, so one way cut is enough to fail it."""
-    with hosts_on_a_lan(3) as (one, two, three):
-        lan = one.network
-        wait_until(lambda: reaches(one, two), "the way to be open")
+def test_hosts_reach_each_other_unless_partitioned() -> None:
+    """A ping needs both directions, so cutting one is enough to fail it."""
+    with hosts_on_a_lan(3) as (first, second, third):
+        lan = first.network
+        wait_until(lambda: can_ping(first, second), "connectivity")
 
         lan.cut(1, to=[0])
-        assert not reaches(one, two)
-        wait_until(lambda: reaches(one, three), "the way to be open")
+        assert not can_ping(first, second)
+        wait_until(lambda: can_ping(first, third), "connectivity")
 
         lan.partition(2)
-        assert not reaches(three, one)
+        assert not can_ping(third, first)
 
         lan.heal()
-        wait_until(lambda: reaches(one, two), "the way to be open")
-        wait_until(lambda: reaches(three, one), "the way to be open")
+        wait_until(lambda: can_ping(first, second), "connectivity")
+        wait_until(lambda: can_ping(third, first), "connectivity")
 
 
-def test_an_unplugged_host_is_alone() -> None:
+def test_unplugged_host_is_unreachable() -> None:
     """Its link is down until it is plugged in again."""
-    with hosts_on_a_lan(2) as (one, two):
-        one.network.unplug(1)
-        assert not reaches(one, two)
+    with hosts_on_a_lan(2) as (first, second):
+        first.network.unplug(1)
+        assert not can_ping(first, second)
 
-        one.network.plug(1)
-        wait_until(lambda: reaches(one, two), "the way to be open")
+        first.network.plug(1)
+        wait_until(lambda: can_ping(first, second), "connectivity")
 
 
-def test_each_host_runs_containers_of_its_own_under_a_name_of_its_own() -> None:
-    """Same bridge names, same subnets, same container names: in worlds of their own."""
+def test_hosts_have_separate_containers_and_hostnames() -> None:
+    """Bridge names, subnets and container names may be the same on every host."""
     with hosts_on_a_lan(2) as hosts:
         start_all(hosts)
         for host in hosts:
@@ -61,8 +61,8 @@ def test_each_host_runs_containers_of_its_own_under_a_name_of_its_own() -> None:
         assert ["host0", "host1"] == names
 
 
-def test_nothing_is_left_of_hosts_that_crashed_with_containers() -> None:
-    """Also when a test fails in the middle."""
+def test_crashed_hosts_with_containers_are_cleaned_up() -> None:
+    """Cleanup also runs when the test fails."""
     with pytest.raises(ZeroDivisionError), hosts_on_a_lan(1) as hosts:  # noqa: PT012 - all of it
         (host,) = hosts
         host.start()
@@ -74,8 +74,8 @@ def test_nothing_is_left_of_hosts_that_crashed_with_containers() -> None:
     assert {} == find_leftovers(host.name)
 
 
-def test_a_full_disk_is_full_until_it_is_freed() -> None:
-    """The daemon lives on a disk of its own that can be filled to the last byte."""
+def test_filled_disk_rejects_writes_until_freed() -> None:
+    """The data root is on its own small filesystem, which can be filled to the last byte."""
     with hosts_on_a_lan(1) as (host,):
         host.limit_disk(32)
         host.start()

@@ -1,4 +1,4 @@
-"""A manager alone and a node that the chart's script joins: what Kubernetes has in two pods."""
+"""A standalone manager, and a node joined by the Helm chart's script, as in two pods."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ class ManagerOnHost(ManagerProcess):
 
     @property
     def address(self) -> str:
-        """Where agents reach it."""
+        """The address that agents connect to."""
         return f"{self.host.address}:2377"
 
     def _command(self, flags: Sequence[str]) -> list[str]:
-        space = f"/run/netns/{self.host.network.namespace(self.host.number)}"
-        return ["nsenter", f"--net={space}", *super()._command(flags)]
+        netns = f"/run/netns/{self.host.network.namespace(self.host.number)}"
+        return ["nsenter", f"--net={netns}", *super()._command(flags)]
 
 
 @pytest.fixture
 def hosts() -> Iterator[tuple[Host, Host]]:
-    """Lend two hosts; the second one's daemon runs."""
+    """Provide two hosts; the second one's daemon runs."""
     with hosts_on_a_lan(2) as (first, second):
         second.start()
         yield first, second
@@ -42,33 +42,33 @@ def hosts() -> Iterator[tuple[Host, Host]]:
 
 @pytest.fixture
 def manager(hosts: tuple[Host, Host], tmp_path: Path) -> Iterator[ManagerOnHost]:
-    """Lend the manager on the first host, which has begun a cluster."""
-    made = ManagerOnHost(tmp_path / "m1")
-    made.host = hosts[0]
+    """Provide a manager on the first host that has bootstrapped a cluster."""
+    manager = ManagerOnHost(tmp_path / "m1")
+    manager.host = hosts[0]
     try:
-        assert made.start("--peer", made.address)["ready"]
-        yield made
+        assert manager.start("--peer", manager.address)["ready"]
+        yield manager
     finally:
-        made.kill()
+        manager.kill()
 
 
-def test_tasks_run_on_joined_nodes_alone(
+def test_tasks_run_only_on_joined_nodes(
     hosts: tuple[Host, Host], manager: ManagerOnHost, tmp_path: Path
 ) -> None:
     _, node = hosts
     load_busybox([node])
     token = tmp_path / "worker-token"
-    joining = subprocess.Popen(
+    join_script = subprocess.Popen(
         [sys.executable, _SCRIPT, "--token-file", token, "--address", node.address,
          "--manager", manager.address, node.socket],
     )  # fmt: skip
     try:
-        # As on Kubernetes, the token comes after the script has begun to look for it.
+        # As on Kubernetes, the token appears after the script has started to poll for it.
         token.write_text(manager.get("/swarm")["JoinTokens"]["Worker"])
         wait_until(lambda: node.info()["LocalNodeState"] == "active", 60)
     finally:
-        joining.kill()
-        joining.wait()
+        join_script.kill()
+        join_script.wait()
     subprocess.run([sys.executable, _SCRIPT, "--check", node.socket], check=True)
 
     assert 400 == _activate(manager).status
@@ -80,13 +80,13 @@ def test_tasks_run_on_joined_nodes_alone(
     assert 201 == manager.request("POST", "/services/create", spec).status
 
     def states() -> list[tuple[str, str]]:
-        return [(each["NodeID"], each["Status"]["State"]) for each in manager.get("/tasks")]
+        return [(task["NodeID"], task["Status"]["State"]) for task in manager.get("/tasks")]
 
     wait_until(lambda: states() == [(node.info()["NodeID"], "running")], 60)
 
 
 def _activate(manager: ManagerProcess) -> ManagerResponse:
     """Ask the manager to let its own node run tasks."""
-    node = next(each for each in manager.get("/nodes") if each["Spec"]["Role"] == "manager")
+    node = next(node for node in manager.get("/nodes") if node["Spec"]["Role"] == "manager")
     target = f"/nodes/{node['ID']}/update?version={node['Version']['Index']}"
     return manager.request("POST", target, {**node["Spec"], "Availability": "active"})

@@ -73,32 +73,32 @@ volumes: {data: {}}
 
 
 @pytest.fixture
-def sides(request):
-    """Lend a Docker with busybox and an empty Skep; the parameter chooses containerd's store."""
+def daemons(request):
+    """Provide dockerd with busybox, and an empty Skep; the parameter enables containerd's store."""
     features = {"containerd-snapshotter": getattr(request, "param", False)}
     with docker_beside_skep(json.dumps({"features": features})) as (docker, skep):
         docker.docker("load", stdin=busybox_archive())
         yield docker, skep
 
 
-def command(docker, skep):
+def migrate_command(docker, skep):
     return [sys.executable, "-m", "agent", "migrate", "-y", "--from", docker.url, "-H", skep.url]
 
 
 def migrate(docker, skep, *flags, code=0):
-    done = subprocess.run(
-        [*command(docker, skep), *flags], capture_output=True, text=True, check=False
+    result = subprocess.run(
+        [*migrate_command(docker, skep), *flags], capture_output=True, text=True, check=False
     )
-    assert code == done.returncode, done.stdout + done.stderr
-    return done.stdout
+    assert code == result.returncode, result.stdout + result.stderr
+    return result.stdout
 
 
-def follow(docker, skep, commands, code=0):
+def run_example(docker, skep, commands, code=0):
     """Run commands of the manual, with both daemons at their usual sockets."""
     return manual.run(skep, f"ln -s {docker.socket} /run/docker.sock\n{commands}", code)
 
 
-def start(host, name, *flags, image="busybox"):
+def start_container(host, name, *flags, image="busybox"):
     host.docker("run", "-d", "--stop-signal=KILL", f"--name={name}", *flags, image, "sleep", "999")
 
 
@@ -106,17 +106,17 @@ def shell(host, container, script):
     return host.docker("exec", container, "sh", "-ec", script).stdout
 
 
-def running(host):
+def running_names(host):
     return sorted(host.docker("ps", "--format={{.Names}}").stdout.split())
 
 
-def folder(host, volume):
+def volume_path(host, volume):
     return Path(host.get(f"/volumes/{volume}")["Mountpoint"])
 
 
 @needs_plugins
-def test_compose_project_moves_whole_and_compose_goes_on_with_it(sides, tmp_path):
-    docker, skep = sides
+def test_compose_project_is_migrated_and_compose_adopts_it(daemons, tmp_path):
+    docker, skep = daemons
     (tmp_path / "compose.yaml").write_text(PROJECT)
     compose = ("compose", "--project-directory", str(tmp_path))
     plugins = {"DOCKER_CONFIG": str(CONFIGS[-1])}
@@ -124,10 +124,13 @@ def test_compose_project_moves_whole_and_compose_goes_on_with_it(sides, tmp_path
     shell(docker, "shop-db-1", "echo rows >/data/rows; echo kept >/anonymous/file")
     shell(docker, "shop-web-1", "echo own >/etc/shop/own; chown 7:8 /etc/shop/own")
 
-    said = migrate(docker, skep)
+    output = migrate(docker, skep)
 
-    assert 'restart policy becomes "no" for: shop-db-1\n' in said
-    assert ([], ["shop-db-1", "shop-sidecar-1", "shop-web-1"]) == (running(docker), running(skep))
+    assert 'restart policy becomes "no" for: shop-db-1\n' in output
+    assert ([], ["shop-db-1", "shop-sidecar-1", "shop-web-1"]) == (
+        running_names(docker),
+        running_names(skep),
+    )
     assert "rows\n" == skep.run("curl", "-s", "--noproxy", "*", "http://127.0.0.1:8080/rows")
     assert "kept\n" == shell(skep, "shop-sidecar-1", "cat /anonymous/file")
     assert "7:8\n" == shell(skep, "shop-web-1", "stat -c %u:%g /etc/shop/own")
@@ -136,26 +139,26 @@ def test_compose_project_moves_whole_and_compose_goes_on_with_it(sides, tmp_path
     assert before == skep.inspect("shop-db-1")["Id"]
 
 
-@pytest.mark.parametrize("sides", [False, True], ids=["overlay2", "containerd"], indirect=True)
-def test_container_keeps_its_image_when_the_name_has_moved_on(sides):
-    docker, skep = sides
-    start(docker, "maker")
+@pytest.mark.parametrize("daemons", [False, True], ids=["overlay2", "containerd"], indirect=True)
+def test_container_keeps_its_image_after_the_tag_moved(daemons):
+    docker, skep = daemons
+    start_container(docker, "maker")
     for version in "12":
         shell(docker, "maker", f"echo {version} >/version")
         docker.docker("commit", "maker", "db:latest")
-        start(docker, f"db{version}", image="db")
+        start_container(docker, f"db{version}", image="db")
 
-    follow(docker, skep, example("install.md", "migrate"))
+    run_example(docker, skep, example("install.md", "migrate"))
 
     assert ["1\n", "2\n"] == [shell(skep, name, "cat /version") for name in ("db1", "db2")]
     assert "db" == skep.inspect("db2")["Config"]["Image"]
     assert "Everything has been transferred already.\n" == migrate(docker, skep)
 
 
-def test_volume_keeps_owners_attributes_and_holes_and_is_never_copied_over_new_data(sides):
-    docker, skep = sides
+def test_volume_keeps_owners_attributes_and_holes_and_is_never_copied_over_new_data(daemons):
+    docker, skep = daemons
     docker.docker("volume", "create", "data")
-    file = folder(docker, "data") / "disk"
+    file = volume_path(docker, "data") / "disk"
     file.write_text("head")
     os.truncate(file, 1 << 30)
     os.chown(file, 7, 8)
@@ -163,27 +166,29 @@ def test_volume_keeps_owners_attributes_and_holes_and_is_never_copied_over_new_d
 
     migrate(docker, skep)
 
-    copy = folder(skep, "data") / "disk"
-    found = copy.stat()
-    assert (7, 8, 1 << 30) == (found.st_uid, found.st_gid, found.st_size)
-    assert found.st_blocks < 1000
+    copy = volume_path(skep, "data") / "disk"
+    stat = copy.stat()
+    assert (7, 8, 1 << 30) == (stat.st_uid, stat.st_gid, stat.st_size)
+    assert stat.st_blocks < 1000
     assert b"sparse" == os.getxattr(copy, "user.kind")
     copy.write_text("newer")
     migrate(docker, skep)
     assert "newer" == copy.read_text()
 
 
-def test_links_lan_addresses_pauses_and_mounts_behind_links_come_along(sides, tmp_path):
-    docker, skep = sides
+def test_links_macvlan_addresses_pauses_and_symlinked_mounts_are_migrated(daemons, tmp_path):
+    docker, skep = daemons
     lan = ("-d=macvlan", "-o=parent=eth0", "--subnet=10.231.0.0/24", "lan")
     docker.docker("network", "create", *lan)
-    start(docker, "dns", "--network=lan", "--ip=10.231.0.53")
-    start(docker, "db", "--mount=type=volume,target=/data")
+    start_container(docker, "dns", "--network=lan", "--ip=10.231.0.53")
+    start_container(docker, "db", "--mount=type=volume,target=/data")
     shell(docker, "db", "echo rows >/data/rows; ln -s /tmp /var/run")
     docker.docker("commit", "db", "linked")
     (tmp_path / "file").write_text("host")
-    start(docker, "web", "--link=db:sql", f"-v={tmp_path}:/var/run/host:ro", image="linked")
-    start(docker, "passing", "--rm")
+    start_container(
+        docker, "web", "--link=db:sql", f"-v={tmp_path}:/var/run/host:ro", image="linked"
+    )
+    start_container(docker, "passing", "--rm")
     docker.docker("pause", "dns")
     hostname = shell(docker, "db", "hostname")
 
@@ -195,69 +200,71 @@ def test_links_lan_addresses_pauses_and_mounts_behind_links_come_along(sides, tm
     assert shell(skep, "db", "hostname") == hostname
     assert "rows\n" == shell(skep, "db", "cat /data/rows")
     assert "host" == shell(skep, "web", "ping -c1 sql >/dev/null; cat /tmp/host/file")
-    assert ["passing"] == running(docker)
+    assert ["passing"] == running_names(docker)
     skep.remove_containers()
 
 
-def test_group_goes_back_whole_when_one_fails_and_moves_at_the_next_attempt(sides, tmp_path):
-    docker, skep = sides
-    start(docker, "db", "-v=data:/data", "--restart=always")
+def test_whole_group_rolls_back_on_failure_and_migrates_on_retry(daemons, tmp_path):
+    docker, skep = daemons
+    start_container(docker, "db", "-v=data:/data", "--restart=always")
     check = ("--health-cmd=test -e /data/well", "--health-interval=100ms", "--health-retries=1")
-    start(docker, "web", "-v=data:/data", *check)
+    start_container(docker, "web", "-v=data:/data", *check)
     shell(docker, "db", "touch /data/stale")
 
     migrate(docker, skep, code=1)
 
-    assert (["db", "web"], []) == (running(docker), skep.get("/containers/json?all=1"))
+    assert (["db", "web"], []) == (running_names(docker), skep.get("/containers/json?all=1"))
     assert "always" == docker.inspect("db")["HostConfig"]["RestartPolicy"]["Name"]
     shell(docker, "db", "mv /data/stale /data/well")
     migrate(docker, skep)
     assert "well\n" == shell(skep, "db", "ls /data")
 
 
-@pytest.mark.parametrize("ending", [signal.SIGKILL, signal.SIGTERM])
-def test_run_that_ends_before_the_start_is_undone_and_repeated(sides, ending):
-    docker, skep = sides
-    start(docker, "db", "-v=data:/data")
+@pytest.mark.parametrize("signal_number", [signal.SIGKILL, signal.SIGTERM])
+def test_migration_interrupted_before_container_start_is_undone_and_repeated(
+    daemons, signal_number
+):
+    docker, skep = daemons
+    start_container(docker, "db", "-v=data:/data")
     slow = "trap 'touch /data/asked; until [ -e /data/go ]; do sleep .1; done; exit' TERM"
     script = f"{slow}; touch /data/ready; while :; do sleep .1; done"
     docker.docker("run", "-d", "--name=slow", "-v=data:/data", "busybox", "sh", "-c", script)
-    data = folder(docker, "data")
+    data = volume_path(docker, "data")
     wait_until((data / "ready").exists, "the trap")
-    with subprocess.Popen(command(docker, skep)) as first:
+    with subprocess.Popen(migrate_command(docker, skep)) as first:
         wait_until((data / "asked").exists, "the stop")
-        first.send_signal(ending)
+        first.send_signal(signal_number)
         (data / "go").touch()
 
     migrate(docker, skep)
 
-    assert ([], ["db", "slow"]) == (running(docker), running(skep))
+    assert ([], ["db", "slow"]) == (running_names(docker), running_names(skep))
     assert "asked\ngo\nready\n" == shell(skep, "db", "ls /data")
 
 
-def test_run_that_is_killed_after_the_start_keeps_the_new_data(sides):
-    docker, skep = sides
-    start(docker, "db", "-v=data:/data", "--health-cmd=true", "--health-interval=1h")
-    with subprocess.Popen(command(docker, skep)) as first:
-        wait_until(lambda: ["db"] == running(skep), "the successor")
+def test_migration_killed_after_container_start_keeps_the_new_data(daemons):
+    docker, skep = daemons
+    start_container(docker, "db", "-v=data:/data", "--health-cmd=true", "--health-interval=1h")
+    with subprocess.Popen(migrate_command(docker, skep)) as first:
+        wait_until(lambda: ["db"] == running_names(skep), "the successor")
         first.kill()
     shell(skep, "db", "echo acknowledged >/data/row")
 
-    said = migrate(docker, skep)
+    output = migrate(docker, skep)
 
-    assert "db: now on Skep" in said
-    assert ([], "acknowledged\n") == (running(docker), shell(skep, "db", "cat /data/row"))
+    assert "db: now on Skep" in output
+    assert ([], "acknowledged\n") == (running_names(docker), shell(skep, "db", "cat /data/row"))
 
 
-def test_stack_comes_over_with_its_secret_config_and_volume(sides, tmp_path):
-    docker, skep = sides
+def test_stack_is_migrated_with_its_secret_config_and_volume(daemons, tmp_path):
+    docker, skep = daemons
     deploy, file = ("stack", "deploy", "--resolve-image=never", "shop", "-c"), tmp_path / "s.json"
     docker.docker("swarm", "init", "--advertise-addr", docker.address)
     docker.docker("secret", "create", "key", "-", stdin=b"secret ")
     docker.docker("config", "create", "site", "-", stdin=b"config ")
     docker.docker(*deploy, "-", stdin=STACK.encode())
     wait_until(lambda: "1/1" in docker.docker("service", "ls").stdout, "the old task", 60)
-    (folder(docker, "shop_data") / "rows").write_text("rows ")
+    (volume_path(docker, "shop_data") / "rows").write_text("rows ")
 
     notes = migrate(docker, skep, "--stack-file", str(file))
     assert "loses" not in notes
@@ -267,16 +274,16 @@ def test_stack_comes_over_with_its_secret_config_and_volume(sides, tmp_path):
     skep.docker("swarm", "init", "--advertise-addr", skep.address)
     skep.docker(*deploy, str(file))
 
-    wait_until(lambda: bool(running(skep)), "the new task")
+    wait_until(lambda: bool(running_names(skep)), "the new task")
     script = "cat /run/secrets/key /site /data/rows; echo $PRICE"
-    assert "secret config rows 5$ 🐝\n" == shell(skep, running(skep)[0], script)
-    assert shell(skep, running(skep)[0], 'printf %s "$ODD"') == "a\x7f\x85\u2028b"
+    assert "secret config rows 5$ 🐝\n" == shell(skep, running_names(skep)[0], script)
+    assert shell(skep, running_names(skep)[0], 'printf %s "$ODD"') == "a\x7f\x85\u2028b"
     assert 0 == skep.get("/services/shop_idle")["Spec"]["Mode"]["Replicated"]["Replicas"]
     assert 0o600 == (tmp_path / "s.json.files/secret-key").stat().st_mode & 0o777
 
 
-def test_saved_swarm_is_loaded_with_unchanged_specs(sides):
-    docker, skep = sides
+def test_saved_swarm_is_loaded_with_unchanged_specs(daemons):
+    docker, skep = daemons
     file = manual.home(skep) / "swarm.json"
     create = ("service", "create", "-d", "--no-resolve-image")
     docker.docker("swarm", "init", "--advertise-addr", docker.address)
@@ -287,8 +294,8 @@ def test_saved_swarm_is_loaded_with_unchanged_specs(sides):
     docker.docker("secret", "create", "unused", "-", stdin=b"other")
     docker.docker("config", "create", "site", "-", stdin=b"config")
     docker.docker("volume", "create", "shared")
-    (folder(docker, "shared") / "public").mkdir()
-    (folder(docker, "shared") / "public/page").touch()
+    (volume_path(docker, "shared") / "public").mkdir()
+    (volume_path(docker, "shared") / "public/page").touch()
     docker.docker(
         *create, "--name=web", "--secret=key", "--config=site", "--stop-signal=KILL",
         "--mount=type=volume,src=shared,dst=/v,volume-subpath=public", "--group=7",
@@ -305,21 +312,21 @@ def test_saved_swarm_is_loaded_with_unchanged_specs(sides):
 
     wait_until(lambda: states() == ["complete", "running"], "the old tasks", 60)
     before = docker.get("/services/web")["Spec"]
-    saving = follow(docker, skep, example("install.md", "save-swarm"))
-    assert "secret unused cannot be read" in saving
+    save_output = run_example(docker, skep, example("install.md", "save-swarm"))
+    assert "secret unused cannot be read" in save_output
     wait_until(lambda: not docker.get("/containers/json?all=1"), "the old tasks' end")
 
     address = {"swarm init": f"swarm init --advertise-addr {skep.address}"}
-    first = follow(docker, skep, example("install.md", "load-swarm", address), code=1)
+    first = run_example(docker, skep, example("install.md", "load-swarm", address), code=1)
     skep.docker("secret", "create", "unused", "-", stdin=b"other")
     migrate(docker, skep, "--load-swarm", str(file))
 
     assert "failed: secret unused: its content was not saved" in first
     assert "service once: not created" in first
     assert "without" not in first
-    services = {each["Spec"]["Name"]: each["Spec"] for each in skep.get("/services")}
+    services = {service["Spec"]["Name"]: service["Spec"] for service in skep.get("/services")}
     assert sorted(services) == ["idle", "near", "web"]
-    changed = [each.partition("=")[0] for each in lost_settings(before, services["web"])]
+    changed = [setting.partition("=")[0] for setting in lost_settings(before, services["web"])]
     assert sorted(path.rpartition(".")[2] for path in changed) == [
         "ConfigID",
         "Constraints",
@@ -328,7 +335,7 @@ def test_saved_swarm_is_loaded_with_unchanged_specs(sides):
     assert services["idle"]["TaskTemplate"]["ContainerSpec"]["Image"] == pinned
     assert skep.get("/networks/spare")["IPAM"]["Config"][0]["Subnet"] == "10.56.0.0/24"
     assert skep.get("/secrets/key")["Spec"]["Labels"] == {"a": "b"}
-    wait_until(lambda: bool(running(skep)), "the new task")
+    wait_until(lambda: bool(running_names(skep)), "the new task")
     script = "cat /run/secrets/key /site; ls /v"
-    assert shell(skep, running(skep)[0], script) == "secretconfigpage\n"
+    assert shell(skep, running_names(skep)[0], script) == "secretconfigpage\n"
     assert file.stat().st_mode & 0o777 == 0o600

@@ -1,4 +1,4 @@
-"""Services on overlay networks of a swarm: by name, by address, from node to node."""
+"""Services on overlay networks: DNS, virtual IPs, the routing mesh and cross-node traffic."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
 from tests.integration.node.packet_capture import needs_no_esp
 
-# Answers with its host name, which is the start of the container's id, on port 80.
+# Responds on port 80 with its hostname, which is the container's short ID.
 HOSTNAME_SERVER = (
     "busybox", "sh", "-c",
     "mkdir -p /www && hostname > /www/index.html && exec httpd -f -p 80 -h /www",
@@ -41,113 +41,117 @@ SLEEP = ("busybox", "sleep", "1000")
 
 
 @pytest.fixture(autouse=True)
-def _empty_again(swarm: Cluster) -> Iterator[None]:
-    """Remove what a test made, and see the containers go, and with them the networks."""
+def _clean_up(swarm: Cluster) -> Iterator[None]:
+    """Remove the test's services, wait for their containers to exit, and remove its networks."""
     yield
     manager = swarm[0]
     if services := manager.docker("service", "ls", "-q").stdout.split():
         manager.docker("service", "rm", *services)
     wait_until_empty(swarm)
-    shown = manager.docker("network", "ls", "-q", "-f", "scope=swarm", "-f", "name=net").stdout
-    if shown:
-        manager.docker("network", "rm", *shown.split())
+    network_ids = manager.docker(
+        "network", "ls", "-q", "-f", "scope=swarm", "-f", "name=net"
+    ).stdout
+    if network_ids:
+        manager.docker("network", "rm", *network_ids.split())
 
 
-def create_network(manager: Host, name: str, *words: str) -> dict[str, Any]:
-    """Create an overlay network; return it as it is shown."""
-    manager.docker("network", "create", "-d", "overlay", *words, name)
-    shown: list[dict[str, Any]] = json.loads(manager.docker("network", "inspect", name).stdout)
-    return shown[0]
+def create_network(manager: Host, name: str, *args: str) -> dict[str, Any]:
+    """Create an overlay network; return its `docker network inspect`."""
+    manager.docker("network", "create", "-d", "overlay", *args, name)
+    networks: list[dict[str, Any]] = json.loads(manager.docker("network", "inspect", name).stdout)
+    return networks[0]
 
 
-def sandbox(swarm: Cluster, task: dict[str, Any]) -> Path:
-    """Return where the network namespace of a task is."""
+def task_netns(swarm: Cluster, task: dict[str, Any]) -> Path:
+    """Return the path of a task's network namespace."""
     return Path(container_of(swarm, task)["NetworkSettings"]["SandboxKey"])
 
 
-def resolve(place: Path, name: str) -> list[str]:
-    """Return what is found by a name in a network namespace."""
-    return resolve_addresses(str(place), name)
+def resolve(netns: Path, name: str) -> list[str]:
+    """Return the addresses that a name resolves to inside a network namespace."""
+    return resolve_addresses(str(netns), name)
 
 
-def http_get(place: Path, address: str, port: int = 80, path: str = "/") -> str:
-    """Return what is answered by HTTP at an address, asked in a network namespace.
+def http_get(netns: Path, address: str, port: int = 80, path: str = "/") -> str:
+    """Send a GET from a network namespace; return the last line of the response.
 
-    Waits for who answers to listen: a task without a health check is running before that.
+    Retries refused connections: a task without a health check counts as running before it listens.
     """
-    answers: list[str] = []
+    responses: list[str] = []
 
-    def is_answered() -> bool:
+    def has_response() -> bool:
         try:
-            answers.append(http_get_once(place, address, port, path))
+            responses.append(http_get_once(netns, address, port, path))
         except ConnectionRefusedError:
             return False
         return True
 
-    wait_until(is_answered, f"{address}:{port} to listen", 10)
-    return answers[0]
+    wait_until(has_response, f"{address}:{port} to listen", 10)
+    return responses[0]
 
 
-def http_get_once(place: Path, address: str, port: int, path: str = "/") -> str:
-    """Return what is answered by HTTP at an address, asked in a network namespace."""
+def http_get_once(netns: Path, address: str, port: int, path: str = "/") -> str:
+    """Send one GET from a network namespace; return the last line of the response."""
 
-    def ask() -> str:
+    def send() -> str:
         with socket.create_connection((address, port), 5) as connection:
             connection.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
             return connection.makefile().read().splitlines()[-1]
 
-    return in_namespace(place, ask)
+    return in_namespace(netns, send)
 
 
-def wait_until_resolved(place: Path, name: str) -> None:
+def wait_until_resolved(netns: Path, name: str) -> None:
     """Wait until a name has exactly one address."""
-    wait_until(lambda: len(resolve(place, name)) == 1, f"{name} to be found")
+    wait_until(lambda: len(resolve(netns, name)) == 1, f"{name} to resolve")
 
 
 def short_ids(tasks: list[dict[str, Any]]) -> set[str]:
-    """Return the host names of tasks' containers, with which they answer."""
-    return {each["Status"]["ContainerStatus"]["ContainerID"][:12] for each in tasks}
+    """Return the short container IDs of tasks, which are also their hostnames."""
+    return {task["Status"]["ContainerStatus"]["ContainerID"][:12] for task in tasks}
 
 
-def test_tasks_of_three_nodes_find_one_another_by_name(swarm: Cluster) -> None:
+def test_tasks_on_three_nodes_resolve_and_reach_each_other(swarm: Cluster) -> None:
     manager = swarm[0]
     create_network(manager, "shop_net")
     create_service(manager, "api", "--replicas", "3", "--network", "shop_net", *HOSTNAME_SERVER)
-    named = ("--hostname", "on-{{.Node.Hostname}}", "-p", "8081:80")
-    create_service(manager, "client", "--mode", "global", "--network", "shop_net", *named, *SLEEP)
-    served = short_ids(wait_for_tasks(manager, "api", 3))
-    names = [*served, *(f"on-host{host.number}" for host in swarm)]
+    flags = ("--hostname", "on-{{.Node.Hostname}}", "-p", "8081:80")
+    create_service(manager, "client", "--mode", "global", "--network", "shop_net", *flags, *SLEEP)
+    hostnames = short_ids(wait_for_tasks(manager, "api", 3))
+    names = [*hostnames, *(f"on-host{host.number}" for host in swarm)]
 
     for task in wait_for_tasks(manager, "client", 3):
-        shown = container_of(swarm, task)
-        hosts = [line.split() for line in Path(shown["HostsPath"]).read_text().splitlines()]
-        own_lines = [line[0] for line in hosts if shown["Config"]["Hostname"] in line]
-        assert own_lines == [shown["NetworkSettings"]["Networks"]["shop_net"]["IPAddress"]]
+        container = container_of(swarm, task)
+        hosts = [line.split() for line in Path(container["HostsPath"]).read_text().splitlines()]
+        own_lines = [line[0] for line in hosts if container["Config"]["Hostname"] in line]
+        assert own_lines == [container["NetworkSettings"]["Networks"]["shop_net"]["IPAddress"]]
         for name in names:
-            wait_until_resolved(sandbox(swarm, task), name)
-        place = sandbox(swarm, task)
-        wait_until(lambda at=place: len(resolve(at, "tasks.api")) == 3, "all to be found")  # type: ignore[misc] # bound
-        (virtual,) = resolve(place, "api")
-        own = resolve(place, "tasks.api")
-        assert virtual not in own
-        assert served == {http_get(place, virtual) for _ in range(24)}
-        assert served == {http_get(place, each) for each in own}
+            wait_until_resolved(task_netns(swarm, task), name)
+        netns = task_netns(swarm, task)
+        wait_until(lambda netns=netns: len(resolve(netns, "tasks.api")) == 3, "all to resolve")  # type: ignore[misc] # bound
+        (vip,) = resolve(netns, "api")
+        task_ips = resolve(netns, "tasks.api")
+        assert vip not in task_ips
+        assert hostnames == {http_get(netns, vip) for _ in range(24)}
+        assert hostnames == {http_get(netns, ip) for ip in task_ips}
 
 
 def host_netns(host: Host) -> Path:
-    """Return where a host's own network namespace is."""
+    """Return the path of a host's network namespace."""
     return Path("/run/netns", host.network.namespace(host.number))
 
 
-def test_a_published_port_is_answered_on_every_node(swarm: Cluster) -> None:
+def test_published_port_is_served_on_every_node(swarm: Cluster) -> None:
     manager = swarm[0]
     create_service(manager, "web", "--replicas", "2", "-p", "8080:80", *HOSTNAME_SERVER)
     served = short_ids(wait_for_tasks(manager, "web", 2))
     client = host_netns(swarm[2])
 
-    for address in [place for host in swarm for place in (host.address, host.address6)]:
+    for address in [ip for host in swarm for ip in (host.address, host.address6)]:
         wait_until(
-            lambda at=address: served == {try_http_get(client, at, 8080) for _ in range(12)},  # type: ignore[misc] # bound
+            lambda address=address: (
+                served == {try_http_get(client, address, 8080) for _ in range(12)}
+            ),  # type: ignore[misc] # bound
             f"all tasks behind {address}",
         )
     for address in ("127.0.0.1", "::1"):
@@ -157,8 +161,8 @@ def test_a_published_port_is_answered_on_every_node(swarm: Cluster) -> None:
     wait_until(lambda: not try_http_get(client, manager.address, 8080), "the port to be closed")
 
 
-def test_the_ingress_network_is_made_anew_with_another_subnet(swarm: Cluster) -> None:
-    """Not while services publish ports over it; after that as before."""
+def test_ingress_network_is_recreated_with_another_subnet(swarm: Cluster) -> None:
+    """Removal is refused while a service publishes ports; the new network works like the old."""
     manager = swarm[0]
     create_service(manager, "web", "-p", "8083:80", *HOSTNAME_SERVER)
     wait_for_tasks(manager, "web", 1)
@@ -170,15 +174,15 @@ def test_the_ingress_network_is_made_anew_with_another_subnet(swarm: Cluster) ->
     manager.docker(*remove, stdin=b"y\n")
     for host in swarm:
         wait_until(
-            lambda at=host: "ingress" not in at.run("nft", "list", "tables"),  # type: ignore[misc] # bound
+            lambda host=host: "ingress" not in host.run("nft", "list", "tables"),  # type: ignore[misc] # bound
             f"{host.hostname} to leave the mesh",
         )
-    # One that is there already waits for the network.
+    # A service that is created in the meantime waits for the network.
     create_service(manager, "web", "--replicas", "2", "-p", "8083:80", *HOSTNAME_SERVER)
     wait_until(
         lambda: (
             ["ingress network is missing"] * 2
-            == [each["Status"].get("Err", "")[-26:] for each in tasks(manager, "web")]
+            == [task["Status"].get("Err", "")[-26:] for task in tasks(manager, "web")]
         ),
         "the tasks to wait",
     )
@@ -187,22 +191,22 @@ def test_the_ingress_network_is_made_anew_with_another_subnet(swarm: Cluster) ->
     second = manager.docker("network", "create", "-d", "overlay", "--ingress", "more", check=False)
 
     assert "is already present" in second.stderr
-    made = wait_for_tasks(manager, "web", 2)
-    given = [each["NetworksAttachments"][0]["Addresses"][0] for each in made]
-    assert all(each.startswith("10.244.0.") and each.endswith("/16") for each in given)
+    web_tasks = wait_for_tasks(manager, "web", 2)
+    task_ips = [task["NetworksAttachments"][0]["Addresses"][0] for task in web_tasks]
+    assert all(ip.startswith("10.244.0.") and ip.endswith("/16") for ip in task_ips)
     for host in swarm:
         for address in (host.address, host.address6):
             wait_until(
-                lambda at=address: (
-                    short_ids(made)  # type: ignore[misc] # bound
-                    == {try_http_get(host_netns(manager), at, 8083) for _ in range(12)}
+                lambda address=address: (
+                    short_ids(web_tasks)  # type: ignore[misc] # bound
+                    == {try_http_get(host_netns(manager), address, 8083) for _ in range(12)}
                 ),
                 f"all tasks behind {address}",
             )
         wait_until_doctor_passes([host])
 
 
-# Answers with the address of who asks.
+# Responds with the client's address.
 CLIENT_IP_SERVER = (
     "busybox", "sh", "-c",
     "mkdir -p /w/cgi-bin && printf '#!/bin/sh\\necho; echo $REMOTE_ADDR\\n' > /w/cgi-bin/who && "
@@ -210,116 +214,129 @@ CLIENT_IP_SERVER = (
 )  # fmt: skip
 
 
-def test_with_the_local_policy_nodes_answer_for_their_own_tasks(swarm: Cluster) -> None:
-    """Load balancers in front ask for the health, and tasks see who their clients are."""
+def test_local_ingress_policy_routes_only_to_local_tasks(swarm: Cluster) -> None:
+    """External load balancers can probe the health port, and tasks see the client's address."""
     manager, worker, other = swarm
     client = host_netns(other)
     labels = ("--label", "skep.ingress.policy=local", "--label", "skep.ingress.health-port=9090")
-    there = ("--constraint", "node.hostname==host1", "-p", "8082:80")
-    create_service(manager, "web", *labels, *there, *CLIENT_IP_SERVER)
+    placement = ("--constraint", "node.hostname==host1", "-p", "8082:80")
+    create_service(manager, "web", *labels, *placement, *CLIENT_IP_SERVER)
     wait_for_tasks(manager, "web", 1)
     wait_until(lambda: get_health(client, worker) == (200, 1), "the node with a task to be healthy")
     wait_until(lambda: get_health(client, manager) == (503, 0), "a node without one to say so")
     # A task without a health check is running before it listens.
     for address in (worker.address, worker.address6):
-        wait_until(lambda at=address: bool(try_http_get(client, at, 8082)), "an answer")  # type: ignore[misc] # bound
+        wait_until(lambda address=address: bool(try_http_get(client, address, 8082)), "an answer")  # type: ignore[misc] # bound
 
-    for mine, theirs in ((worker.address, other.address), (worker.address6, other.address6)):
-        seen = http_get(client, mine, 8082, "/cgi-bin/who")
-        assert seen.strip("[]").removeprefix("::ffff:") == theirs
+    for server_ip, client_ip in (
+        (worker.address, other.address),
+        (worker.address6, other.address6),
+    ):
+        remote_addr = http_get(client, server_ip, 8082, "/cgi-bin/who")
+        assert remote_addr.strip("[]").removeprefix("::ffff:") == client_ip
     assert try_http_get(client, manager.address, 8082) == ""
-    taken = manager.docker(
+    conflict = manager.docker(
         "service", "create", "-p", "9090:80", "--name", "late", *SLEEP, check=False
     )
-    assert "port '9090' is already in use by service 'web'" in taken.stderr
+    assert "port '9090' is already in use by service 'web'" in conflict.stderr
     manager.docker("service", "scale", "-d", "web=0")
     wait_until(lambda: get_health(client, worker) == (503, 0), "the node to have no task")
     manager.docker("service", "update", "-d", "--label-rm", "skep.ingress.health-port", "web")
     wait_until(lambda: get_health(client, worker) == (0, 0), "the port to be closed")
 
 
-def get_health(place: Path, host: Host) -> tuple[int, int]:
-    """Return the status that a node tells on the health port, and its number of tasks."""
+def get_health(netns: Path, host: Host) -> tuple[int, int]:
+    """Return the HTTP status of a node's health port, and its number of local tasks."""
 
-    def ask() -> tuple[int, int]:
+    def send() -> tuple[int, int]:
         with socket.create_connection((host.address, 9090), 5) as connection:
             connection.sendall(b"GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n")
             head, _, body = connection.makefile().read().partition("\n\n")
         return int(head.split()[1]), int(json.loads(body)["localEndpoints"])
 
     try:
-        return in_namespace(place, ask)
-    except (OSError, IndexError):  # nobody there, or gone before the answer
+        return in_namespace(netns, send)
+    except (OSError, IndexError):  # refused, or closed before the response
         return 0, 0
 
 
-def try_http_get(place: Path, address: str, port: int) -> str:
-    """Return what is answered at an address, "" for nothing."""
+def try_http_get(netns: Path, address: str, port: int) -> str:
+    """Like `http_get_once`, but return "" on failure."""
     try:
-        return http_get_once(place, address, port)
+        return http_get_once(netns, address, port)
     except (OSError, IndexError):
         return ""
 
 
 def inspect_container(host: Host, name: str) -> dict[str, Any]:
     """Return `docker inspect` of a container."""
-    shown: list[dict[str, Any]] = json.loads(host.docker("inspect", name).stdout)
-    return shown[0]
+    containers: list[dict[str, Any]] = json.loads(host.docker("inspect", name).stdout)
+    return containers[0]
 
 
-def run_container(host: Host, name: str, *words: str) -> Path:
-    """Run a container that is no task; return where its network namespace is."""
-    host.docker("run", "-d", "--name", name, "--stop-timeout", "0", *words)
+def run_container(host: Host, name: str, *args: str) -> Path:
+    """Run a standalone container; return the path of its network namespace."""
+    host.docker("run", "-d", "--name", name, "--stop-timeout", "0", *args)
     return Path(str(inspect_container(host, name)["NetworkSettings"]["SandboxKey"]))
 
 
-def test_containers_that_are_no_tasks_are_on_attachable_networks(swarm: Cluster) -> None:
+def test_standalone_containers_join_attachable_networks(swarm: Cluster) -> None:
     manager, worker, other = swarm
-    opened = create_network(manager, "open_net", "--attachable")
+    network = create_network(manager, "open_net", "--attachable")
     create_network(manager, "closed_net")
     create_service(manager, "api", "--network", "open_net", *HOSTNAME_SERVER)
     served = short_ids(wait_for_tasks(manager, "api", 1))
 
-    one = run_container(worker, "one", "--network", "open_net", *HOSTNAME_SERVER)
+    first_netns = run_container(worker, "one", "--network", "open_net", *HOSTNAME_SERVER)
     refused = worker.docker("run", "--network", "closed_net", *SLEEP, check=False)
 
-    wait_until(lambda: bool(resolve(one, "api")), "the service to be found")
-    assert {http_get(one, resolve(one, "api")[0])} == served
+    wait_until(lambda: bool(resolve(first_netns, "api")), "the service to resolve")
+    assert {http_get(first_netns, resolve(first_netns, "api")[0])} == served
     assert "not manually attachable" in refused.stderr
     verbose = json.loads(manager.docker("network", "inspect", "--verbose", "open_net").stdout)[0]
-    shown = {name: service["Tasks"] for name, service in verbose["Services"].items()}
-    assert ["one"] == [each["Name"] for each in shown[""]]
-    assert worker.address == shown[""][0]["Info"]["Host IP"]
-    assert shown["api"][0]["Name"].startswith("api.1.")
-    # One name for one network: those of the node and of the cluster are asked for alike.
-    for wanted in ("-d overlay bridge", "open_net", "-d overlay --scope=local any_net"):
-        denied = manager.docker("network", "create", *wanted.split(), check=False).stderr
+    tasks_by_service = {name: service["Tasks"] for name, service in verbose["Services"].items()}
+    assert ["one"] == [task["Name"] for task in tasks_by_service[""]]
+    assert worker.address == tasks_by_service[""][0]["Info"]["Host IP"]
+    assert tasks_by_service["api"][0]["Name"].startswith("api.1.")
+    # Network names are unique across local and swarm scope.
+    for flags in ("-d overlay bridge", "open_net", "-d overlay --scope=local any_net"):
+        denied = manager.docker("network", "create", *flags.split(), check=False).stderr
         assert "already exists" in denied or "cannot downgrade" in denied
-    # With the address that it asks for, before and after a restart.
-    wish = first_address(str(opened["IPAM"]["Config"][0]["Subnet"])).rpartition(".")[0] + ".77"
-    asking_for = ("--network", "open_net", "--ip")
-    run_container(other, "two", "--hostname", "second", *asking_for, wish, *SLEEP)
+    # A container keeps its static address across a restart.
+    static_ip = (
+        first_address(str(network["IPAM"]["Config"][0]["Subnet"])).rpartition(".")[0] + ".77"
+    )
+    ip_flags = ("--network", "open_net", "--ip")
+    run_container(other, "two", "--hostname", "second", *ip_flags, static_ip, *SLEEP)
     other.docker("restart", "-t", "0", "two")
-    two = Path(str(inspect_container(other, "two")["NetworkSettings"]["SandboxKey"]))
+    second_netns = Path(str(inspect_container(other, "two")["NetworkSettings"]["SandboxKey"]))
     assert (
         inspect_container(other, "two")["NetworkSettings"]["Networks"]["open_net"]["IPAddress"]
-        == wish
+        == static_ip
     )
     worker.docker("network", "disconnect", "open_net", "one")
-    moved = wish.replace(".77", ".78")
-    worker.docker("network", "connect", "--ip", moved, "open_net", "one")
-    for address, words in ((wish, "Address already in use"), ("192.0.2.9", "does not belong")):
-        assert words in worker.docker("run", *asking_for, address, *SLEEP, check=False).stderr
-    wait_until(lambda: resolve(two, "one") == [moved], "the other node's container to be found")
-    assert http_get(two, resolve(two, "one")[0]) == inspect_container(worker, "one")["Id"][:12]
-    wait_until_resolved(one, "second")
+    new_ip = static_ip.replace(".77", ".78")
+    worker.docker("network", "connect", "--ip", new_ip, "open_net", "one")
+    for address, message in (
+        (static_ip, "Address already in use"),
+        ("192.0.2.9", "does not belong"),
+    ):
+        assert message in worker.docker("run", *ip_flags, address, *SLEEP, check=False).stderr
+    wait_until(
+        lambda: resolve(second_netns, "one") == [new_ip], "the other node's container to resolve"
+    )
+    assert (
+        http_get(second_netns, resolve(second_netns, "one")[0])
+        == inspect_container(worker, "one")["Id"][:12]
+    )
+    wait_until_resolved(first_netns, "second")
     worker.docker("rename", "one", "first")
-    wait_until(lambda: resolve(two, "first") == [moved], "the new name to be found")
-    assert resolve(two, "one") == []
+    wait_until(lambda: resolve(second_netns, "first") == [new_ip], "the new name to resolve")
+    assert resolve(second_netns, "one") == []
     again = worker.docker("network", "connect", "open_net", "first", check=False)
     assert "/first is already attached to network open_net" in again.stderr
     for host in (worker, other):
-        # The refused one was created, as with Docker, and not started.
+        # The refused container was created, as with Docker, and not started.
         tasks = host.docker("ps", "-aq", "-f", "label=com.docker.swarm.task").stdout.split()
         created = set(host.docker("ps", "-aq").stdout.split()) - set(tasks)
         host.docker("rm", "-f", *created)
@@ -331,16 +348,16 @@ def test_containers_that_are_no_tasks_are_on_attachable_networks(swarm: Cluster)
 
 
 @needs_no_esp
-def test_on_an_encrypted_network_nothing_starts_where_the_kernel_cannot_encrypt(
+def test_encrypted_network_is_refused_without_kernel_esp(
     swarm: Cluster,
 ) -> None:
-    """And the user is told; it is never in the clear instead."""
+    """The error gives the reason; traffic never falls back to plaintext."""
     manager = swarm[0]
     create_network(manager, "vault_net", "--opt", "encrypted", "--attachable")
     create_service(manager, "safe", "--network", "vault_net", "--restart-condition", "none", *SLEEP)
 
-    words = ("service", "ps", "--no-trunc", "--format", "{{.Error}}", "safe")
-    wait_until(lambda: "IPsec ESP" in manager.docker(*words).stdout, "the reason to be shown")
+    args = ("service", "ps", "--no-trunc", "--format", "{{.Error}}", "safe")
+    wait_until(lambda: "IPsec ESP" in manager.docker(*args).stdout, "the reason to be shown")
     refused = manager.docker("run", "--network", "vault_net", *SLEEP, check=False)
 
     assert "the network vault_net is encrypted (--opt encrypted)" in refused.stderr
@@ -348,8 +365,8 @@ def test_on_an_encrypted_network_nothing_starts_where_the_kernel_cannot_encrypt(
 
 
 @needs_docker_cli(25)  # --health-start-interval
-def test_no_request_is_lost_while_a_service_grows_shrinks_and_is_updated(swarm: Cluster) -> None:
-    """Not even by servers that end at once, with all that they have begun."""
+def test_no_request_is_lost_during_scaling_and_update(swarm: Cluster) -> None:
+    """The servers exit immediately on stop, and drop their open connections."""
     manager = swarm[0]
     create_network(manager, "busy_net")
     create_service(
@@ -360,15 +377,15 @@ def test_no_request_is_lost_while_a_service_grows_shrinks_and_is_updated(swarm: 
     )  # fmt: skip
     create_service(manager, "client", "--network", "busy_net", *SLEEP)
     wait_for_tasks(manager, "api", 2)
-    place = sandbox(swarm, wait_for_tasks(manager, "client", 1)[0])
-    wait_until(lambda: bool(resolve(place, "api")), "the service to be found")
-    virtual = resolve(place, "api")[0]
+    netns = task_netns(swarm, wait_for_tasks(manager, "client", 1)[0])
+    wait_until(lambda: bool(resolve(netns, "api")), "the service to resolve")
+    vip = resolve(netns, "api")[0]
     mesh = host_netns(swarm[2]), swarm[1].address, 8081
-    wait_until(lambda: bool(try_http_get(place, virtual, 80)), "the first answer")
+    wait_until(lambda: bool(try_http_get(netns, vip, 80)), "the first answer")
     wait_until(lambda: bool(try_http_get(*mesh)), "the mesh")
     prioritize_containers(swarm)
 
-    with steady_load(place, virtual, 80, rate=60) as inside, steady_load(*mesh, rate=60) as outside:
+    with steady_load(netns, vip, 80, rate=60) as inside, steady_load(*mesh, rate=60) as outside:
         for count in (6, 2):
             manager.docker("service", "scale", "-d", f"api={count}")
             wait_for_old_containers_to_exit(swarm, "api", wait_for_tasks(manager, "api", count))
@@ -377,67 +394,67 @@ def test_no_request_is_lost_while_a_service_grows_shrinks_and_is_updated(swarm: 
         wait_until(lambda: not old & short_ids(wait_for_tasks(manager, "api", 2)), "the update", 40)
         wait_for_old_containers_to_exit(swarm, "api", wait_for_tasks(manager, "api", 2))
 
-    for account in (inside, outside):
-        assert account.sent > 60
-        assert account.lost == []
+    for stats in (inside, outside):
+        assert stats.sent > 60
+        assert stats.lost == []
 
 
 def wait_for_old_containers_to_exit(swarm: Cluster, name: str, tasks: list[dict[str, Any]]) -> None:
-    """Wait until a service has no other containers than those of these tasks."""
-    words = ("ps", "-q", "-f", f"label=com.docker.swarm.service.name={name}")
+    """Wait until only these tasks of a service have containers."""
+    args = ("ps", "-q", "-f", f"label=com.docker.swarm.service.name={name}")
     wait_until(
         lambda: (
-            {each for host in swarm for each in host.docker(*words).stdout.split()}
+            {line for host in swarm for line in host.docker(*args).stdout.split()}
             == short_ids(tasks)
         ),
         f"the other containers of {name} to go",
     )
 
 
-def test_traffic_goes_on_while_an_agent_is_away_and_is_right_when_it_is_back(
+def test_traffic_continues_while_an_agent_is_down_and_tables_resync(
     swarm: Cluster,
 ) -> None:
     manager, worker, _ = swarm
     create_network(manager, "calm_net")
     create_service(manager, "api", "--mode", "global", "--network", "calm_net", *HOSTNAME_SERVER)
 
-    def present() -> tuple[set[str], Path]:
-        """Return what the tasks answer, and where the worker's is."""
+    def current_tasks() -> tuple[set[str], Path]:
+        """Return the tasks' hostnames, and the namespace of the worker's task."""
         tasks = wait_for_tasks(manager, "api", 3)
-        mine = next(each for each in tasks if host_of(swarm, each) is worker)
-        return short_ids(tasks), sandbox(swarm, mine)
+        worker_task = next(task for task in tasks if host_of(swarm, task) is worker)
+        return short_ids(tasks), task_netns(swarm, worker_task)
 
-    before, place = present()
-    wait_until(lambda: len(resolve(place, "tasks.api")) == 3, "all to be found")
-    virtual = resolve(place, "api")[0]
+    before, netns = current_tasks()
+    wait_until(lambda: len(resolve(netns, "tasks.api")) == 3, "all to resolve")
+    vip = resolve(netns, "api")[0]
 
     worker.crash()
-    while_away = {http_get(place, virtual) for _ in range(24)}
-    there = ("--constraint", "node.role==manager")
-    create_service(manager, "more", "--network", "calm_net", *there, *HOSTNAME_SERVER)
+    during_outage = {http_get(netns, vip) for _ in range(24)}
+    placement = ("--constraint", "node.role==manager")
+    create_service(manager, "more", "--network", "calm_net", *placement, *HOSTNAME_SERVER)
     worker.start()
 
-    def is_right() -> bool:
-        """Tell whether all are found; the worker's task is another one if it was slow to come."""
-        now, at = present()
-        if not at.is_file() or not (found := resolve(at, "more")):
+    def has_converged() -> bool:
+        """Return whether all tasks respond; a slow restart may have replaced the worker's task."""
+        hostnames, at = current_tasks()
+        if not at.is_file() or not (vips := resolve(at, "more")):
             return False
         more = short_ids(wait_for_tasks(manager, "more", 1))
-        return {http_get(at, found[0])} == more and {
-            http_get(at, virtual) for _ in range(24)
-        } == now
+        return {http_get(at, vips[0])} == more and {
+            http_get(at, vip) for _ in range(24)
+        } == hostnames
 
-    assert while_away == before
-    wait_until(is_right, "the tables to be right", 40)
+    assert during_outage == before
+    wait_until(has_converged, "the tables to be right", 40)
     wait_until_doctor_passes(swarm)
 
 
 def test_manager_behind_nat_serves_and_carries_overlay_traffic(
-    lan_of: Callable[[int], Cluster],
+    start_hosts: Callable[[int], Cluster],
 ) -> None:
-    """Its public address is on no interface, and does not lead back to it."""
+    """The manager's public address is on no interface, and the NAT does no hairpinning."""
     public = "198.51.100.7"
-    manager, worker = hosts = lan_of(2)
+    manager, worker = hosts = start_hosts(2)
     # The translation happens at the worker's interface, where a router would be.
     for command in (
         "add table ip public",

@@ -1,7 +1,7 @@
-"""kill -9 of a daemon while containers come to and leave an overlay network: nothing is left over.
+"""SIGKILL a daemon while containers join and leave an overlay network: nothing may leak.
 
-One kill for some verbs, at a step in the middle; with SKEP_TEST_EVERY_STEP set one at each step of
-all of them, which takes five minutes.
+By default, some operations are killed once, at a middle step. With SKEP_TEST_EVERY_STEP set, every
+operation is killed at every step, which takes five minutes.
 """
 
 from __future__ import annotations
@@ -30,16 +30,16 @@ from tests.integration.cluster.test_overlay import (
 from tests.integration.node.node import wait_until
 
 SUBNET = "10.87.5.0/24"
-WISH = "10.87.5.77"
-ON_NET = ("--network", "crash_net", "--ip", WISH)
-VERBS = {
+STATIC_IP = "10.87.5.77"
+ON_NET = ("--network", "crash_net", "--ip", STATIC_IP)
+OPERATIONS = {
     "run": ("run", "-d", "--name", "late", "--stop-timeout", "0", *ON_NET, *SLEEP),
     "disconnect": ("network", "disconnect", "crash_net", "late"),
-    "connect": ("network", "connect", "--ip", WISH, "crash_net", "late"),
+    "connect": ("network", "connect", "--ip", STATIC_IP, "crash_net", "late"),
     "rm": ("rm", "-f", "late"),
 }
-# Of 28, 9 and 46 steps.
-MIDDLE = {"run": 18, "connect": 5, "rm": 25}
+# The operations have 28, 9 and 46 steps.
+MIDDLE_STEPS = {"run": 18, "connect": 5, "rm": 25}
 EVERY_STEP = bool(os.environ.get("SKEP_TEST_EVERY_STEP"))
 if EVERY_STEP:
     pytestmark = pytest.mark.timeout(1200)
@@ -47,9 +47,9 @@ if EVERY_STEP:
 
 @pytest.fixture(scope="module")
 def pair() -> Iterator[tuple[CrashingHost, CrashingHost]]:
-    """Lend a manager with the container peer on the network, and a worker with the container old.
+    """Provide a manager with the container `peer` on a network, and a worker with `old`.
 
-    What the manager remembers of the network, it does not let that be removed.
+    Teardown also checks for leaked attachments: the manager would refuse to remove the network.
     """
     with hosts_on_a_lan(2, CrashingHost) as hosts:
         manager, worker = hosts
@@ -69,145 +69,153 @@ def pair() -> Iterator[tuple[CrashingHost, CrashingHost]]:
         )
 
 
-@pytest.mark.parametrize("verb", list(VERBS if EVERY_STEP else MIDDLE))
-def test_a_daemon_killed_in_the_middle_leaves_all_or_nothing(
-    pair: tuple[CrashingHost, CrashingHost], verb: str
+@pytest.mark.parametrize("operation", list(OPERATIONS if EVERY_STEP else MIDDLE_STEPS))
+def test_operation_is_atomic_when_the_daemon_is_killed(
+    pair: tuple[CrashingHost, CrashingHost], operation: str
 ) -> None:
-    """Kernels, engine and managers agree after it; who was there before is as it was."""
-    for step in range(1, 500) if EVERY_STEP else (MIDDLE[verb],):
-        if not killed_at(pair, verb, step):
-            assert EVERY_STEP, f"{verb} has fewer steps than {step}"
+    """Afterwards kernel, engine and managers agree, and existing containers are untouched."""
+    for step in range(1, 500) if EVERY_STEP else (MIDDLE_STEPS[operation],):
+        if not crash_and_verify(pair, operation, step):
+            assert EVERY_STEP, f"{operation} has fewer steps than {step}"
             break
 
 
-def killed_at(pair: tuple[CrashingHost, CrashingHost], verb: str, step: int) -> bool:
-    """Kill the worker's daemon at a step of a verb; see that all is well. False if it was over."""
+def crash_and_verify(pair: tuple[CrashingHost, CrashingHost], operation: str, step: int) -> bool:
+    """Kill the worker's daemon at a step and check recovery; False if the step is past the end."""
     manager, worker = pair
-    prepare(worker, verb)
-    before = shown(worker, "old")
+    prepare(worker, operation)
+    before = inspect_or_none(worker, "old")
     worker.crash_at_step(step)
-    done = worker.docker(*VERBS[verb], check=False)
+    result = worker.docker(*OPERATIONS[operation], check=False)
     if not worker.has_crashed():
-        assert done.returncode == 0, done.stderr
+        assert result.returncode == 0, result.stderr
         return False
     worker.start()
-    if done.returncode == 0:
-        assert is_done(worker, verb), f"{verb} was acknowledged"
+    if result.returncode == 0:
+        assert has_taken_effect(worker, operation), f"{operation} was acknowledged"
     try:
-        until_well(manager, worker)
+        wait_for_recovery(manager, worker)
     except AssertionError as error:
-        raise AssertionError(f"{verb}, step {step}: {error}") from error
-    after = shown(worker, "old")
+        raise AssertionError(f"{operation}, step {step}: {error}") from error
+    after = inspect_or_none(worker, "old")
     assert before is not None
     assert after is not None
     assert before["State"]["Pid"] == after["State"]["Pid"]
     return True
 
 
-def until_well(manager: CrashingHost, worker: CrashingHost) -> None:
-    """Wait until there is nothing on the worker that should not be, and the tables are right."""
+def wait_for_recovery(manager: CrashingHost, worker: CrashingHost) -> None:
+    """Wait until the worker has no leaked resources and the overlay tables are correct."""
     net_id = str(manager.get("/networks/crash_net")["Id"])
     wait_for_correct_tables([manager, worker], net_id)
     try:
-        wait_until(lambda: odds(worker, net_id) == [], "what a crash left to go")
+        wait_until(lambda: find_discrepancies(worker, net_id) == [], "the cleanup after the crash")
     except AssertionError as error:
-        raise AssertionError(odds(worker, net_id)) from error
-    old, peer = shown(worker, "old"), shown(manager, "peer")
+        raise AssertionError(find_discrepancies(worker, net_id)) from error
+    old, peer = inspect_or_none(worker, "old"), inspect_or_none(manager, "peer")
     assert old is not None
     assert peer is not None
-    place = Path(peer["NetworkSettings"]["SandboxKey"])
-    assert http_get(place, addresses(old)["crash_net"]) == old["Id"][:12]
+    netns = Path(peer["NetworkSettings"]["SandboxKey"])
+    assert http_get(netns, addresses(old)["crash_net"]) == old["Id"][:12]
 
 
-def prepare(worker: CrashingHost, verb: str) -> None:
-    """Bring the container late to where the verb begins.
+def prepare(worker: CrashingHost, operation: str) -> None:
+    """Put the container `late` into the state that the operation starts from.
 
-    The address is free as soon as the manager has heard that who had it last is gone.
+    Its address is free only once the manager has learned that the previous holder is gone.
     """
-    if verb == "run":
+    if operation == "run":
         worker.docker("rm", "-f", "late", check=False)
         return
-    late = shown(worker, "late")
+    late = inspect_or_none(worker, "late")
     if late is None or not late["State"]["Running"]:
 
         def runs() -> bool:
             worker.docker("rm", "-f", "late", check=False)
-            return worker.docker(*VERBS["run"], check=False).returncode == 0
+            return worker.docker(*OPERATIONS["run"], check=False).returncode == 0
 
         wait_until(runs, "the address to be free")
-        late = shown(worker, "late")
+        late = inspect_or_none(worker, "late")
     assert late is not None
-    is_on = "crash_net" in addresses(late)
-    if is_on and verb == "connect":
-        worker.docker(*VERBS["disconnect"])
-    elif not is_on and verb != "connect":
+    is_attached = "crash_net" in addresses(late)
+    if is_attached and operation == "connect":
+        worker.docker(*OPERATIONS["disconnect"])
+    elif not is_attached and operation != "connect":
         wait_until(
-            lambda: worker.docker(*VERBS["connect"], check=False).returncode == 0,
+            lambda: worker.docker(*OPERATIONS["connect"], check=False).returncode == 0,
             "the address to be free",
         )
 
 
-def is_done(worker: CrashingHost, verb: str) -> bool:
-    """Tell whether what the verb is for is so."""
-    late = shown(worker, "late")
-    if late is None or verb == "rm":
-        return late is None and verb == "rm"
+def has_taken_effect(worker: CrashingHost, operation: str) -> bool:
+    """Return whether the container is in the state that the operation leads to."""
+    late = inspect_or_none(worker, "late")
+    if late is None or operation == "rm":
+        return late is None and operation == "rm"
     return bool(late["State"]["Running"]) and ("crash_net" in addresses(late)) != (
-        verb == "disconnect"
+        operation == "disconnect"
     )
 
 
-def shown(host: CrashingHost, name: str) -> dict[str, Any] | None:
-    """Return a container as it is shown, None for none."""
-    done = host.docker("container", "inspect", name, check=False)
-    found: list[dict[str, Any]] = json.loads(done.stdout or "[]")
-    return found[0] if found else None
+def inspect_or_none(host: CrashingHost, name: str) -> dict[str, Any] | None:
+    """Return `docker inspect` of a container, or None if it does not exist."""
+    result = host.docker("container", "inspect", name, check=False)
+    matches: list[dict[str, Any]] = json.loads(result.stdout or "[]")
+    return matches[0] if matches else None
 
 
 def addresses(container: dict[str, Any]) -> dict[str, str]:
     """Return a container's addresses by network."""
-    found = container["NetworkSettings"]["Networks"]
-    return {name: each["IPAddress"] for name, each in found.items()}
+    networks = container["NetworkSettings"]["Networks"]
+    return {name: endpoint["IPAddress"] for name, endpoint in networks.items()}
 
 
-def odds(host: CrashingHost, net_id: str) -> list[str]:
-    """Return what there is and should not be on a host, or the other way round."""
+def find_discrepancies(host: CrashingHost, net_id: str) -> list[str]:
+    """Describe the leaked and the missing network resources of a host."""
     ids = host.docker("ps", "-q", "--no-trunc").stdout.split()
-    boxes = [each for each in (shown(host, id_) for id_ in ids) if each is not None]
-    on_net = [each for each in boxes if "crash_net" in addresses(each)]
-    spaces = {each.name for each in (host.root / "exec" / "overlay").iterdir()}
+    containers = [
+        container
+        for container in (inspect_or_none(host, id_) for id_ in ids)
+        if container is not None
+    ]
+    on_net = [container for container in containers if "crash_net" in addresses(container)]
+    namespaces = {file.name for file in (host.root / "exec" / "overlay").iterdir()}
     outside = host.run("ip", "-o", "link", "show", "master", "docker_gwbridge")
-    has = {
+    actual = {
         "sandboxes": len(host.leftovers()["netns"]),
-        "networks": len(spaces & {net_id}),
-        "ports": len(ports(host, net_id)),
+        "networks": len(namespaces & {net_id}),
+        "ports": len(list_veths(host, net_id)),
         "outside": len(outside.splitlines()),
         "bundles": len(host.leftovers()["bundles"]),
     }
-    should = {
-        "sandboxes": len(boxes) + 1,
+    expected = {
+        "sandboxes": len(containers) + 1,
         "networks": 1,
         "ports": len(on_net),
-        "outside": len(boxes) + 1,
-        "bundles": len(boxes),
+        "outside": len(containers) + 1,
+        "bundles": len(containers),
     }
-    found = [
-        f"{name}: {has[name]}, not {should[name]}" for name in has if has[name] != should[name]
+    problems = [
+        f"{name}: {actual[name]}, not {expected[name]}"
+        for name in actual
+        if actual[name] != expected[name]
     ]
-    for box in boxes:
-        place = box["NetworkSettings"]["SandboxKey"]
-        inside = run("nsenter", f"--net={place}", "ip", "-o", "-4", "addr").splitlines()
-        held = {line.split()[3].partition("/")[0] for line in inside}
-        if missing := {*addresses(box).values()} - {""} - held:
-            found.append(f"{box['Name']} lacks {missing}")
-        if box["Name"] == "/late" and WISH in held - {*addresses(box).values()}:
-            found.append(f"{box['Name']} still has {WISH}")
-    return found
+    for container in containers:
+        netns = container["NetworkSettings"]["SandboxKey"]
+        inside = run("nsenter", f"--net={netns}", "ip", "-o", "-4", "addr").splitlines()
+        configured = {line.split()[3].partition("/")[0] for line in inside}
+        if missing := {*addresses(container).values()} - {""} - configured:
+            problems.append(f"{container['Name']} lacks {missing}")
+        if container["Name"] == "/late" and STATIC_IP in configured - {
+            *addresses(container).values()
+        }:
+            problems.append(f"{container['Name']} still has {STATIC_IP}")
+    return problems
 
 
-def ports(host: CrashingHost, net_id: str) -> list[str]:
-    """Return the links of containers in the network's namespace."""
-    space = host.root / "exec" / "overlay" / net_id
-    if not space.exists():
+def list_veths(host: CrashingHost, net_id: str) -> list[str]:
+    """Return the containers' veth links in the network's namespace."""
+    netns = host.root / "exec" / "overlay" / net_id
+    if not netns.exists():
         return []
-    return run("nsenter", f"--net={space}", "ip", "-o", "link", "show", "type", "veth").splitlines()
+    return run("nsenter", f"--net={netns}", "ip", "-o", "link", "show", "type", "veth").splitlines()

@@ -43,7 +43,12 @@ def canary(manager: Host) -> Site:
     shell.run(manager, example("proxies.md", "web"))
     wait_for_tasks(manager, "web", 3)
     site = Site(manager, TRAEFIK_PORT, HOST["Host"])
-    site.wait_for(lambda got: got[0].version == "1" and "forwarded" in got[0].echo["headers"], "it")
+    site.wait_for(
+        lambda responses: (
+            responses[0].version == "1" and "forwarded" in responses[0].echo["headers"]
+        ),
+        "it",
+    )
     manager.docker("service", "update", "-d", "--image=web:2", "web")
     wait_for_rollout(manager, "web", "paused", 7)
     return site
@@ -60,7 +65,7 @@ def start_proxy(manager: Host, name: str, port: int, config: str, *command: str)
 
 
 def assert_share_on_one_connection(site: Site) -> None:
-    """By tasks the share would be 25 %, and by connections 0 or 100 %."""
+    """Assert a 7 % share: balancing by task would give 25 %, and by connection 0 or 100 %."""
     site.wait_for_versions("1", "2")
     with closing(site.connect()) as connection:
         tally = connection.count(999, headers=HOST)  # nginx closes a connection after 1,000
@@ -69,7 +74,7 @@ def assert_share_on_one_connection(site: Site) -> None:
     assert tally.percent("2") == pytest.approx(7, abs=4.5)  # 5.5 standard deviations
 
 
-def test_no_request_fails_in_an_update_and_a_side_at_zero_gets_none(manager: Host) -> None:
+def test_no_request_fails_in_an_update_and_zero_weight_gets_no_traffic(manager: Host) -> None:
     # One poll is some twenty requests to the manager, which take seconds on a busy machine.
     run_updates(manager, {"skep.stop-delay": "8s"})
 
@@ -108,7 +113,8 @@ def test_http_provider_gives_share_matches_and_sticky_sides(manager: Host, canar
     flags = f"{manager.address}:9323/traefik --providers.http.pollInterval=500ms {SHORT_POLLS}"
     shell.run(manager, example("proxies.md", "provider", {"10.0.0.1:9323/traefik": flags}))
     canary.wait_for(
-        lambda got: got[0].version and "forwarded" not in got[0].echo["headers"], "tasks"
+        lambda responses: responses[0].version and "forwarded" not in responses[0].echo["headers"],
+        "tasks",
     )
     with closing(canary.connect()) as connection:
         tally = connection.count(300, headers=HOST)
@@ -127,8 +133,8 @@ def test_http_provider_gives_share_matches_and_sticky_sides(manager: Host, canar
     canary.wait_for_versions("2", Cookie="a=b; beta=a.b")
     with closing(canary.connect()) as connection:
         near_miss = {**HOST, "X-Canary": f"{value}x", "Cookie": "beta=axb; xbeta=a.b"}
-        answers = [connection.get("/", near_miss) for _ in range(50)]
-        cookies = {a.version: a.headers["set-cookie"].partition(";")[0] for a in answers}
+        responses = [connection.get("/", near_miss) for _ in range(50)]
+        cookies = {a.version: a.headers["set-cookie"].partition(";")[0] for a in responses}
         assert cookies.keys() == {"1", "2"}
         for version, cookie in cookies.items():
             assert connection.count(30, "/", {**HOST, "Cookie": cookie}).versions == {version: 30}
@@ -137,7 +143,7 @@ def test_http_provider_gives_share_matches_and_sticky_sides(manager: Host, canar
     canary.wait_for_versions("1", **{"X-Canary": value, "Cookie": cookies["2"]})
 
 
-def test_kept_connection_leaves_the_old_side_in_bake(manager: Host) -> None:
+def test_keep_alive_connection_to_the_old_side_is_reset_during_bake(manager: Host) -> None:
     blue_green = "--label=skep.rollout.strategy=blue-green"
     create_service(manager, "kept", "--publish=8003:80", blue_green, "web:1")
     site = Site(manager, 8003, "kept")

@@ -1,4 +1,4 @@
-"""When the worst has happened: quorum gone for ever, all managers locked, disks full."""
+"""Disaster recovery: permanent loss of quorum, locked managers, backups and full disks."""
 
 from __future__ import annotations
 
@@ -30,58 +30,60 @@ SLEEP = ("busybox", "sleep", "1000")
 
 
 @contextmanager
-def swarm(size: int, managers: int) -> Iterator[Cluster]:
-    """Lend a swarm of its own to a test."""
+def new_swarm(size: int, managers: int) -> Iterator[Cluster]:
+    """Create a swarm for one test."""
     with hosts_on_a_lan(size) as hosts:
         create_swarm(hosts, managers)
         yield hosts
 
 
-def test_a_new_cluster_is_forced_from_one_manager_that_is_left() -> None:
-    """State is kept, the lost managers are none any more, and fresh ones may join."""
-    with swarm(4, managers=3) as (left, *lost, worker):
-        left.docker("config", "create", "kept", "/etc/hosts")
-        for each in lost:
-            each.crash()
-        wait_until(lambda: is_leaderless(left), "the loss to be told", 30)
+def test_force_new_cluster_recovers_from_one_surviving_manager() -> None:
+    """The state survives, the lost managers lose their role, and new managers can join."""
+    with new_swarm(4, managers=3) as (survivor, *lost, worker):
+        survivor.docker("config", "create", "kept", "/etc/hosts")
+        for host in lost:
+            host.crash()
+        wait_until(lambda: is_leaderless(survivor), "the loss of quorum", 30)
 
-        said = init_swarm(left, "--force-new-cluster")
+        output = init_swarm(survivor, "--force-new-cluster")
 
-        assert "is now a manager" in said
-        assert "kept" in configs(left)
-        rows = nodes(left)
-        assert ["Leader", "", ""] == [rows[f"host{each}"]["ManagerStatus"] for each in (0, 1, 2)]
-        wait_for_node_state(left, worker, "Ready")
+        assert "is now a manager" in output
+        assert "kept" in configs(survivor)
+        rows = nodes(survivor)
+        assert ["Leader", "", ""] == [
+            rows[f"host{number}"]["ManagerStatus"] for number in (0, 1, 2)
+        ]
+        wait_for_node_state(survivor, worker, "Ready")
         start_all(lost)
         lost[0].docker("swarm", "leave", "--force")
-        left.docker("node", "rm", "--force", "host1")
-        join(lost[0], left, "manager")
-        wait_for_node_state(left, lost[1], "Ready")
-        change_role(left, "demote", "host2")
-        change_role(left, "promote", "host2")
-        wait_for_managers(left, 3)
+        survivor.docker("node", "rm", "--force", "host1")
+        join(lost[0], survivor, "manager")
+        wait_for_node_state(survivor, lost[1], "Ready")
+        change_role(survivor, "demote", "host2")
+        change_role(survivor, "promote", "host2")
+        wait_for_managers(survivor, 3)
 
 
-def test_locked_managers_start_with_their_key_alone() -> None:
-    """Nothing that opens their data is on their disks."""
+def test_locked_managers_start_only_with_the_unlock_key() -> None:
+    """The key is not stored on their disks."""
     with hosts_on_a_lan(2) as hosts:
         first, second = hosts
         start_all(hosts)
-        key = unlock_key_in(init_swarm(first, "--autolock", "--dispatcher-heartbeat", "1s"))
+        key = parse_unlock_key(init_swarm(first, "--autolock", "--dispatcher-heartbeat", "1s"))
         first.docker("config", "create", "kept", "/etc/hosts")
         join(second, first, "manager")
         wait_for_managers(first, 2)
         assert key == first.docker("swarm", "unlock-key", "-q").stdout.strip()
-        for each in hosts:
-            each.crash()
-            assert key.encode() not in everything_in(each)
+        for host in hosts:
+            host.crash()
+            assert key.encode() not in read_swarm_files(host)
 
         start_all(hosts)
 
-        for each in hosts:
-            assert "locked" == each.info()["LocalNodeState"], "known as soon as a daemon answers"
+        for host in hosts:
+            assert "locked" == host.info()["LocalNodeState"], "known as soon as a daemon answers"
             assert "Swarm is encrypted and needs to be unlocked" in output_or_error(
-                each, "node", "ls"
+                host, "node", "ls"
             )
         assert "invalid key" in unlock(first, f"SWMKEY-1-{'A' * 43}")
         assert "" == unlock(first, key)
@@ -91,10 +93,10 @@ def test_locked_managers_start_with_their_key_alone() -> None:
         assert "swarm is not locked" in unlock(first, key)
 
 
-def test_five_managers_stand_the_loss_of_two_and_say_when_it_is_three() -> None:
-    with swarm(5, managers=5) as hosts:
+def test_five_managers_tolerate_two_failures_and_report_lost_quorum_at_three() -> None:
+    with new_swarm(5, managers=5) as hosts:
         leader = leader_of(hosts)
-        others = [each for each in hosts if each is not leader]
+        others = [host for host in hosts if host is not leader]
         leader.crash()
         others[0].crash()
 
@@ -102,14 +104,14 @@ def test_five_managers_stand_the_loss_of_two_and_say_when_it_is_three() -> None:
 
         assert written in configs(others[2])
         others[1].crash()
-        wait_until(lambda: is_leaderless(others[2]), "the loss to be told", 30)
+        wait_until(lambda: is_leaderless(others[2]), "the loss of quorum", 30)
         start_all([leader, others[0], others[1]])
         wait_for_managers(others[2], 5)
         assert written in configs(leader)
 
 
-def test_a_backup_brings_the_cluster_back_on_another_machine() -> None:
-    """Also an older one, after more backups under its key; the machine's labels are there too."""
+def test_backup_restores_the_cluster_on_another_machine() -> None:
+    """An older backup still restores after newer ones with the same key, with the node's labels."""
     with hosts_on_a_lan(2) as hosts:
         old, new = hosts
         start_all(hosts)
@@ -128,8 +130,8 @@ def test_a_backup_brings_the_cluster_back_on_another_machine() -> None:
         for day in "12":
             (daily / f"cluster-2020010{day}T000000Z.bak").touch()
         assert "can be restored" in old.skep("backup", str(daily), "--keep=2", f"--key-file={key}")
-        kept = sorted(each.name for each in daily.iterdir())
-        assert (2, "cluster-20200102T000000Z.bak") == (len(kept), kept[0])
+        backups = sorted(file.name for file in daily.iterdir())
+        assert (2, "cluster-20200102T000000Z.bak") == (len(backups), backups[0])
         old.crash()
         new.docker("swarm", "leave", "--force")
 
@@ -141,8 +143,8 @@ def test_a_backup_brings_the_cluster_back_on_another_machine() -> None:
         assert {"disk": "ssd"} == json.loads(labels)
 
 
-def test_a_manager_on_a_full_disk_does_no_harm_and_comes_back() -> None:
-    """Its log cannot be written: it stops rather than forgets, and the others go on."""
+def test_manager_with_a_full_disk_stops_and_recovers() -> None:
+    """It cannot write its Raft log, so it stops instead of losing entries; the others continue."""
     with hosts_on_a_lan(3) as hosts:
         full, *others = hosts
         full.limit_disk(48)
@@ -150,7 +152,7 @@ def test_a_manager_on_a_full_disk_does_no_harm_and_comes_back() -> None:
         full.fill_disk()
 
         written = {write_with_retry(others[0], 30) for _ in range(3)}
-        wait_until(lambda: "disk is full" in full.info()["Error"], "the reason to be told", 30)
+        wait_until(lambda: "disk is full" in full.info()["Error"], "the disk error", 30)
 
         full.free_disk()
         wait_for_managers(full, 3)
@@ -158,7 +160,7 @@ def test_a_manager_on_a_full_disk_does_no_harm_and_comes_back() -> None:
 
 
 def test_a_node_with_a_full_disk_gets_no_tasks_until_there_is_space() -> None:
-    """Being the emptiest it would get each task, and run none; others run them meanwhile."""
+    """The scheduler would otherwise prefer the empty node, which cannot run any task."""
     with hosts_on_a_lan(2) as hosts:
         manager, full = hosts
         full.limit_disk(48)
@@ -168,8 +170,10 @@ def test_a_node_with_a_full_disk_gets_no_tasks_until_there_is_space() -> None:
 
         create_service(manager, "web", "--replicas", "2", "--restart-delay", "100ms", *SLEEP)
 
-        own = manager.info()["NodeID"]
-        assert [own, own] == [each["NodeID"] for each in wait_for_tasks(manager, "web", 2)]
+        manager_id = manager.info()["NodeID"]
+        assert [manager_id, manager_id] == [
+            task["NodeID"] for task in wait_for_tasks(manager, "web", 2)
+        ]
         wait_for_node_state(manager, full, "Disconnected")
         assert "takes no new tasks" in full.info()["Error"]
         assert str(full.root / "data") in full.info()["Error"]
@@ -181,20 +185,20 @@ def test_a_node_with_a_full_disk_gets_no_tasks_until_there_is_space() -> None:
         wait_for_tasks(manager, "there", 1)
 
 
-def unlock_key_in(said: str) -> str:
-    """Return the key in what the CLI says."""
-    found_ = re.search(r"SWMKEY-1-[A-Za-z0-9+/]{43}", said)
-    assert found_ is not None, said
-    return found_[0]
+def parse_unlock_key(output: str) -> str:
+    """Return the unlock key in the CLI's output."""
+    match = re.search(r"SWMKEY-1-[A-Za-z0-9+/]{43}", output)
+    assert match is not None, output
+    return match[0]
 
 
 def unlock(host: Host, key: str) -> str:
-    """Give a manager a key, as `docker swarm unlock` does; return the error, "" for none."""
-    done = host.docker("swarm", "unlock", check=False, stdin=f"{key}\n".encode())
-    return done.stderr.strip() if done.returncode else ""
+    """Run `docker swarm unlock` with a key; return the error, or "" on success."""
+    result = host.docker("swarm", "unlock", check=False, stdin=f"{key}\n".encode())
+    return result.stderr.strip() if result.returncode else ""
 
 
-def everything_in(host: Host) -> bytes:
-    """Return what is on the disk of a node's part in the swarm."""
+def read_swarm_files(host: Host) -> bytes:
+    """Return the concatenated contents of a node's swarm directory."""
     files = (host.root / "data/swarm").rglob("*")
-    return b"".join(each.read_bytes() for each in files if each.is_file())
+    return b"".join(file.read_bytes() for file in files if file.is_file())

@@ -1,6 +1,6 @@
-"""A version that runs well and answers nobody gives its traffic back by itself, without Prometheus.
+"""A canary that refuses connections is aborted automatically, without Prometheus.
 
-It listens on its loopback alone: its health check is content, and clients are refused.
+The bad version listens only on loopback: its health check passes, but clients are refused.
 """
 
 from __future__ import annotations
@@ -23,42 +23,42 @@ from tests.integration.cluster.test_overlay import (
     create_network,
     host_netns,
     resolve,
-    sandbox,
+    task_netns,
     try_http_get,
 )
-from tests.integration.cluster.test_rollouts import HEALTH
+from tests.integration.cluster.test_rollouts import HEALTH_CHECK
 from tests.integration.node.node import wait_until
 
 PORT = 8091
-ANSWER = (
+SERVER = (
     "busybox", "sh", "-c", "mkdir /w; echo $AT > /w/index.html; exec httpd -f -p $AT -h /w",
 )  # fmt: skip
-EVERYWHERE, LOOPBACK = "0.0.0.0:80", "127.0.0.1:80"
+ALL_INTERFACES, LOOPBACK = "0.0.0.0:80", "127.0.0.1:80"
 LABELS = "strategy=canary", "steps=50:1h", "interval=5s"
 
 
 @pytest.fixture(autouse=True)
-def _empty_again(swarm: Cluster) -> Iterator[None]:
+def _clean_up(swarm: Cluster) -> Iterator[None]:
     create_network(swarm[0], "front")
     yield
     remove_services(swarm)
     swarm[0].docker("network", "rm", "front")
 
 
-def begin(manager: Host) -> None:
-    """Run four tasks that answer."""
-    named = [word for label in LABELS for word in ("--label", f"skep.rollout.{label}")]
+def create_web(manager: Host) -> None:
+    """Create the service with four working tasks."""
+    label_flags = [arg for label in LABELS for arg in ("--label", f"skep.rollout.{label}")]
     create_service(
-        manager, "web", "--replicas", "4", "--network", "front", "-p", f"{PORT}:80", *HEALTH,
-        *named, "-e", f"AT={EVERYWHERE}", *ANSWER,
+        manager, "web", "--replicas", "4", "--network", "front", "-p", f"{PORT}:80", *HEALTH_CHECK,
+        *label_flags, "-e", f"AT={ALL_INTERFACES}", *SERVER,
     )  # fmt: skip
     wait_for_tasks(manager, "web", 4)
 
 
-def until_aborted(manager: Host, place: Path, address: str, port: int) -> None:
-    """Ask for the version that refuses, and see it aborted under traffic."""
-    before = {each["ID"] for each in running_tasks(manager, "web")}
-    with steady_load(place, address, port, 20):
+def update_and_expect_abort(manager: Host, netns: Path, address: str, port: int) -> None:
+    """Update to the version that refuses connections, and wait for its abort under load."""
+    before = {task["ID"] for task in running_tasks(manager, "web")}
+    with steady_load(netns, address, port, 20):
         manager.docker("service", "update", "-d", "--env-add", f"AT={LOOPBACK}", "web")
         wait_until(
             lambda: "aborted" in manager.skep("rollout", "status", "web"),
@@ -66,31 +66,31 @@ def until_aborted(manager: Host, place: Path, address: str, port: int) -> None:
         )  # fmt: skip
     assert "connections to the new tasks failed" in manager.skep("rollout", "status", "web")
     wait_until(
-        lambda: {each["ID"] for each in running_tasks(manager, "web")} == before,
+        lambda: {task["ID"] for task in running_tasks(manager, "web")} == before,
         "the old tasks alone",
     )
-    assert {try_http_get(place, address, port).strip() for _ in range(20)} == {EVERYWHERE}
+    assert {try_http_get(netns, address, port).strip() for _ in range(20)} == {ALL_INTERFACES}
 
 
-def test_clients_of_a_virtual_address_that_are_refused_end_a_canary(swarm: Cluster) -> None:
+def test_refused_connections_to_the_virtual_ip_abort_a_canary(swarm: Cluster) -> None:
     manager = swarm[0]
-    begin(manager)
+    create_web(manager)
     create_service(manager, "client", "--network", "front", "busybox", "sleep", "1000")
-    place = sandbox(swarm, wait_for_tasks(manager, "client", 1)[0])
-    wait_until(lambda: bool(resolve(place, "web")), "the name")
+    netns = task_netns(swarm, wait_for_tasks(manager, "client", 1)[0])
+    wait_until(lambda: bool(resolve(netns, "web")), "the name")
 
-    until_aborted(manager, place, resolve(place, "web")[0], 80)
+    update_and_expect_abort(manager, netns, resolve(netns, "web")[0], 80)
 
 
-def test_clients_of_a_published_port_that_are_refused_end_a_canary(swarm: Cluster) -> None:
+def test_refused_connections_to_a_published_port_abort_a_canary(swarm: Cluster) -> None:
     manager = swarm[0]
-    begin(manager)
+    create_web(manager)
     outside = host_netns(swarm[2]), swarm[1].address, PORT
-    wait_until(lambda: try_http_get(*outside).strip() == EVERYWHERE, "the first answer")
+    wait_until(lambda: try_http_get(*outside).strip() == ALL_INTERFACES, "the first answer")
 
-    until_aborted(manager, *outside)
+    update_and_expect_abort(manager, *outside)
 
     wait_until(
-        lambda: not any("connections" in each.run("nft", "list", "tables") for each in swarm),
+        lambda: not any("connections" in host.run("nft", "list", "tables") for host in swarm),
         "the end of counting",
     )

@@ -35,7 +35,7 @@ pytestmark = [
 ]
 
 # Answers with its version, and counts requests. The version `bad` answers with status 500.
-ANSWER = rb"""#!/bin/sh
+RESPONSE_SCRIPT = rb"""#!/bin/sh
 read -r _ path _
 while read -r line && [ ${#line} -gt 1 ]; do :; done
 status="200 OK" body=$VERSION errors=0
@@ -49,8 +49,8 @@ else
 fi
 printf "HTTP/1.0 $status\r\nContent-Type: text/plain\r\n\r\n$body\n"
 """
-# The version `crash` ends at once. The version `slow` listens once a file exists.
-SERVE = b"""#!/bin/sh
+# The version `crash` exits immediately. The version `slow` listens once a file exists.
+SERVER_SCRIPT = b"""#!/bin/sh
 [ $VERSION != crash ] || exit 1
 while [ $VERSION = slow ] && [ ! -e /go ]; do sleep 0.1; done
 : > /requests
@@ -62,7 +62,10 @@ PASSING_GATE = "paused (waits to be promoted)"
 
 @pytest.fixture(scope="module", autouse=True)
 def _images(swarm: Cluster) -> None:
-    layers = [busybox_layer(), make_layer([ImageFile("answer", ANSWER), ImageFile("serve", SERVE)])]
+    layers = [
+        busybox_layer(),
+        make_layer([ImageFile("answer", RESPONSE_SCRIPT), ImageFile("serve", SERVER_SCRIPT)]),
+    ]
     config = {"Cmd": ["/serve"], "StopSignal": "SIGKILL"}
     archive = docker_archive(
         [
@@ -84,12 +87,12 @@ def manager(swarm: Cluster) -> Iterator[Host]:
 
 def prometheus_archive() -> bytes:
     """Return an image with this machine's Prometheus, under the name of the official one."""
-    program = shutil.which("prometheus")
-    linked = subprocess.run(["ldd", program], capture_output=True, text=True, check=False).stdout
-    paths = [program, *re.findall(r"/\S+", linked)]
+    binary = shutil.which("prometheus")
+    ldd_output = subprocess.run(["ldd", binary], capture_output=True, text=True, check=False).stdout
+    paths = [binary, *re.findall(r"/\S+", ldd_output)]
     layer = make_layer([ImageFile(path.lstrip("/"), Path(path).read_bytes()) for path in paths])
     command = [
-        program, "--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/tmp/data",
+        binary, "--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/tmp/data",
         "--scrape.discovery-reload-interval=200ms",
     ]  # fmt: skip
     image = ImageSpec(["prom/prometheus:latest"], [busybox_layer(), layer], {"Cmd": command})
@@ -100,7 +103,7 @@ def status(manager: Host, service: str) -> dict[str, Any]:
     return manager.get(f"/services/{service}/rollout")
 
 
-def until_served(swarm: Cluster, port: int, versions: set[str]) -> None:
+def wait_for_versions(swarm: Cluster, port: int, versions: set[str]) -> None:
     """Wait until exactly these versions answer at a published port."""
     mesh = host_netns(swarm[2]), swarm[1].address, port
     wait_until(
@@ -109,7 +112,7 @@ def until_served(swarm: Cluster, port: int, versions: set[str]) -> None:
 
 
 @contextmanager
-def started(manager: Host, commands: str) -> Iterator[subprocess.Popen[str]]:
+def run_in_background(manager: Host, commands: str) -> Iterator[subprocess.Popen[str]]:
     with shell.start(manager, commands) as process:
         try:
             yield process
@@ -135,28 +138,28 @@ def promote_until_end(manager: Host, process: subprocess.Popen[str], exit_code: 
 
 
 def deploy(manager: Host, commands: str, exit_code: int) -> str:
-    with started(manager, commands) as process:
+    with run_in_background(manager, commands) as process:
         return promote_until_end(manager, process, exit_code)
 
 
 def test_canary_blue_green_switch_and_smoke_test(swarm: Cluster, manager: Host) -> None:
     shell.run(manager, example("rollouts.md", "canary", {"10:5m": "10:1s"}))
     assert status(manager, "web")["Share"] == 50
-    until_served(swarm, 8080, {"1", "2"})
+    wait_for_versions(swarm, 8080, {"1", "2"})
     shell.run(manager, "skep rollout status --watch --timeout 100ms web", exit_code=4)
 
     assert "aborted by hand" in shell.run(manager, example("rollouts.md", "abort"))
     assert status(manager, "web")["Share"] == 50
     shell.run(manager, example("rollouts.md", "promote"))
-    until_served(swarm, 8080, {"2"})
+    wait_for_versions(swarm, 8080, {"2"})
 
     shell.run(manager, example("rollouts.md", "blue-green"))
     assert [status(manager, "web")[key] for key in ("Share", "NewTasks")] == [0, 4]
-    until_served(swarm, 8080, {"2"})
+    wait_for_versions(swarm, 8080, {"2"})
 
     shell.run(manager, example("rollouts.md", "smoke"))
     shell.run(manager, "skep rollout promote web")
-    until_served(swarm, 8080, {"4"})
+    wait_for_versions(swarm, 8080, {"4"})
 
 
 def test_task_without_health_check_is_ready_when_it_listens(swarm: Cluster, manager: Host) -> None:
@@ -165,7 +168,7 @@ def test_task_without_health_check_is_ready_when_it_listens(swarm: Cluster, mana
         "--constraint", "node.role==manager", "--label", "skep.rollout.strategy=blue-green",
         "--label", "skep.rollout.interval=1h", "web:1",
     )  # fmt: skip
-    until_served(swarm, 8080, {"1"})
+    wait_for_versions(swarm, 8080, {"1"})
     manager.docker("service", "update", "-d", "--image", "web:slow", "web")
 
     def find_container() -> str:
@@ -173,11 +176,11 @@ def test_task_without_health_check_is_ready_when_it_listens(swarm: Cluster, mana
         return next((line.split()[1] for line in lines if line.startswith("web:slow")), "")
 
     wait_until(lambda: bool(find_container()), "the new container")
-    until_served(swarm, 8080, {"1"})
+    wait_for_versions(swarm, 8080, {"1"})
     assert len(running_tasks(manager, "web")) == 1
     manager.docker("exec", find_container(), "touch", "/go")
 
-    until_served(swarm, 8080, {"slow"})
+    wait_for_versions(swarm, 8080, {"slow"})
 
 
 def test_restart_of_a_node_does_not_abort_a_rollout(swarm: Cluster, manager: Host) -> None:
@@ -218,10 +221,10 @@ def test_ci_job_gets_the_verdict_of_prometheus(swarm: Cluster, manager: Host) ->
     assert "2 of 2 tasks are up to date" in shell.run(manager, "sh deploy.sh 1")
     with steady_load(host_netns(swarm[2]), swarm[1].address, 8081, 8):
         assert "check errors failed: 1 is not < 0.01" in deploy(manager, "sh deploy.sh bad", 1)
-        until_served(swarm, 8081, {"1"})
+        wait_for_versions(swarm, 8081, {"1"})
         assert "no rollout" in deploy(manager, "sh deploy.sh 1", 0)
 
-        with started(manager, "sh deploy.sh 4") as job:
+        with run_in_background(manager, "sh deploy.sh 4") as job:
             assert job.stdout is not None
             assert any("waits to be promoted" in line for line in job.stdout)
             manager.stop()
@@ -229,13 +232,13 @@ def test_ci_job_gets_the_verdict_of_prometheus(swarm: Cluster, manager: Host) ->
             manager.start()
             assert any("of traffic" in line for line in job.stdout)
             assert "rollout completed" in promote_until_end(manager, job, 0)
-        until_served(swarm, 8081, {"4"})
+        wait_for_versions(swarm, 8081, {"4"})
 
         deploy(manager, example("rollouts.md", "attached"), 0)
         assert status(manager, "store_api")["State"] == "completed"
-        until_served(swarm, 8081, {"3"})
+        wait_for_versions(swarm, 8081, {"3"})
 
         update, stack = example("rollouts.md", "attached").splitlines()
         for commands in (update.replace("web:2", "web:crash"), stack.replace("=3", "=crash")):
             assert "rollout aborted" in shell.run(manager, commands, exit_code=1)
-        until_served(swarm, 8081, {"3"})
+        wait_for_versions(swarm, 8081, {"3"})

@@ -1,4 +1,4 @@
-"""Canaries and blue-green switches on three nodes, by the docker command and `skep rollout`."""
+"""Canary and blue-green rollouts on three nodes, through the Docker CLI and `skep rollout`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.integration.cluster.test_overlay import (
     create_network,
     host_netns,
     resolve,
-    sandbox,
+    task_netns,
     try_http_get,
 )
 from tests.integration.cluster.webhook_receiver import run_receiver
@@ -26,37 +26,37 @@ from tests.manual import shell
 from tests.manual.pages import example
 
 PORT = 8090
-ANSWER = (
+SERVER = (
     "busybox", "sh", "-c", "mkdir /w; echo $WORD > /w/index.html; exec httpd -f -p 80 -h /w",
 )  # fmt: skip
-HEALTH = (
+HEALTH_CHECK = (
     "--health-cmd", "wget -q -O /dev/null http://127.0.0.1/", "--health-interval", "5m",
     "--health-start-interval", "100ms", "--health-start-period", "30s",
 )  # fmt: skip
 
 
 @pytest.fixture(autouse=True)
-def _empty_again(swarm: Cluster) -> Iterator[None]:
+def _clean_up(swarm: Cluster) -> Iterator[None]:
     create_network(swarm[0], "front")
     yield
     remove_services(swarm)
     swarm[0].docker("network", "rm", "front")
 
 
-def counts(place: Path, address: str, port: int, number: int) -> Counter[str]:
-    return Counter(try_http_get(place, address, port).strip() for _ in range(number))
+def count_responses(netns: Path, address: str, port: int, number: int) -> Counter[str]:
+    return Counter(try_http_get(netns, address, port).strip() for _ in range(number))
 
 
-def state(manager: Host) -> str:
+def rollout_state(manager: Host) -> str:
     return manager.skep("rollout", "status", "web").partition(";")[0]
 
 
-def begin(manager: Host, *labels: str) -> None:
-    """Run four old tasks, then ask for new ones."""
-    named = [word for label in labels for word in ("--label", f"skep.rollout.{label}")]
+def create_web(manager: Host, *labels: str) -> None:
+    """Create the service with these rollout labels, and wait for its four tasks."""
+    label_flags = [word for label in labels for word in ("--label", f"skep.rollout.{label}")]
     create_service(
-        manager, "web", "--replicas", "4", "--network", "front", "-p", f"{PORT}:80", *HEALTH,
-        *named, "-e", "WORD=old", *ANSWER,
+        manager, "web", "--replicas", "4", "--network", "front", "-p", f"{PORT}:80", *HEALTH_CHECK,
+        *label_flags, "-e", "WORD=old", *SERVER,
     )  # fmt: skip
     wait_for_tasks(manager, "web", 4)
 
@@ -65,111 +65,111 @@ def update(manager: Host, word: str) -> None:
     manager.docker("service", "update", "-d", "--env-add", f"WORD={word}", "web")
 
 
-def test_a_canary_gets_its_share_and_its_abort_loses_no_request(swarm: Cluster) -> None:
+def test_canary_gets_its_share_and_abort_loses_no_request(swarm: Cluster) -> None:
     manager = swarm[0]
-    begin(manager, "strategy=canary", "steps=20:pause")
+    create_web(manager, "strategy=canary", "steps=20:pause")
     mesh = host_netns(swarm[2]), swarm[1].address, PORT
     create_service(manager, "client", "--network", "front", "busybox", "sleep", "1000")
-    place = sandbox(swarm, wait_for_tasks(manager, "client", 1)[0])
+    netns = task_netns(swarm, wait_for_tasks(manager, "client", 1)[0])
     wait_until(lambda: try_http_get(*mesh).strip() == "old", "the first answer")
 
-    with steady_load(*mesh, 20) as account:
+    with steady_load(*mesh, 20) as stats:
         update(manager, "new")
-        wait_until(lambda: "paused" in state(manager), "the gate", 60)
-        inside = counts(place, resolve(place, "web")[0], 80, 200)
-        outside = counts(*mesh, 200)
-        alone = counts(place, resolve(place, "web-canary")[0], 80, 5)
+        wait_until(lambda: "paused" in rollout_state(manager), "the gate", 60)
+        inside = count_responses(netns, resolve(netns, "web")[0], 80, 200)
+        outside = count_responses(*mesh, 200)
+        canary_only = count_responses(netns, resolve(netns, "web-canary")[0], 80, 5)
         manager.skep("rollout", "abort", "web")
         wait_until(lambda: len(wait_for_tasks(manager, "web", 4)) == 4, "the old tasks alone")
 
-    assert account.lost == []
-    for found in (inside, outside):
-        assert 15 < found["new"] < 70, "a fifth of 200, by chance"
-        assert 200 == found["new"] + found["old"]
-    assert {"new": 5} == alone
-    assert {"old": 20} == counts(*mesh, 20)
+    assert stats.lost == []
+    for counts in (inside, outside):
+        assert 15 < counts["new"] < 70, "about a fifth of 200, chosen at random"
+        assert 200 == counts["new"] + counts["old"]
+    assert {"new": 5} == canary_only
+    assert {"old": 20} == count_responses(*mesh, 20)
 
 
-def test_a_blue_green_switch_and_its_way_back_lose_no_request(swarm: Cluster) -> None:
+def test_blue_green_switch_and_rollback_lose_no_request(swarm: Cluster) -> None:
     manager = swarm[0]
-    begin(manager, "strategy=blue-green", "steps=0:pause,100")
+    create_web(manager, "strategy=blue-green", "steps=0:pause,100")
     mesh = host_netns(swarm[2]), swarm[1].address, PORT
     create_service(manager, "client", "--network", "front", "busybox", "sleep", "1000")
-    place = sandbox(swarm, wait_for_tasks(manager, "client", 1)[0])
+    netns = task_netns(swarm, wait_for_tasks(manager, "client", 1)[0])
     wait_until(lambda: try_http_get(*mesh).strip() == "old", "the first answer")
 
-    with steady_load(*mesh, 20) as account:
+    with steady_load(*mesh, 20) as stats:
         update(manager, "new")
-        wait_until(lambda: "paused" in state(manager), "the whole new set", 60)
-        before = counts(*mesh, 20)
-        preview = counts(place, resolve(place, "web-preview")[0], 80, 5)
+        wait_until(lambda: "paused" in rollout_state(manager), "the whole new set", 60)
+        before = count_responses(*mesh, 20)
+        preview = count_responses(netns, resolve(netns, "web-preview")[0], 80, 5)
         manager.skep("rollout", "promote", "web")
         wait_until(lambda: try_http_get(*mesh).strip() == "new", "the switch")
-        switched = counts(*mesh, 20)
+        after_switch = count_responses(*mesh, 20)
         manager.docker("service", "rollback", "-d", "web")
         wait_until(lambda: try_http_get(*mesh).strip() == "old", "the way back")
-        back = counts(*mesh, 20)
+        after_rollback = count_responses(*mesh, 20)
         wait_until(lambda: len(wait_for_tasks(manager, "web", 4)) == 4, "the old tasks alone")
 
-    assert account.lost == []
+    assert stats.lost == []
     assert {"new": 5} == preview
-    assert [{"old": 20}, {"new": 20}, {"old": 20}] == [before, switched, back]
+    assert [{"old": 20}, {"new": 20}, {"old": 20}] == [before, after_switch, after_rollback]
 
 
-def test_a_node_that_misses_a_switch_goes_on_with_the_old_tasks_and_follows_later(
+def test_frozen_node_serves_old_tasks_and_switches_when_it_resumes(
     swarm: Cluster,
 ) -> None:
     manager = swarm[0]
-    begin(manager, "strategy=blue-green", "steps=0:pause,100")
+    create_web(manager, "strategy=blue-green", "steps=0:pause,100")
     mesh = host_netns(swarm[2]), swarm[1].address, PORT
     wait_until(lambda: try_http_get(*mesh).strip() == "old", "the first answer")
 
-    with steady_load(*mesh, 20) as account:
+    with steady_load(*mesh, 20) as stats:
         update(manager, "new")
-        wait_until(lambda: "paused" in state(manager), "the whole new set", 60)
+        wait_until(lambda: "paused" in rollout_state(manager), "the whole new set", 60)
         swarm[1].freeze()
         try:
             manager.skep("rollout", "promote", "web")
-            wait_until(lambda: "baking" in state(manager), "the switch")
-            meanwhile = counts(*mesh, 20)
+            wait_until(lambda: "baking" in rollout_state(manager), "the switch")
+            while_frozen = count_responses(*mesh, 20)
         finally:
             swarm[1].thaw()
         wait_until(lambda: try_http_get(*mesh).strip() == "new", "the node to follow")
 
-    assert account.lost == []
-    assert {"old": 20} == meanwhile
+    assert stats.lost == []
+    assert {"old": 20} == while_frozen
 
 
 def test_global_service_is_rolled_out_node_by_node_with_checks_and_notifications(
     swarm: Cluster,
 ) -> None:
     manager, home = swarm[0], shell.home(swarm[0])
-    first_version = f"--stop-grace-period 0s -e WORD=old {shlex.join(ANSWER)}"
+    first_version = f"--stop-grace-period 0s -e WORD=old {shlex.join(SERVER)}"
     changes = {"web:1": first_version, "--image web:2": "--env-add WORD=new", "50:5m": "50:pause"}
 
-    def until_answers(*expected: str) -> None:
-        def answers() -> tuple[str, ...]:
+    def wait_for_responses(*expected: str) -> None:
+        def responses() -> tuple[str, ...]:
             return tuple(try_http_get(host_netns(swarm[2]), h.address, 8082).strip() for h in swarm)
 
-        wait_until(lambda: answers() == expected, f"the nodes to answer {expected}", 60)
+        wait_until(lambda: responses() == expected, f"the nodes to answer {expected}", 60)
 
     with run_receiver(manager, home) as receiver:
         (home / "token.txt").write_text("s3cret\n")
-        authority = (home / "ca.pem").read_text()
-        (home / "webhook-address.txt").write_text(f"{receiver.address}/chat\n{authority}")
+        ca_pem = (home / "ca.pem").read_text()
+        (home / "webhook-address.txt").write_text(f"{receiver.address}/chat\n{ca_pem}")
         shell.run(manager, example("rollouts.md", "notify"))
         try:
             shell.run(manager, example("rollouts.md", "global", changes))
-            until_answers("new", "old", "old")
+            wait_for_responses("new", "old", "old")
 
             names = {"https://ci.example.com": receiver.address, "=2 web": "=2 proxy"}
             shell.run(manager, example("rollouts.md", "credentials", names))
             wait_until(lambda: receiver.requests("/approve"), "the webhook's first call")
             manager.skep("rollout", "promote", "proxy")
             manager.skep("rollout", "status", "--until-paused", "proxy")
-            until_answers("new", "new", "old")
+            wait_for_responses("new", "new", "old")
             manager.skep("rollout", "abort", "proxy")
-            until_answers("old", "old", "old")
+            wait_for_responses("old", "old", "old")
             wait_until(lambda: len(receiver.requests("/chat")) == 5, "the last notification")
         finally:
             manager.skep("cluster", "label", "skep.rollout.notify.secret=")

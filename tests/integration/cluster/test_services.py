@@ -1,4 +1,4 @@
-"""Services on three managers by the docker command: made, changed, moved, and kept as wanted."""
+"""Services on three managers, through the Docker CLI: create, update, reschedule and logs."""
 
 from __future__ import annotations
 
@@ -22,23 +22,23 @@ from tests.integration.node.node import wait_until
 
 MANAGERS = 3
 
-# Ends when it is asked to, which a bare `sleep` as the first process does not.
+# Exits on SIGTERM, which a bare `sleep` ignores as PID 1.
 SLEEP = ("busybox", "sh", "-c", "trap exit TERM; sleep 1000 & wait")
-BRIEFLY = ("--update-monitor", "500ms", "--rollback-monitor", "500ms")
+SHORT_MONITOR = ("--update-monitor", "500ms", "--rollback-monitor", "500ms")
 NO_NETWORK = ("--network", "none")
 
 
 @pytest.fixture(autouse=True)
-def _empty_again(swarm: Cluster) -> Iterator[None]:
-    """Remove the services that a test made, and see their containers go."""
+def _clean_up(swarm: Cluster) -> Iterator[None]:
+    """Remove the test's services, and wait until their containers are gone."""
     yield
     wait_for_managers(swarm[0], 3)
     remove_services(swarm)
 
 
 @pytest.fixture
-def patience(swarm: Cluster) -> Iterator[None]:
-    """Give nodes that are away all the time that a busy machine takes to bring them back."""
+def long_heartbeat(swarm: Cluster) -> Iterator[None]:
+    """Lengthen the heartbeat, so that a slow restart does not mark a node down."""
     swarm[0].docker("swarm", "update", "--dispatcher-heartbeat", "60s")
     yield
     for host in swarm:
@@ -49,17 +49,17 @@ def patience(swarm: Cluster) -> Iterator[None]:
 
 
 def update_state(host: Host, name: str) -> str:
-    """Return how far the update of a service is."""
+    """Return a service's `UpdateStatus.State`."""
     template = "{{if .UpdateStatus}}{{.UpdateStatus.State}}{{end}}"
     return host.docker("service", "inspect", "-f", template, name, check=False).stdout.strip()
 
 
-def test_command_takes_a_service_through_its_life(swarm: Cluster) -> None:
-    """Not detached: the command itself waits for each step to converge."""
+def test_cli_creates_scales_updates_rolls_back_and_removes_a_service(swarm: Cluster) -> None:
+    """Without --detach, the CLI waits for each step to converge."""
     first = swarm[0]
     created = first.docker(
         "service", "create", "--name", "web", "--replicas", "3", "--log-driver", "local",
-        *NO_NETWORK, *BRIEFLY, *SLEEP,
+        *NO_NETWORK, *SHORT_MONITOR, *SLEEP,
     )  # fmt: skip
     assert "converged" in created.stdout
     assert "3/3" in first.docker("service", "ls").stdout
@@ -68,8 +68,8 @@ def test_command_takes_a_service_through_its_life(swarm: Cluster) -> None:
     assert {1, 2, 3, 4, 5} == {task["Slot"] for task in running_tasks(first, "web")}
 
     assert "converged" in first.docker("service", "update", "--env-add", "A=1", "web").stdout
-    fresh = running_tasks(first, "web")
-    assert [["A=1"]] * 5 == [task["Spec"]["ContainerSpec"]["Env"] for task in fresh]
+    new_tasks = running_tasks(first, "web")
+    assert [["A=1"]] * 5 == [task["Spec"]["ContainerSpec"]["Env"] for task in new_tasks]
     assert "completed" == update_state(first, "web")
 
     assert "converged" in first.docker("service", "rollback", "web").stdout
@@ -79,7 +79,7 @@ def test_command_takes_a_service_through_its_life(swarm: Cluster) -> None:
     assert "" == first.docker("service", "ls", "-q").stdout
 
 
-def test_label_alone_makes_no_new_tasks(swarm: Cluster) -> None:
+def test_label_update_creates_no_new_tasks(swarm: Cluster) -> None:
     first = swarm[0]
     create_service(first, "web", "--replicas", "2", *NO_NETWORK, *SLEEP)
     before = {task["ID"] for task in wait_for_tasks(first, "web", 2)}
@@ -89,28 +89,36 @@ def test_label_alone_makes_no_new_tasks(swarm: Cluster) -> None:
     assert before == {task["ID"] for task in tasks(first, "web")}
 
 
-def test_update_that_fails_rolls_back_by_itself(swarm: Cluster) -> None:
+def test_failed_update_rolls_back_automatically(swarm: Cluster) -> None:
     first = swarm[0]
     create_service(
         first, "web", "--replicas", "2", "--update-failure-action", "rollback",
-        *NO_NETWORK, *BRIEFLY, *SLEEP,
+        *NO_NETWORK, *SHORT_MONITOR, *SLEEP,
     )  # fmt: skip
     wait_for_tasks(first, "web", 2)
 
-    said = first.docker("service", "update", "--args", "false", "--entrypoint", "busybox", "web")
+    result = first.docker("service", "update", "--args", "false", "--entrypoint", "busybox", "web")
 
-    assert "update rolled back due to failure" in said.stdout
-    assert "non-zero exit (1)" in said.stdout
+    assert "update rolled back due to failure" in result.stdout
+    assert "non-zero exit (1)" in result.stdout
     assert "rollback_completed" == update_state(first, "web")
-    found = wait_for_tasks(first, "web", 2)
-    assert all(task["Spec"]["ContainerSpec"]["Args"] == [*SLEEP[1:]] for task in found)
+    service_tasks = wait_for_tasks(first, "web", 2)
+    assert all(task["Spec"]["ContainerSpec"]["Args"] == [*SLEEP[1:]] for task in service_tasks)
 
 
-def test_leader_that_dies_in_the_midst_of_an_update_is_not_missed(swarm: Cluster) -> None:
-    """The next one reads from the state alone how far it was."""
+def test_update_completes_after_the_leader_is_killed(swarm: Cluster) -> None:
+    """The new leader resumes the update from the replicated state."""
     first = swarm[0]
     create_service(
-        first, "web", "--replicas", "6", "--update-delay", "300ms", *NO_NETWORK, *BRIEFLY, *SLEEP
+        first,
+        "web",
+        "--replicas",
+        "6",
+        "--update-delay",
+        "300ms",
+        *NO_NETWORK,
+        *SHORT_MONITOR,
+        *SLEEP,
     )
     wait_for_tasks(first, "web", 6)
     first.docker("service", "update", "-d", "--env-add", "A=1", "web")
@@ -120,20 +128,20 @@ def test_leader_that_dies_in_the_midst_of_an_update_is_not_missed(swarm: Cluster
 
     wait_for_managers(first, 3)
     wait_until(lambda: update_state(first, "web") == "completed", "the update to end", timeout_s=60)
-    found = wait_for_tasks(first, "web", 6)
-    assert [["A=1"]] * 6 == [task["Spec"]["ContainerSpec"]["Env"] for task in found]
-    assert 6 == len({task["Slot"] for task in found})
+    service_tasks = wait_for_tasks(first, "web", 6)
+    assert [["A=1"]] * 6 == [task["Spec"]["ContainerSpec"]["Env"] for task in service_tasks]
+    assert 6 == len({task["Slot"] for task in service_tasks})
 
 
-@pytest.mark.usefixtures("patience")
-def test_leader_restarted_in_order_loses_no_task_and_no_pause_of_an_update(
+@pytest.mark.usefixtures("long_heartbeat")
+def test_graceful_leader_restart_keeps_tasks_and_paused_update(
     swarm: Cluster,
 ) -> None:
-    """The next leader knows from the state alone who will be back, and what stands still."""
+    """The new leader learns from the store that the node will return and the update is paused."""
     leader = leader_of(swarm)
     others = [host for host in swarm if host is not leader]
     create_service(leader, "idle", "--replicas", "3", *NO_NETWORK, *SLEEP)
-    create_service(leader, "web", "--replicas", "3", *NO_NETWORK, *BRIEFLY, *SLEEP)
+    create_service(leader, "web", "--replicas", "3", *NO_NETWORK, *SHORT_MONITOR, *SLEEP)
     wait_for_tasks(leader, "web", 3)
     before = {task["ID"] for task in wait_for_tasks(leader, "idle", 3)}
     leader.docker("service", "update", "-d", "--image", "busybox:none-such", "web")
@@ -173,19 +181,19 @@ def test_drained_node_is_emptied_and_filled_again(swarm: Cluster) -> None:
     wait_for_tasks(first, "everywhere", 3)
 
 
-def test_jobs_run_to_their_end(swarm: Cluster) -> None:
+def test_replicated_job_runs_to_completion(swarm: Cluster) -> None:
     first = swarm[0]
 
-    done = first.docker(
+    result = first.docker(
         "service", "create", "--name", "job", "--mode", "replicated-job", "--replicas", "5",
         "--max-concurrent", "2", *NO_NETWORK, "busybox", "true",
     )  # fmt: skip
 
-    assert "job complete" in done.stdout
+    assert "job complete" in result.stdout
     assert ["complete"] * 5 == [task["Status"]["State"] for task in tasks(first, "job")]
 
 
-def test_impossible_constraint_is_told_and_met_later(swarm: Cluster) -> None:
+def test_unsatisfied_constraint_is_reported_and_scheduled_once_met(swarm: Cluster) -> None:
     first, second, _ = swarm
     create_service(first, "web", "--constraint", "node.labels.disk==ssd", *NO_NETWORK, *SLEEP)
     wait_until(
@@ -193,7 +201,7 @@ def test_impossible_constraint_is_told_and_met_later(swarm: Cluster) -> None:
             "no suitable node (scheduling constraints not satisfied on 3 nodes)"
             in first.docker("service", "ps", "--no-trunc", "web").stdout
         ),
-        "words why",
+        "the scheduling error",
     )
 
     first.docker("node", "update", "--label-add", "disk=ssd", second.hostname)
@@ -203,7 +211,7 @@ def test_impossible_constraint_is_told_and_met_later(swarm: Cluster) -> None:
     first.docker("node", "update", "--label-rm", "disk", second.hostname)
 
 
-def test_tasks_that_crash_at_once_leave_a_bounded_history(swarm: Cluster) -> None:
+def test_crash_loop_leaves_a_bounded_task_history(swarm: Cluster) -> None:
     first = swarm[0]
     create_service(
         first, "crash", "--replicas", "1", "--restart-delay", "0s", *NO_NETWORK, "busybox", "false"
@@ -212,8 +220,8 @@ def test_tasks_that_crash_at_once_leave_a_bounded_history(swarm: Cluster) -> Non
     seen: set[str] = set()
 
     def has_crashed_often() -> bool:
-        found = tasks(first, "crash")
-        seen.update(task["ID"] for task in found if task["Status"]["State"] == "failed")
+        service_tasks = tasks(first, "crash")
+        seen.update(task["ID"] for task in service_tasks if task["Status"]["State"] == "failed")
         return len(seen) >= 7
 
     wait_until(has_crashed_often, "seven crashes", timeout_s=60)
@@ -221,8 +229,8 @@ def test_tasks_that_crash_at_once_leave_a_bounded_history(swarm: Cluster) -> Non
     assert "task: non-zero exit (1)" in first.docker("service", "ps", "--no-trunc", "crash").stdout
 
 
-def test_logs_come_from_all_nodes_and_say_from_which(swarm: Cluster) -> None:
-    """Read at a manager that does not lead."""
+def test_logs_come_from_all_nodes_with_their_hostnames(swarm: Cluster) -> None:
+    """The logs are read through a follower."""
     first = swarm[0]
     follower = next(host for host in swarm if host is not leader_of(swarm))
     create_service(first, "talk", "--mode", "global", *NO_NETWORK, "busybox", "sh", "-c",
@@ -231,12 +239,12 @@ def test_logs_come_from_all_nodes_and_say_from_which(swarm: Cluster) -> None:
 
     lines: list[str] = []
 
-    def is_whole() -> bool:
-        found = follower.docker("service", "logs", "talk")
-        lines[:] = [*found.stdout.splitlines(), *(f"! {x}" for x in found.stderr.splitlines())]
+    def has_all_lines() -> bool:
+        result = follower.docker("service", "logs", "talk")
+        lines[:] = [*result.stdout.splitlines(), *(f"! {x}" for x in result.stderr.splitlines())]
         return len(lines) == 6
 
-    wait_until(is_whole, "six lines")
+    wait_until(has_all_lines, "six lines")
     for host in swarm:
         assert sum(f"@{host.hostname} " in line for line in lines) == 2
     assert 3 == sum(line.startswith("! ") and line.endswith("trouble") for line in lines)
@@ -245,7 +253,7 @@ def test_logs_come_from_all_nodes_and_say_from_which(swarm: Cluster) -> None:
     assert "hello\n" in raw.stdout + raw.stderr or "trouble\n" in raw.stdout + raw.stderr
 
 
-def test_followed_logs_go_on_with_tasks_that_come(swarm: Cluster) -> None:
+def test_followed_logs_include_new_tasks(swarm: Cluster) -> None:
     first = swarm[0]
     create_service(first, "talk", "--replicas", "1", *NO_NETWORK, "busybox", "sh", "-c",
           "echo hello; trap exit TERM; sleep 1000 & wait")  # fmt: skip
@@ -255,12 +263,12 @@ def test_followed_logs_go_on_with_tasks_that_come(swarm: Cluster) -> None:
             ["docker", "-H", first.url, "service", "logs", "-f", "talk"], stdout=out
         )
     try:
-        heard = first.root / "followed"
-        wait_until(lambda: heard.read_text().count("hello") == 1, "the first task's line")
+        log_file = first.root / "followed"
+        wait_until(lambda: log_file.read_text().count("hello") == 1, "the first task's line")
 
         first.docker("service", "scale", "-d", "talk=4")
 
-        wait_until(lambda: heard.read_text().count("hello") == 4, "the others' lines", 40)
+        wait_until(lambda: log_file.read_text().count("hello") == 4, "the others' lines", 40)
     finally:
         reader.kill()
         reader.wait()

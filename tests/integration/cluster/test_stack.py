@@ -1,4 +1,4 @@
-"""A stack of many services on three managers, by the docker CLI: up, through faults, and gone."""
+"""A stack of many services on three managers: deployment, faults and removal."""
 
 from __future__ import annotations
 
@@ -69,16 +69,16 @@ SLOTS = Counter(
 
 @pytest.fixture(scope="module")
 def stack(swarm: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Lend the swarm with the stack on it, all of it running; in the end nothing of it is left.
+    """Provide the swarm with the stack running; on teardown, check that it is removed completely.
 
-    Each test leaves it as it was.
+    Each test must leave the stack as it found it.
     """
     tmp_path = tmp_path_factory.mktemp("stack")
     (tmp_path / "stack.yml").write_text(STACK)
     (tmp_path / "password").write_text(PASSWORD)
     (tmp_path / "settings").write_text("I am {{.Service.Name}} {{.Task.Slot}}")
     swarm[0].docker("stack", "deploy", "-c", str(tmp_path / "stack.yml"), "shop")
-    until_slots(swarm, SLOTS)
+    wait_for_slots(swarm, SLOTS)
     yield swarm
     swarm[0].docker("stack", "rm", "shop")
     wait_until_empty(swarm)
@@ -91,7 +91,7 @@ def stack(swarm: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 
 
 def slots(hosts: list[Host]) -> Counter[str]:
-    """Return which slots have running containers, and how many, by the word of their engines."""
+    """Count the running containers by slot, as the engines report them."""
     names: list[str] = []
     for host in hosts:
         names += host.docker("ps", "--format", "{{.Names}}").stdout.split()
@@ -100,13 +100,13 @@ def slots(hosts: list[Host]) -> Counter[str]:
     )
 
 
-def until_slots(hosts: list[Host], expected: Counter[str]) -> None:
-    """Wait until just these slots have just these numbers of containers."""
+def wait_for_slots(hosts: list[Host], expected: Counter[str]) -> None:
+    """Wait until the container counts by slot are exactly as expected."""
     try:
         wait_until(lambda: slots(hosts) == expected, f"{expected}", 30)
     except AssertionError as error:
-        shown = hosts[0].docker("stack", "ps", "--no-trunc", "shop", check=False).stdout
-        raise AssertionError(f"{slots(hosts)}\n{shown}") from error
+        output = hosts[0].docker("stack", "ps", "--no-trunc", "shop", check=False).stdout
+        raise AssertionError(f"{slots(hosts)}\n{output}") from error
 
 
 def containers(host: Host, service: str) -> list[str]:
@@ -115,23 +115,23 @@ def containers(host: Host, service: str) -> list[str]:
 
 
 def replicas(manager: Host) -> dict[str, str]:
-    """Return what `docker stack services` shows."""
+    """Return the REPLICAS column of `docker stack services`, by service."""
     lines = manager.docker(
         "stack", "services", "shop", "--format", "{{json .}}"
     ).stdout.splitlines()
     return {row["Name"]: row["Replicas"] for row in map(json.loads, lines)}
 
 
-def test_all_of_it_runs_and_its_parts_find_one_another(stack: Cluster) -> None:
+def test_stack_runs_with_secrets_configs_volumes_and_dns(stack: Cluster) -> None:
     wait_until(lambda: "0/2 (2/2 completed)" == replicas(stack[0])["shop_migrate"], "the job's end")
     (db,) = containers(stack[1], "db")
-    done = stack[1].docker(
+    result = stack[1].docker(
         "exec", db, "sh", "-c",
         "cat /run/secrets/word /data/rows; ping -c1 -W5 redis >/dev/null && nslookup tasks.worker",
     )  # fmt: skip
 
-    assert done.stdout.startswith(f"{PASSWORD}started\n")
-    assert 2 == done.stdout.count("Name:\ttasks.worker")
+    assert result.stdout.startswith(f"{PASSWORD}started\n")
+    assert 2 == result.stdout.count("Name:\ttasks.worker")
     for host in stack:
         for vote in containers(host, "vote"):
             assert host.docker("exec", vote, "cat", "/settings").stdout.startswith("I am shop_vote")
@@ -143,12 +143,12 @@ def test_all_of_it_runs_and_its_parts_find_one_another(stack: Cluster) -> None:
         ), "a secret is on a disk"
 
 
-def test_a_drained_node_is_emptied_and_one_that_is_back_gets_its_share_where_that_is_wanted(
+def test_drained_node_is_emptied_and_only_labelled_services_rebalance(
     stack: Cluster,
 ) -> None:
     manager = stack[0]
     manager.docker("node", "update", "--availability", "drain", "host2")
-    until_slots(stack[:2], SLOTS - Counter(["shop_monitor"]))
+    wait_for_slots(stack[:2], SLOTS - Counter(["shop_monitor"]))
     assert not slots([stack[2]])
     manager.docker(
         "service", "update", "-d", "--label-add", "skep.rebalance=auto", "shop_vote"
@@ -157,59 +157,59 @@ def test_a_drained_node_is_emptied_and_one_that_is_back_gets_its_share_where_tha
     manager.docker("node", "update", "--availability", "active", "host2")
 
     wait_until(lambda: len(containers(stack[2], "vote")) == 1, "a task to move", 60)
-    until_slots(stack, SLOTS)
-    assert not containers(stack[2], "worker"), "nobody asked for that"
+    wait_for_slots(stack, SLOTS)
+    assert not containers(stack[2], "worker"), "only services with the label are rebalanced"
     manager.docker("service", "update", "-d", "--label-rm", "skep.rebalance", "shop_vote")
 
 
-def test_the_leader_dies_with_its_tasks_and_comes_back_without_doubles(stack: Cluster) -> None:
-    """Of the slots that it had each is filled elsewhere, but for what is bound to its node."""
+def test_leader_crash_reschedules_tasks_and_its_return_leaves_no_duplicates(stack: Cluster) -> None:
+    """The leader's slots are filled on other nodes, except those constrained to its node."""
     leader = leader_of(stack)
     others = [host for host in stack if host is not leader]
     lost = Counter(["shop_monitor"]) + Counter(["shop_db.1"] if leader is stack[1] else [])
 
     leader.crash()
 
-    until_slots(others, SLOTS - lost)
+    wait_for_slots(others, SLOTS - lost)
     leader.start()
     wait_for_node_state(others[0], leader, "Ready")
     wait_for_managers(others[0], 3)
-    until_slots(stack, SLOTS)
+    wait_for_slots(stack, SLOTS)
 
 
-def test_monitors_and_containers_that_are_killed_are_replaced(stack: Cluster) -> None:
-    host = next(each for each in stack if containers(each, "vote"))
+def test_killed_monitors_and_containers_are_replaced(stack: Cluster) -> None:
+    host = next(host for host in stack if containers(host, "vote"))
     before = containers(host, "vote")
-    shown = host.docker("inspect", "-f", "{{.State.Pid}}", before[0]).stdout
+    output = host.docker("inspect", "-f", "{{.State.Pid}}", before[0]).stdout
 
-    kill_all([int(shown)])
+    kill_all([int(output)])
 
     wait_until(lambda: before[0] not in containers(host, "vote"), "its end")
-    until_slots(stack, SLOTS)
+    wait_for_slots(stack, SLOTS)
     monitors = [pid for pid in host.network.processes(host.number) if is_monitor(pid)]
     assert monitors
     kill_all(monitors)
-    until_slots(stack, SLOTS)
+    wait_for_slots(stack, SLOTS)
 
 
 def is_monitor(pid: int) -> bool:
-    """Tell whether a process is a container's monitor."""
+    """Return whether a process is a container's monitor."""
     try:
         return Path(f"/proc/{pid}/comm").read_text().strip() == "conmon"
     except OSError:
         return False
 
 
-def test_scaled_up_and_down_by_many(stack: Cluster) -> None:
-    """The log shows the first line of each that comes, and no line twice or too few."""
-    more = Counter(f"shop_worker.{slot}" for slot in range(3, 51))
+def test_scaling_to_50_tasks_and_back_loses_no_log_line(stack: Cluster) -> None:
+    """The log has every new task from its first line, with no duplicates or gaps."""
+    new_slots = Counter(f"shop_worker.{slot}" for slot in range(3, 51))
 
     with follow_logs(stack[0], "shop_worker") as logs:
         stack[0].docker("service", "scale", "-d", "shop_worker=50")
-        until_slots(stack, SLOTS + more)
-        found = wait_for_tasks(stack[0], "shop_worker", 50)
-        names = {task_name(each, "shop_worker") for each in found}
-        wait_until(lambda: names <= logs.line_numbers().keys(), "lines of all", 60)
+        wait_for_slots(stack, SLOTS + new_slots)
+        worker_tasks = wait_for_tasks(stack[0], "shop_worker", 50)
+        names = {task_name(task, "shop_worker") for task in worker_tasks}
+        wait_until(lambda: names <= logs.line_numbers().keys(), "log lines from every task", 60)
         stack[0].docker("service", "scale", "-d", "shop_worker=2")
 
         wait_until(lambda: sum(slots(stack).values()) == sum(SLOTS.values()), "fewer", 60)

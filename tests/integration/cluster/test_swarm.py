@@ -1,4 +1,4 @@
-"""Three managers and a worker, by the docker CLI: what users do with a swarm's nodes every day."""
+"""Everyday node operations through the Docker CLI, on three managers and a worker."""
 
 from __future__ import annotations
 
@@ -29,15 +29,15 @@ from tests.integration.node.node import wait_until
 
 @pytest.fixture(scope="module")
 def swarm() -> Iterator[Cluster]:
-    """Lend one swarm to all tests here; each leaves it as it was: three managers, one worker."""
+    """Provide one swarm to all tests here; each must leave three managers and one worker."""
     with hosts_on_a_lan(4) as hosts:
         create_swarm(hosts, managers=3)
         yield hosts
 
 
 @pytest.fixture(autouse=True)
-def _whole_again(swarm: Cluster) -> Iterator[None]:
-    """See that a test left all managers reachable."""
+def _check_managers(swarm: Cluster) -> Iterator[None]:
+    """Check that the test left all managers reachable."""
     yield
     wait_for_managers(swarm[0], 3)
 
@@ -45,34 +45,34 @@ def _whole_again(swarm: Cluster) -> Iterator[None]:
 def test_every_manager_shows_the_same_nodes(swarm: Cluster) -> None:
     *managers, worker = swarm
 
-    seen = [nodes(each) for each in managers]
+    listings = [nodes(host) for host in managers]
 
-    for rows in seen:
+    for rows in listings:
         for row in rows.values():
             del row["Self"]
-    assert seen[0] == seen[1] == seen[2]
-    assert {"host0", "host1", "host2", "host3"} == set(seen[0])
-    assert {"Ready"} == {row["Status"] for row in seen[0].values()}
+    assert listings[0] == listings[1] == listings[2]
+    assert {"host0", "host1", "host2", "host3"} == set(listings[0])
+    assert {"Ready"} == {row["Status"] for row in listings[0].values()}
     assert "Worker nodes can't be used to view or modify cluster state" in output_or_error(
         worker, "node", "ls"
     )
 
 
-def test_docker_info_tells_each_host_what_it_is(swarm: Cluster) -> None:
+def test_docker_info_reports_each_nodes_role(swarm: Cluster) -> None:
     wait_until(lambda: swarm[0].info()["Managers"] == 3, "the roles to be written down")
 
     infos = [host.info() for host in swarm]
 
-    assert ["active"] * 4 == [each["LocalNodeState"] for each in infos]
-    assert [True, True, True, False] == [each["ControlAvailable"] for each in infos]
-    assert [(4, 3)] * 3 == [(each["Nodes"], each["Managers"]) for each in infos[:3]]
+    assert ["active"] * 4 == [info["LocalNodeState"] for info in infos]
+    assert [True, True, True, False] == [info["ControlAvailable"] for info in infos]
+    assert [(4, 3)] * 3 == [(info["Nodes"], info["Managers"]) for info in infos[:3]]
     for host, info in zip(swarm, infos, strict=True):
         assert host.address == info["NodeAddr"]
         assert 3 == len(info["RemoteManagers"])
 
 
-def test_what_is_written_at_one_manager_is_read_at_once_at_another(swarm: Cluster) -> None:
-    """A read sees all that was acknowledged before it, whoever is asked."""
+def test_write_at_one_manager_is_immediately_readable_at_the_others(swarm: Cluster) -> None:
+    """Reads are linearizable on every manager."""
     for number, writer in enumerate(swarm[:3]):
         writer.docker("config", "create", f"c{number}", "-", stdin=b"x")
         for reader in swarm[:3]:
@@ -80,8 +80,8 @@ def test_what_is_written_at_one_manager_is_read_at_once_at_another(swarm: Cluste
         swarm[(number + 1) % 3].docker("config", "rm", f"c{number}")
 
 
-def test_a_worker_is_promoted_and_demoted(swarm: Cluster) -> None:
-    """Its manager comes and goes, and leaves nothing of the cluster's state behind."""
+def test_worker_is_promoted_and_demoted(swarm: Cluster) -> None:
+    """Its manager process starts and stops, and demotion deletes the Raft log and the keys."""
     first, worker = swarm[0], swarm[3]
 
     change_role(first, "promote", "host3")
@@ -93,13 +93,13 @@ def test_a_worker_is_promoted_and_demoted(swarm: Cluster) -> None:
     change_role(worker, "demote", "host3")
     wait_until(lambda: worker.manager_pid() is None, "the demotion", 30)
     assert "" == nodes(first)["host3"]["ManagerStatus"]
-    kept = [worker.root / "data/swarm" / name for name in ("raft.db", "keys.json")]
-    wait_until(lambda: not any(each.exists() for each in kept), "the state to be gone")
+    state_files = [worker.root / "data/swarm" / name for name in ("raft.db", "keys.json")]
+    wait_until(lambda: not any(file.exists() for file in state_files), "the state to be gone")
     assert not worker.info()["ControlAvailable"]
     wait_for_node_state(first, worker, "Ready")
 
 
-def test_a_manager_that_is_demoted_and_promoted_at_once_is_one_again(swarm: Cluster) -> None:
+def test_manager_demoted_and_immediately_promoted_is_a_manager_again(swarm: Cluster) -> None:
     first, second = swarm[:2]
     before = second.manager_pid()
 
@@ -111,8 +111,8 @@ def test_a_manager_that_is_demoted_and_promoted_at_once_is_one_again(swarm: Clus
     wait_until(lambda: second.info()["ControlAvailable"], "it to serve", 30)
 
 
-def test_a_manager_leaves_by_force_and_joins_again(swarm: Cluster) -> None:
-    """It says so at once, and its daemon can be stopped and started afterwards."""
+def test_manager_leaves_by_force_and_rejoins(swarm: Cluster) -> None:
+    """The node is inactive immediately, and its daemon can be restarted afterwards."""
     first, third = swarm[0], swarm[2]
     node_id = third.info()["NodeID"]
 
@@ -127,7 +127,7 @@ def test_a_manager_leaves_by_force_and_joins_again(swarm: Cluster) -> None:
     join(third, first, "manager")
 
 
-def test_a_worker_leaves_is_down_and_is_removed_and_joins_again(swarm: Cluster) -> None:
+def test_worker_leaves_is_removed_and_rejoins(swarm: Cluster) -> None:
     first, worker = swarm[0], swarm[3]
     node_id = worker.info()["NodeID"]
     assert "is not down and can't be removed" in output_or_error(first, "node", "rm", node_id)
@@ -138,7 +138,7 @@ def test_a_worker_leaves_is_down_and_is_removed_and_joins_again(swarm: Cluster) 
     first.docker("node", "rm", node_id)
     assert "host3" not in nodes(first)
 
-    # Which of two addresses to advertise need not be said: the managers are reached from one.
+    # A join needs no --advertise-addr: only one of the two addresses routes to the managers.
     worker.run("ip", "link", "add", "other", "type", "bridge")
     worker.run("ip", "address", "add", "198.51.100.7/24", "dev", "other")
     worker.run("ip", "link", "set", "other", "up")
@@ -149,7 +149,7 @@ def test_a_worker_leaves_is_down_and_is_removed_and_joins_again(swarm: Cluster) 
     wait_for_node_state(first, worker, "Ready")
 
 
-def test_a_removed_node_is_not_let_in_again(swarm: Cluster) -> None:
+def test_removed_node_is_rejected_until_it_rejoins(swarm: Cluster) -> None:
     first, worker = swarm[0], swarm[3]
 
     first.docker("node", "rm", "--force", "host3")
@@ -161,44 +161,44 @@ def test_a_removed_node_is_not_let_in_again(swarm: Cluster) -> None:
     wait_for_node_state(first, worker, "Ready")
 
 
-def test_availability_is_kept_and_shown(swarm: Cluster) -> None:
+def test_availability_and_labels_are_stored_and_listed(swarm: Cluster) -> None:
     first, worker = swarm[0], swarm[3]
 
     first.docker("node", "update", "--availability", "drain", "--label-add", "zone=a", "host3")
 
     assert "Drain" == nodes(swarm[1])["host3"]["Availability"]
-    shown = first.docker("node", "ls", "--filter", "node.label=zone=a", "-q").stdout
-    assert worker.info()["NodeID"] == shown.strip()
+    output = first.docker("node", "ls", "--filter", "node.label=zone=a", "-q").stdout
+    assert worker.info()["NodeID"] == output.strip()
     first.docker("node", "update", "--availability", "active", "--label-rm", "zone", "host3")
 
 
-def test_events_of_the_swarm_are_told_by_every_manager(swarm: Cluster) -> None:
+def test_every_manager_publishes_swarm_events(swarm: Cluster) -> None:
     before = datetime.now(UTC).timestamp() - 1
 
     swarm[0].docker("node", "update", "--availability", "pause", "host3")
     swarm[0].docker("node", "update", "--availability", "active", "host3")
 
-    words = ("events", "--filter", "scope=swarm", "--since", f"{before:.9f}", "--until", "0s")
-    told = "availability.new=active, availability.old=pause, name=host3"
+    args = ("events", "--filter", "scope=swarm", "--since", f"{before:.9f}", "--until", "0s")
+    expected = "availability.new=active, availability.old=pause, name=host3"
     for manager in swarm[:3]:
-        wait_until(lambda each=manager: told in each.docker(*words).stdout, "the events")  # type: ignore[misc] # bound
+        wait_until(lambda manager=manager: expected in manager.docker(*args).stdout, "the events")  # type: ignore[misc] # bound
 
 
 def test_restarted_manager_does_not_publish_old_events_again(swarm: Cluster) -> None:
     follower = next(host for host in swarm[:3] if host is not leader_of(swarm[:3]))
     follower.docker("network", "create", "-d", "overlay", "before-restart")
-    words = ("events", "--filter", "scope=swarm", "--since", "1h", "--until", "0s")
-    wait_until(lambda: "name=before-restart" in follower.docker(*words).stdout, "the first event")
+    args = ("events", "--filter", "scope=swarm", "--since", "1h", "--until", "0s")
+    wait_until(lambda: "name=before-restart" in follower.docker(*args).stdout, "the first event")
 
     follower.kill_manager()
-    written = write_with_retry(follower)
+    config_name = write_with_retry(follower)
 
-    wait_until(lambda: f"name={written}" in follower.docker(*words).stdout, "the second event")
-    assert follower.docker(*words).stdout.count("name=before-restart") == 1
+    wait_until(lambda: f"name={config_name}" in follower.docker(*args).stdout, "the second event")
+    assert follower.docker(*args).stdout.count("name=before-restart") == 1
     follower.docker("network", "rm", "before-restart")
 
 
-def test_a_join_token_is_worth_nothing_once_it_was_rotated(swarm: Cluster) -> None:
+def test_rotated_join_token_is_refused(swarm: Cluster) -> None:
     first, worker = swarm[0], swarm[3]
     old, node_id = join_token(first, "worker"), worker.info()["NodeID"]
     first.docker("swarm", "join-token", "--rotate", "worker")
@@ -213,37 +213,37 @@ def test_a_join_token_is_worth_nothing_once_it_was_rotated(swarm: Cluster) -> No
     wait_for_node_state(first, worker, "Ready")
 
 
-def test_a_manager_does_not_leave_without_force(swarm: Cluster) -> None:
-    words = output_or_error(swarm[1], "swarm", "leave")
+def test_manager_does_not_leave_without_force(swarm: Cluster) -> None:
+    error = output_or_error(swarm[1], "swarm", "leave")
 
-    assert words.startswith(
+    assert error.startswith(
         "Error response from daemon: You are attempting to leave the swarm on a node that is "
         "participating as a manager."
     )
     assert swarm[1].info()["ControlAvailable"]
 
 
-def test_the_leader_is_killed_and_others_go_on(swarm: Cluster) -> None:
-    """Its machine comes back later, and its manager is one of them again."""
+def test_writes_continue_after_the_leader_is_killed(swarm: Cluster) -> None:
+    """The old leader catches up when its host restarts."""
     managers = swarm[:3]
     leader = leader_of(managers)
-    others = [each for each in managers if each is not leader]
+    others = [host for host in managers if host is not leader]
 
     leader.crash()
 
-    written = write_with_retry(others[0])
-    assert written in configs(others[1])
+    config_name = write_with_retry(others[0])
+    assert config_name in configs(others[1])
     wait_until(
         lambda: nodes(others[0])[leader.hostname]["ManagerStatus"] == "Unreachable",
         "the loss to be seen",
     )
     leader.start()
     wait_for_managers(leader, 3)
-    assert written in configs(leader)
+    assert config_name in configs(leader)
 
 
-def test_a_killed_manager_is_started_again_by_its_daemon(swarm: Cluster) -> None:
-    follower = next(each for each in swarm[:3] if each is not leader_of(swarm[:3]))
+def test_daemon_restarts_a_killed_manager(swarm: Cluster) -> None:
+    follower = next(host for host in swarm[:3] if host is not leader_of(swarm[:3]))
     before = follower.manager_pid()
 
     follower.kill_manager()
@@ -252,9 +252,9 @@ def test_a_killed_manager_is_started_again_by_its_daemon(swarm: Cluster) -> None
     wait_until(lambda: follower.info()["ControlAvailable"], "it to serve", 30)
 
 
-def test_a_manager_ends_with_its_daemon_however_that_ends(swarm: Cluster) -> None:
-    """Two managers on one state would be two members with one name."""
-    follower = next(each for each in swarm[:3] if each is not leader_of(swarm[:3]))
+def test_manager_exits_when_its_daemon_is_killed(swarm: Cluster) -> None:
+    """Otherwise two managers would share one state directory and one Raft ID."""
+    follower = next(host for host in swarm[:3] if host is not leader_of(swarm[:3]))
     manager = follower.manager_pid()
     assert manager is not None
 
@@ -265,31 +265,31 @@ def test_a_manager_ends_with_its_daemon_however_that_ends(swarm: Cluster) -> Non
     wait_until(lambda: follower.info()["ControlAvailable"], "another one", 30)
 
 
-def test_a_lost_quorum_is_reported_and_healed(swarm: Cluster) -> None:
-    """Reads and writes fail with words, never hang; nothing is lost."""
-    alone, *silent = swarm[:3]
-    for each in silent:
-        each.freeze()
+def test_lost_quorum_is_reported_and_recovers(swarm: Cluster) -> None:
+    """Reads and writes fail with an error instead of hanging."""
+    survivor, *frozen = swarm[:3]
+    for host in frozen:
+        host.freeze()
     try:
-        wait_until(lambda: is_leaderless(alone), "the loss to be told", 30)
+        wait_until(lambda: is_leaderless(survivor), "the loss of quorum", 30)
         assert "does not have a leader" in output_or_error(
-            alone, "config", "create", "c", "/etc/hosts"
+            survivor, "config", "create", "c", "/etc/hosts"
         )
-        info = alone.info()
+        info = survivor.info()
         assert ("active", True) == (info["LocalNodeState"], info["ControlAvailable"])
         assert "does not have a leader" in info["Error"]
     finally:
-        for each in silent:
-            each.thaw()
+        for host in frozen:
+            host.thaw()
 
-    wait_for_managers(alone, 3)
+    wait_for_managers(survivor, 3)
 
 
-def test_a_leader_that_is_parted_hands_over_to_the_majority(swarm: Cluster) -> None:
-    """The minority does not serve what it cannot know to be true."""
+def test_partitioned_leader_is_replaced_by_the_majority(swarm: Cluster) -> None:
+    """The minority refuses to serve reads that may be stale."""
     managers = swarm[:3]
     leader = leader_of(managers)
-    others = [each for each in managers if each is not leader]
+    others = [host for host in managers if host is not leader]
 
     leader.network.partition(leader.number)
     try:
@@ -303,15 +303,15 @@ def test_a_leader_that_is_parted_hands_over_to_the_majority(swarm: Cluster) -> N
     wait_for_node_state(others[0], leader, "Ready")
 
 
-def test_status_tells_operators_how_far_each_manager_is(swarm: Cluster) -> None:
-    found = json.loads(swarm[1].skep("cluster", "status", "--json"))
+def test_cluster_status_lists_members_leader_and_quorum(swarm: Cluster) -> None:
+    status = json.loads(swarm[1].skep("cluster", "status", "--json"))
 
-    assert found["HasQuorum"]
-    assert {"host0", "host1", "host2"} == {each["Hostname"] for each in found["Members"]}
-    assert 1 == sum(each["IsLeader"] for each in found["Members"])
+    assert status["HasQuorum"]
+    assert {"host0", "host1", "host2"} == {member["Hostname"] for member in status["Members"]}
+    assert 1 == sum(member["IsLeader"] for member in status["Members"])
 
 
-def test_the_doctor_finds_nothing_wrong_and_names_a_manager_that_is_silent(swarm: Cluster) -> None:
+def test_doctor_passes_and_then_names_an_unresponsive_manager(swarm: Cluster) -> None:
     first, second, third = swarm[:3]
     for host in swarm:
         assert "This node has no known faults.\n" == host.skep("doctor")

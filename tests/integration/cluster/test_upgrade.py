@@ -34,43 +34,43 @@ from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
 
-ANSWER = ("busybox", "sh", "-c", "mkdir /w; echo hello > /w/index.html; exec httpd -f -p 80 -h /w")
+SERVER = ("busybox", "sh", "-c", "mkdir /w; echo hello > /w/index.html; exec httpd -f -p 80 -h /w")
 PORT = 8080
 # As the manual advises: on a busy machine a restart can outlast three default heartbeats.
 HEARTBEAT = "1m"
 # Release 0.2.0 cannot read this schedule.
-DAILY = (
+CREATE_DAILY_JOB = (
     "service", "create", "-d", "--no-resolve-image", "--mode=replicated-job",
     "--label=skep.schedule=@daily", "busybox",
 )  # fmt: skip
-_BETWEEN_WRITES_S = 0.1
+_WRITE_INTERVAL_S = 0.1
 
 
 @pytest.fixture
 def first_release() -> Iterator[Path]:
-    """Lend the program of the first release."""
-    with tempfile.TemporaryDirectory(prefix="skep-release-") as folder:
-        yield unpack_release(FIRST_RELEASE, "0.1.0", Path(folder))
+    """Provide a directory with release 0.1.0."""
+    with tempfile.TemporaryDirectory(prefix="skep-release-") as directory:
+        yield unpack_release(FIRST_RELEASE, "0.1.0", Path(directory))
 
 
 @pytest.fixture
 def second_release() -> Iterator[Path]:
-    """Lend the program of release 0.2.0."""
-    with tempfile.TemporaryDirectory(prefix="skep-release-") as folder:
-        yield unpack_release(SECOND_RELEASE, "0.2.0", Path(folder))
+    """Provide a directory with release 0.2.0."""
+    with tempfile.TemporaryDirectory(prefix="skep-release-") as directory:
+        yield unpack_release(SECOND_RELEASE, "0.2.0", Path(directory))
 
 
-class Writer:
+class ConfigWriter:
     """Writes one config after another, at the managers that are not being upgraded."""
 
     def __init__(self, managers: Sequence[Host]) -> None:
         self.managers = list(managers)
         self.acknowledged: set[str] = set()
-        self._is_over = threading.Event()
+        self._stop_event = threading.Event()
 
     def run(self) -> None:
         number = 0
-        while not self._is_over.wait(_BETWEEN_WRITES_S):
+        while not self._stop_event.wait(_WRITE_INTERVAL_S):
             number += 1
             name = f"w{number}"
             manager = self.managers[number % len(self.managers)]
@@ -78,19 +78,19 @@ class Writer:
                 self.acknowledged.add(name)
 
     @contextmanager
-    def writing(self) -> Iterator[None]:
+    def in_background(self) -> Iterator[None]:
         thread = threading.Thread(target=self.run)
         thread.start()
         try:
             yield
         finally:
-            self._is_over.set()
+            self._stop_event.set()
             thread.join()
 
 
 def _schema(manager: Host) -> int:
-    found: int = manager.get("/cluster/status")["Schema"]
-    return found
+    schema: int = manager.get("/cluster/status")["Schema"]
+    return schema
 
 
 def container_ids(hosts: Sequence[Host]) -> list[str]:
@@ -99,42 +99,42 @@ def container_ids(hosts: Sequence[Host]) -> list[str]:
 
 @pytest.mark.timeout(600)  # six restarts of daemons, each waited for
 def test_nodes_are_upgraded_one_by_one_while_services_run(first_release: Path) -> None:
-    """Managers and workers of both releases work together, and one is taken back in between."""
+    """Managers and workers of both releases interoperate, and one is downgraded in between."""
     with hosts_on_a_lan(4, partial(UpgradableHost, program=first_release)) as hosts:
         create_swarm(hosts, managers=3, heartbeat=HEARTBEAT)
         load_busybox(hosts)
         *managers, worker = hosts
-        create_service(managers[0], "web", "--mode", "global", "-p", f"{PORT}:80", *ANSWER)
+        create_service(managers[0], "web", "--mode", "global", "-p", f"{PORT}:80", *SERVER)
         wait_for_tasks(managers[0], "web", 4)
         before = container_ids(hosts)
-        writer = Writer(managers)
+        writer = ConfigWriter(managers)
         leader = leader_of(managers)
-        order = [worker, *(each for each in managers if each is not leader), leader]
-        space = Path("/run/netns", worker.network.namespace(worker.number))
+        order = [worker, *(host for host in managers if host is not leader), leader]
+        netns = Path("/run/netns", worker.network.namespace(worker.number))
 
         def change(host: UpgradableHost, program: Path | None) -> None:
-            writer.managers = [each for each in managers if each is not host]
+            writer.managers = [node for node in managers if node is not host]
             host.change_release(program)
             wait_for_managers(writer.managers[0], 3)
             wait_for_node_state(writer.managers[0], host, "Ready")
 
-        with steady_load(space, managers[0].address, PORT, 10) as account, writer.writing():
+        with steady_load(netns, managers[0].address, PORT, 10) as stats, writer.in_background():
             for host in order[:3]:
                 change(host, None)
             change(order[2], first_release)
             for host in order[2:]:
                 change(host, None)
 
-        assert account.lost == []
+        assert stats.lost == []
         assert writer.acknowledged
         for manager in managers:
             assert writer.acknowledged <= configs(manager)
         assert before == container_ids(hosts)
-        # What only new managers can store: the history of services.
+        # Only the new schema stores service history.
         wait_until(lambda: _schema(managers[0]) == CLUSTER_SCHEMA, "the new schema")
         managers[0].docker("service", "update", "-d", "--env-add", "ROUND=2", "web")
         rows = managers[1].skep("service", "history", "web").splitlines()
-        assert ["2 (current)", "1"] == [re.split("  +", each)[0] for each in rows[1:]]
+        assert ["2 (current)", "1"] == [re.split("  +", row)[0] for row in rows[1:]]
         assert f"root@{managers[0].hostname}" in rows[1]
 
 
@@ -144,7 +144,7 @@ def _rollout(manager: Host) -> tuple[str, int]:
 
 
 @pytest.mark.timeout(600)  # five restarts of daemons, each waited for
-def test_paused_canary_of_the_second_release_outlasts_the_upgrade(second_release: Path) -> None:
+def test_paused_canary_of_the_second_release_survives_the_upgrade(second_release: Path) -> None:
     """One manager returns to 0.2.0 in between; the new version completes rollout and rotation."""
     with hosts_on_a_lan(3, partial(UpgradableHost, program=second_release)) as hosts:
         create_swarm(hosts, managers=3, heartbeat=HEARTBEAT)
@@ -153,9 +153,9 @@ def test_paused_canary_of_the_second_release_outlasts_the_upgrade(second_release
         first.docker("secret", "create", "token", "-", stdin=b"first")
         labels = ("strategy=canary", "steps=50:pause,100", "bake=1s")
         flags = [f"--label=skep.rollout.{label}" for label in labels]
-        create_service(first, "web", "--replicas=2", "-p", f"{PORT}:80", *flags, *ANSWER)
+        create_service(first, "web", "--replicas=2", "-p", f"{PORT}:80", *flags, *SERVER)
         create_service(
-            first, "user", "--secret=token", "--constraint=node.hostname==host0", *ANSWER
+            first, "user", "--secret=token", "--constraint=node.hostname==host0", *SERVER
         )
         wait_for_tasks(first, "web", 2)
         wait_for_tasks(first, "user", 1)
@@ -164,24 +164,28 @@ def test_paused_canary_of_the_second_release_outlasts_the_upgrade(second_release
         before = container_ids(hosts)
         assert "Wrote before.bak" in shell.run(first, example("swarm.md", "upgrade-backup"))
         leader = leader_of(hosts)
-        one, other = (each for each in hosts if each is not leader)
-        space = Path("/run/netns", one.network.namespace(one.number))
+        follower, other = (host for host in hosts if host is not leader)
+        netns = Path("/run/netns", follower.network.namespace(follower.number))
 
-        with steady_load(space, other.address, PORT, 10) as account:
+        with steady_load(netns, other.address, PORT, 10) as stats:
             for host, program in (
-                (one, None), (one, second_release), (one, None), (other, None), (leader, None),
+                (follower, None), (follower, second_release), (follower, None),
+                (other, None), (leader, None),
             ):  # fmt: skip
                 host.change_release(program)
                 wait_for_managers(host, 3)
                 wait_for_node_state(host, host, "Ready")
                 if program is None and host is not leader:
-                    assert "newer version of Skep" in host.docker(*DAILY, check=False).stderr
+                    assert (
+                        "newer version of Skep"
+                        in host.docker(*CREATE_DAILY_JOB, check=False).stderr
+                    )
 
-        assert account.lost == []
+        assert stats.lost == []
         assert container_ids(hosts) == before
         assert _rollout(first) == ("paused", 50)
         wait_until(lambda: _schema(first) == CLUSTER_SCHEMA, "the new schema")
-        first.docker(*DAILY)
+        first.docker(*CREATE_DAILY_JOB)
         first.skep("rollout", "promote", "web")
         (first.root / "token").write_text("second")
         first.skep("secret", "rotate", "token", str(first.root / "token"))

@@ -1,4 +1,4 @@
-"""An HTTPS server on a host's loopback that approves and records each POST.
+"""A webhook receiver: an HTTPS server on a host's loopback that approves and records each POST.
 
 Run as a program with the argument DIRECTORY, it prints its port, and serves until it is killed.
 """

@@ -1,4 +1,4 @@
-"""Managers that are gone when their test is over."""
+"""Fixtures that start manager processes and kill them after the test."""
 
 from __future__ import annotations
 
@@ -15,27 +15,27 @@ MakeManager = Callable[[], ManagerProcess]
 
 @pytest.fixture
 def make_manager(tmp_path: Path) -> Iterator[MakeManager]:
-    """Lend a maker of managers, each with a directory of its own."""
-    made: list[ManagerProcess] = []
+    """Provide a factory of managers, each with its own directory."""
+    managers: list[ManagerProcess] = []
 
     def make() -> ManagerProcess:
-        made.append(ManagerProcess(tmp_path / f"m{len(made) + 1}"))
-        return made[-1]
+        managers.append(ManagerProcess(tmp_path / f"m{len(managers) + 1}"))
+        return managers[-1]
 
     yield make
-    for manager in made:
+    for manager in managers:
         manager.kill()
 
 
 @pytest.fixture
 def manager(make_manager: MakeManager) -> ManagerProcess:
-    """Lend a manager that is not started yet."""
+    """Provide a manager that is not started yet."""
     return make_manager()
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ManagerProcess]:
-    """Lend a manager of its own to the tests of a file; nothing there may harm it."""
+    """Provide one running manager to all tests of a module; no test may damage it."""
     manager = ManagerProcess(tmp_path_factory.mktemp("cluster") / "m1")
     try:
         manager.init()
@@ -46,25 +46,25 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ManagerProcess
 
 @pytest.fixture
 def three(make_manager: MakeManager) -> list[ManagerProcess]:
-    """Lend a cluster of three managers; the first one made it."""
+    """Provide a cluster of three managers; the first one bootstrapped it."""
     first, *others = (make_manager() for _ in range(3))
     first.init()
-    for each in others:
-        join(each, first)
+    for manager in others:
+        join(manager, first)
     managers = [first, *others]
-    wait_until(lambda: all(is_settled(each, 3) for each in managers))
+    wait_until(lambda: all(is_settled(manager, 3) for manager in managers))
     return managers
 
 
 def is_settled(manager: ManagerProcess, size: int) -> bool:
-    """Tell whether a manager sees so many voters, all reachable, and a leader."""
-    answer = manager.request("GET", "/nodes")
-    if answer.status != 200:
+    """Return whether a manager reports a leader and `size` voters, all reachable."""
+    response = manager.request("GET", "/nodes")
+    if response.status != 200:
         return False
-    shown = [node["ManagerStatus"] for node in answer.json() if "ManagerStatus" in node]
+    statuses = [node["ManagerStatus"] for node in response.json() if "ManagerStatus" in node]
     voters = manager.get("/cluster/status")["Members"]
     return (
-        len(shown) == size == sum(each["IsVoter"] for each in voters)
-        and all(each["Reachability"] == "reachable" for each in shown)
-        and any(each.get("Leader") for each in shown)
+        len(statuses) == size == sum(member["IsVoter"] for member in voters)
+        and all(status["Reachability"] == "reachable" for status in statuses)
+        and any(status.get("Leader") for status in statuses)
     )

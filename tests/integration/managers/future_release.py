@@ -1,4 +1,4 @@
-"""A manager of a release to come: it reads another schema, in which secrets can be templates."""
+"""Run a manager of a simulated future release, whose schema adds templated secrets."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import sys
 from api.types.secrets import SecretSpec
 from manager.core.store import migrate
 
-migrate.SCHEMA += 1  # type: ignore[misc] # before anything takes the number from there
+migrate.SCHEMA += 1  # type: ignore[misc] # before other modules import it
 
 from manager.__main__ import main  # noqa: E402
 from manager.core.store import additions  # noqa: E402

@@ -1,4 +1,4 @@
-"""Joining as a node does it: the root by the token's digest, a certificate by its secret."""
+"""Join as a node does: verify the root CA by the token's digest, then request a certificate."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
 from protos.skep.v1.ca_pb2_grpc import CAStub
 from tests.integration.managers.process import ManagerProcess
 
-_LIMIT_S = 15.0
+_TIMEOUT_S = 15.0
 
 
 def get_certificate(manager: ManagerProcess, token: str, through: ManagerProcess) -> str:
-    """Have a node admitted by a manager's token or a worker's; return its id."""
+    """Obtain a node certificate with a manager or worker token; return the node ID."""
     return asyncio.run(_get_certificate(manager, token, through))
 
 
@@ -27,7 +27,7 @@ async def _get_certificate(manager: ManagerProcess, text: str, through: ManagerP
     key = new_key()
     async with open_join_channel(through.address, token) as channel:
         request = IssueNodeCertificateRequest(signing_request=new_csr(key), token=text)
-        issued = await CAStub(channel).IssueNodeCertificate(request, timeout=_LIMIT_S)
+        issued = await CAStub(channel).IssueNodeCertificate(request, timeout=_TIMEOUT_S)
     credentials = Credentials(roots=issued.roots, chain=issued.chain, key=key_to_pem(key))
     CertificateFiles(manager.state).replace(credentials)
     node_id: str = issued.node_id
@@ -35,9 +35,9 @@ async def _get_certificate(manager: ManagerProcess, text: str, through: ManagerP
 
 
 def join(manager: ManagerProcess, through: ManagerProcess) -> str:
-    """Start a manager as a member of another one's cluster; return its node's id."""
+    """Start a manager and join it to another manager's cluster; return its node ID."""
     token = through.get("/swarm")["JoinTokens"]["Manager"]
     node_id = get_certificate(manager, token, through)
-    said = manager.start("--join", through.address)
-    assert said.get("ready"), said
+    startup = manager.start("--join", through.address)
+    assert startup.get("ready"), startup
     return node_id

@@ -1,4 +1,4 @@
-"""A manager as a process of its own, as the daemon would start it."""
+"""Run a manager in its own process, as the daemon does."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _REQUEST_TIMEOUT_S = 40.0
 
 @dataclass
 class ManagerResponse:
-    """A response."""
+    """An HTTP response from a manager."""
 
     status: int
     headers: http.client.HTTPMessage
@@ -37,7 +37,7 @@ class ManagerResponse:
 
     @property
     def message(self) -> str:
-        """What an error says."""
+        """The message of an error response."""
         text: str = self.json()["message"]
         return text
 
@@ -55,9 +55,9 @@ class _UnixConnection(http.client.HTTPConnection):
 
 @dataclass
 class ManagerProcess:
-    """One manager: its directory, where it listens, and its process while it runs.
+    """One manager: its directory, its port, and its process while it runs.
 
-    program is the module that it is started from; release, the folder of an earlier release.
+    `module` is run with `python -m`. `release` is the directory of an earlier release to run.
     """
 
     directory: Path
@@ -68,21 +68,21 @@ class ManagerProcess:
 
     @property
     def state(self) -> Path:
-        """Where its state is."""
+        """The state directory."""
         return self.directory / "swarm"
 
     @property
     def socket(self) -> Path:
-        """Where its HTTP is."""
+        """The Unix socket of the HTTP API."""
         return self.directory / "manager.sock"
 
     @property
     def address(self) -> str:
-        """Where the others reach it."""
+        """The address that other nodes connect to."""
         return f"127.0.0.1:{self.port}"
 
     def start(self, *flags: str, orders: dict[str, Any] | None = None) -> dict[str, Any]:
-        """Start it; return the line that it says."""
+        """Start the manager with `orders` on stdin; return its first stdout line, decoded."""
         self.directory.mkdir(parents=True, exist_ok=True)
         with (self.directory / "log").open("ab") as log:
             self.process = subprocess.Popen(
@@ -96,63 +96,63 @@ class ManagerProcess:
         with suppress(BrokenPipeError):
             self.process.stdin.write(json.dumps(orders or {}).encode())
             self.process.stdin.close()
-        said: dict[str, Any] = json.loads(self._line())
-        return said
+        startup: dict[str, Any] = json.loads(self._read_line())
+        return startup
 
     def init(self, **request: Any) -> dict[str, Any]:
-        """Begin a cluster; return the ready line."""
-        said = self.start(
+        """Bootstrap a cluster; return the ready line."""
+        startup = self.start(
             "--init",
             orders={
                 "Request": request,
                 "Description": {"Hostname": self.directory.name},
             },
         )
-        assert said.get("ready"), said
-        return said
+        assert startup.get("ready"), startup
+        return startup
 
     def request(self, method: str, target: str, content: Any = None) -> ManagerResponse:
-        """Send one request, with JSON where there is content."""
+        """Send one request, with `content` as its JSON body unless it is None."""
         connection = _UnixConnection(self.socket)
         try:
             headers = {} if content is None else {"Content-Type": "application/json"}
             body = None if content is None else json.dumps(content)
             connection.request(method, target, body, headers)
-            found = connection.getresponse()
-            return ManagerResponse(found.status, found.headers, found.read())
+            response = connection.getresponse()
+            return ManagerResponse(response.status, response.headers, response.read())
         finally:
             connection.close()
 
     def get(self, target: str) -> Any:
-        """Return the JSON behind a path, which must be there."""
-        answer = self.request("GET", target)
-        assert answer.status == 200, answer.body
-        return answer.json()
+        """GET a path, assert status 200, and return the decoded JSON."""
+        response = self.request("GET", target)
+        assert response.status == 200, response.body
+        return response.json()
 
     def stop(self) -> int:
-        """End it as the daemon would; return its exit code."""
+        """Stop the manager with SIGTERM, as the daemon does; return its exit code."""
         assert self.process is not None
         self.process.send_signal(signal.SIGTERM)
         return self._reap()
 
     def kill(self) -> None:
-        """End it without a word."""
+        """SIGKILL the manager if it runs."""
         if self.process is not None and self.process.poll() is None:
             self.process.kill()
             self._reap()
 
     def suspend(self) -> None:
-        """Let it be alive but silent."""
+        """SIGSTOP the manager, so that it exists but does not respond."""
         assert self.process is not None
         os.kill(self.process.pid, signal.SIGSTOP)
 
     def resume(self) -> None:
-        """Let it go on."""
+        """SIGCONT the manager."""
         assert self.process is not None
         os.kill(self.process.pid, signal.SIGCONT)
 
     def log(self) -> str:
-        """Return what it logged, over all of its lives."""
+        """Return the manager's log, across all restarts."""
         return (self.directory / "log").read_text()
 
     def _command(self, flags: Sequence[str]) -> list[str]:
@@ -163,13 +163,13 @@ class ManagerProcess:
             *flags,
         ]
 
-    def _line(self) -> bytes:
+    def _read_line(self) -> bytes:
         assert self.process is not None
         assert self.process.stdout is not None
-        found, _, _ = select.select([self.process.stdout], [], [], _READY_TIMEOUT_S)
-        assert found, f"the manager says nothing: {self.log()}"
+        readable, _, _ = select.select([self.process.stdout], [], [], _READY_TIMEOUT_S)
+        assert readable, f"the manager printed nothing: {self.log()}"
         line = self.process.stdout.readline()
-        assert line, f"the manager ended: {self.log()}"
+        assert line, f"the manager exited: {self.log()}"
         return line
 
     def _reap(self) -> int:
@@ -184,9 +184,9 @@ class ManagerProcess:
         return code
 
 
-def wait_until(is_so: Callable[[], object], limit_s: float = 20.0) -> None:
-    """Return when it is so. Errors: AssertionError after the limit."""
-    deadline_s = time.monotonic() + limit_s
-    while not is_so():
-        assert time.monotonic() < deadline_s, "it never came to be"
+def wait_until(condition: Callable[[], object], timeout_s: float = 20.0) -> None:
+    """Poll until a condition holds. Errors: AssertionError on timeout."""
+    deadline_s = time.monotonic() + timeout_s
+    while not condition():
+        assert time.monotonic() < deadline_s, "timed out waiting for the condition"
         time.sleep(0.02)

@@ -1,4 +1,4 @@
-"""What reaches a manager's port from people who should not be there, and kills in bad moments."""
+"""A manager under unauthorized or malformed traffic, and killed during a key rotation."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ from tests.integration.managers.joining import get_certificate
 from tests.integration.managers.process import ManagerProcess, ManagerResponse, wait_until
 
 
-def services() -> Iterator[str]:
-    """Yield the full names of all methods that any manager's service has."""
+def all_rpc_methods() -> Iterator[str]:
+    """Yield the full names of all gRPC methods of a manager."""
     modules = (
         ca_pb2, control_pb2, dispatcher_pb2, logs_pb2, membership_pb2, overlay_pb2, raft_pb2,
     )  # fmt: skip
@@ -54,65 +54,69 @@ def services() -> Iterator[str]:
 MANAGERS_ONLY = [name for name, roles in METHODS.items() if roles == {CertificateRole.MANAGER}]
 
 
-def test_every_method_has_its_row_and_every_row_its_method() -> None:
-    assert {*METHODS} == {*services()}
+def test_role_table_lists_exactly_the_rpc_methods() -> None:
+    assert {*METHODS} == {*all_rpc_methods()}
 
 
 @pytest.fixture(scope="module")
 def worker(cluster: ManagerProcess, tmp_path_factory: pytest.TempPathFactory) -> Credentials:
-    """Lend a worker's certificate, as a thief would have it."""
+    """Provide a worker's credentials, standing in for stolen ones."""
     node = ManagerProcess(tmp_path_factory.mktemp("worker"))
     get_certificate(node, cluster.get("/swarm")["JoinTokens"]["Worker"], cluster)
     return CertificateFiles(node.state).load()
 
 
-def joining(cluster: ManagerProcess) -> Credentials:
-    """Return what whoever has a manager's token can show."""
+def token_credentials(cluster: ManagerProcess) -> Credentials:
+    """Return the credentials that any holder of the manager join token can derive."""
     token = parse_join_token(cluster.get("/swarm")["JoinTokens"]["Manager"])
     return join_credentials(token, CertificateFiles(cluster.state).read_public()[0])
 
 
 async def send(address: str, credentials: Credentials, method: str, message: bytes = b"") -> bytes:
-    """Send one message to any method, and return the first answer."""
+    """Call any gRPC method with one raw message; return the response."""
 
-    def same(content: bytes) -> bytes:
+    def passthrough(content: bytes) -> bytes:
         return content
 
     async with open_channel(address, credentials) as channel:
         with translate_rpc_errors():
-            answer: bytes = await channel.unary_unary(method, same, same)(message, timeout=10)
-    return answer
+            response: bytes = await channel.unary_unary(method, passthrough, passthrough)(
+                message, timeout=10
+            )
+    return response
 
 
 @pytest.mark.parametrize("method", MANAGERS_ONLY)
-def test_worker_and_joining_node_get_nothing_that_is_for_managers(
+def test_worker_and_joining_node_cannot_call_manager_methods(
     cluster: ManagerProcess, worker: Credentials, method: str
 ) -> None:
-    for credentials in (worker, joining(cluster)):
+    for credentials in (worker, token_credentials(cluster)):
         with pytest.raises(Forbidden, match="may not call"):
             asyncio.run(send(cluster.address, credentials, method))
     assert 200 == cluster.request("GET", "/swarm").status
 
 
 @pytest.mark.parametrize("method", sorted(METHODS))
-def test_stranger_gets_nothing_at_all(cluster: ManagerProcess, method: str) -> None:
-    """A manager's certificate of another cluster, and an expired one of another."""
+def test_certificate_of_another_ca_cannot_call_any_method(
+    cluster: ManagerProcess, method: str
+) -> None:
+    """The client presents a manager certificate from another CA, valid or expired."""
     roots, _ = CertificateFiles(cluster.state).read_public()
     foreign = Authority("swarm-ca")
     identity = Identity("m1", CertificateRole.MANAGER, cluster.get("/swarm")["ID"])
     for issued in (foreign.issue(identity), foreign.issue(identity, -DAY)):
-        shown = issued.credentials(foreign.certificate)
+        credentials = issued.credentials(foreign.certificate)
         with pytest.raises(Unavailable):
-            asyncio.run(send(cluster.address, replace(shown, roots=roots), method))
+            asyncio.run(send(cluster.address, replace(credentials, roots=roots), method))
 
 
 @pytest.mark.parametrize("method", sorted(METHODS))
-def test_garbage_in_a_message_does_no_harm(
+def test_malformed_message_is_rejected_and_the_manager_survives(
     cluster: ManagerProcess, worker: Credentials, method: str
 ) -> None:
-    """From a worker, and from the manager's own certificate, stolen."""
-    own = own_credentials(cluster)
-    for credentials in (worker, own):
+    """The sender uses a worker's certificate, then the manager's own."""
+    own_credentials = manager_credentials(cluster)
+    for credentials in (worker, own_credentials):
         for garbage in (b"\xff" * 40, os.urandom(4096)):
             with pytest.raises(SkepError):
                 asyncio.run(send(cluster.address, credentials, method, garbage))
@@ -121,19 +125,19 @@ def test_garbage_in_a_message_does_no_harm(
     assert 200 == cluster.request("GET", "/swarm").status
 
 
-def own_credentials(cluster: ManagerProcess) -> Credentials:
-    """Return what the manager shows: its keys are not locked, so its disk gives it away."""
+def manager_credentials(cluster: ManagerProcess) -> Credentials:
+    """Read the manager's own credentials from its disk; autolock is off."""
     keys = Keys(cluster.state, time.monotonic)
     assert keys.open()
     return CertificateFiles(cluster.state).load(keys.ring.node_key)
 
 
-def test_message_beyond_the_limit_is_refused(cluster: ManagerProcess) -> None:
+def test_oversized_message_is_refused(cluster: ManagerProcess) -> None:
     with pytest.raises(InvalidArgument, match="larger than max"):
         asyncio.run(
             send(
                 cluster.address,
-                own_credentials(cluster),
+                manager_credentials(cluster),
                 "/skep.v1.Control/Forward",
                 bytes(MESSAGE_LIMIT_BYTES + 1),
             )
@@ -144,25 +148,29 @@ def test_message_beyond_the_limit_is_refused(cluster: ManagerProcess) -> None:
 @pytest.mark.parametrize(
     "noise", [b"", b"GET / HTTP/1.1\r\n\r\n", b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", b"\x16\x03\x01"]
 )
-def test_noise_and_silence_on_the_port_do_no_harm(cluster: ManagerProcess, noise: bytes) -> None:
+def test_idle_and_non_tls_connections_do_not_block_the_manager(
+    cluster: ManagerProcess, noise: bytes
+) -> None:
     with ExitStack() as stack:
         for _ in range(100):
-            line = stack.enter_context(socket.create_connection(("127.0.0.1", cluster.port), 5))
-            line.sendall(noise)
+            connection = stack.enter_context(
+                socket.create_connection(("127.0.0.1", cluster.port), 5)
+            )
+            connection.sendall(noise)
 
         assert_serves(cluster)
 
 
-def test_stream_of_garbage_after_a_good_handshake_does_no_harm(cluster: ManagerProcess) -> None:
-    own = own_credentials(cluster)
+def test_garbage_after_a_tls_handshake_does_not_crash_the_manager(cluster: ManagerProcess) -> None:
+    own_credentials = manager_credentials(cluster)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.set_alpn_protocols(["h2"])
-    load_credentials(context, own)
+    load_credentials(context, own_credentials)
     for garbage in (os.urandom(1 << 20), b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\xff" * 100_000):
         with (
-            socket.create_connection(("127.0.0.1", cluster.port), 5) as line,
-            context.wrap_socket(line) as secure,
+            socket.create_connection(("127.0.0.1", cluster.port), 5) as connection,
+            context.wrap_socket(connection) as secure,
             suppress(OSError),
         ):
             secure.sendall(garbage)
@@ -173,57 +181,59 @@ def test_stream_of_garbage_after_a_good_handshake_does_no_harm(cluster: ManagerP
 
 
 def assert_serves(cluster: ManagerProcess) -> None:
-    """See that nodes and users are still answered."""
-    asyncio.run(send(cluster.address, own_credentials(cluster), "/skep.v1.CA/GetRootCertificate"))
+    """Assert that the manager still serves gRPC and HTTP."""
+    asyncio.run(
+        send(cluster.address, manager_credentials(cluster), "/skep.v1.CA/GetRootCertificate")
+    )
     assert 200 == cluster.request("GET", "/swarm").status
 
 
-def test_nothing_secret_was_logged_through_all_of_this(cluster: ManagerProcess) -> None:
+def test_log_contains_no_keys_or_tokens_after_the_attacks(cluster: ManagerProcess) -> None:
     tokens = cluster.get("/swarm")["JoinTokens"].values()
 
-    logged = cluster.log()
+    log = cluster.log()
 
     for secret in ("PRIVATE KEY", *(token.rpartition("-")[2] for token in tokens)):
-        assert secret not in logged
+        assert secret not in log
 
 
-def test_kill_in_the_middle_of_a_key_rotation_leaves_a_key_that_somebody_has(
+def test_kill_during_unlock_key_rotation_leaves_a_known_key_valid(
     manager: ManagerProcess,
 ) -> None:
-    """Whatever moment it is: the key that was shown last, or the one before, opens the data."""
+    """Whenever the kill happens, a key that the client has already received unlocks the data."""
     manager.init(AutoLockManagers=True)
-    known = [manager.get("/swarm/unlockkey")["UnlockKey"]]
+    unlock_keys = [manager.get("/swarm/unlockkey")["UnlockKey"]]
     manager.request("POST", "/secrets/create", {"Name": "kept", "Data": "eA=="})
-    chance = random.Random(7)
+    rng = random.Random(7)
     for _ in range(4):
-        rotating = threading.Thread(target=rotate, args=(manager, known))
-        rotating.start()
-        time.sleep(chance.uniform(0.0, 0.5))
+        rotation = threading.Thread(target=rotate, args=(manager, unlock_keys))
+        rotation.start()
+        time.sleep(rng.uniform(0.0, 0.5))
         manager.kill()
-        rotating.join()
+        rotation.join()
 
         assert manager.start()["locked"]
-        assert any(is_opened(manager, key) for key in reversed(known)), manager.log()
+        assert any(try_unlock(manager, key) for key in reversed(unlock_keys)), manager.log()
         wait_until(lambda: manager.request("GET", "/secrets").status == 200)
-        assert ["kept"] == [each["Spec"]["Name"] for each in manager.get("/secrets")]
+        assert ["kept"] == [secret["Spec"]["Name"] for secret in manager.get("/secrets")]
 
 
-def rotate(manager: ManagerProcess, known: list[str]) -> None:
-    """Rotate the key and note the new one, as the CLI does, if there is an answer at all."""
+def rotate(manager: ManagerProcess, unlock_keys: list[str]) -> None:
+    """Rotate the unlock key as the CLI does, and record the new key if the manager responds."""
     with suppress(OSError, http.client.HTTPException):
         swarm = manager.get("/swarm")
         target = f"/swarm/update?version={swarm['Version']['Index']}&rotateManagerUnlockKey=1"
         manager.request("POST", target, swarm["Spec"])
-        known.append(manager.get("/swarm/unlockkey")["UnlockKey"])
+        unlock_keys.append(manager.get("/swarm/unlockkey")["UnlockKey"])
 
 
-def is_opened(manager: ManagerProcess, key: str) -> bool:
-    """Tell whether a key opens a locked manager; wrong ones may not be tried too fast."""
-    answers: list[ManagerResponse] = []
+def try_unlock(manager: ManagerProcess, key: str) -> bool:
+    """Return whether a key unlocks the manager; retry while attempts are rate-limited."""
+    responses: list[ManagerResponse] = []
 
-    def is_tried() -> bool:
-        answers.append(manager.request("POST", "/swarm/unlock", {"UnlockKey": key}))
-        return answers[-1].status != 503
+    def was_attempted() -> bool:
+        responses.append(manager.request("POST", "/swarm/unlock", {"UnlockKey": key}))
+        return responses[-1].status != 503
 
-    wait_until(is_tried)
-    return answers[-1].status == 200
+    wait_until(was_attempted)
+    return responses[-1].status == 200

@@ -1,4 +1,4 @@
-"""Services, as clients and agents with mistakes or bad intentions send them to a real manager."""
+"""A real manager rejects invalid service specs from clients and invalid reports from agents."""
 
 from __future__ import annotations
 
@@ -40,12 +40,12 @@ def container(**fields: Any) -> dict[str, Any]:
 
 
 def reference(kind: str) -> dict[str, Any]:
-    """Return a reference to a secret or config that nobody has."""
+    """Return a reference to a secret or config that does not exist."""
     return {f"{kind}ID": "nosuch", f"{kind}Name": "nosuch", "File": {"Name": "f", "Mode": 292}}
 
 
 @pytest.mark.parametrize(
-    ("body", "status", "words"),
+    ("body", "status", "message"),
     [
         (spec(Mode={"Replicated": {"Replicas": 10**9}}), 400, "Number of replicas must be at most"),
         (spec(Mode={"Replicated": {"Replicas": -1}}), 400, ""),
@@ -68,20 +68,24 @@ def reference(kind: str) -> dict[str, Any]:
         (spec(UpdateConfig={"Order": "sideways"}), 400, "sideways"),
     ],
 )
-def test_specs_that_cannot_be_are_refused_and_leave_nothing(
-    cluster: ManagerProcess, body: dict[str, Any], status: int, words: str
+def test_invalid_spec_is_refused_and_creates_no_service(
+    cluster: ManagerProcess, body: dict[str, Any], status: int, message: str
 ) -> None:
-    answer = cluster.request("POST", "/services/create", body)
+    response = cluster.request("POST", "/services/create", body)
 
-    assert status == answer.status, answer.body
-    assert words in answer.message
+    assert status == response.status, response.body
+    assert message in response.message
     assert [] == cluster.get("/services")
 
 
-def test_update_of_an_old_version_is_refused_in_dockers_words(cluster: ManagerProcess) -> None:
+def test_update_with_a_stale_version_is_refused_with_dockers_message(
+    cluster: ManagerProcess,
+) -> None:
     """Source: Engine API, ServiceUpdate; Docker answers 500."""
-    made = cluster.request("POST", "/services/create", spec(Mode={"Replicated": {"Replicas": 0}}))
-    path = f"/services/{made.json()['ID']}"
+    created = cluster.request(
+        "POST", "/services/create", spec(Mode={"Replicated": {"Replicas": 0}})
+    )
+    path = f"/services/{created.json()['ID']}"
     version = cluster.get(path)["Version"]["Index"]
     fresh = cluster.request("POST", f"{path}/update?version={version}", spec(Labels={"a": "1"}))
 
@@ -97,24 +101,24 @@ def test_update_of_an_old_version_is_refused_in_dockers_words(cluster: ManagerPr
 
 
 @dataclass
-class Agent:
-    """A node with a certificate and no scruples."""
+class RogueAgent:
+    """An agent with a valid certificate that reports any state a test asks for."""
 
     node_id: str
     dispatcher: DispatcherClient
     session_id: str
 
     async def report(self, task_id: str, state: TaskState, session_id: str = "") -> None:
-        """Say that a task was seen so."""
+        """Report a task's state."""
         status = TaskStatus(State=state, Message="seen", Timestamp="2100-01-01T00:00:00Z")
         await self.dispatcher.update_task_status(session_id or self.session_id, {task_id: status})
 
 
 @asynccontextmanager
-async def registered(
+async def open_session(
     cluster: ManagerProcess, node_id: str, credentials: Credentials
-) -> AsyncIterator[Agent]:
-    """Lend an agent that has a session."""
+) -> AsyncIterator[RogueAgent]:
+    """Open a dispatcher session, and yield its agent."""
     dispatcher = GrpcDispatchers().connect(cluster.address, credentials)
     session = dispatcher.session(
         SessionRequest(description=NodeDescription(Hostname=node_id), address="127.0.0.1")
@@ -122,36 +126,36 @@ async def registered(
     try:
         first = await anext(aiter(session))
         assert isinstance(first, SessionMessage)
-        yield Agent(node_id, dispatcher, first.session_id)
+        yield RogueAgent(node_id, dispatcher, first.session_id)
     finally:
         await dispatcher.close()
 
 
-def admitted(cluster: ManagerProcess, node: ManagerProcess) -> tuple[str, Credentials]:
-    """Return a fresh worker's id and certificate."""
+def admit_worker(cluster: ManagerProcess, node: ManagerProcess) -> tuple[str, Credentials]:
+    """Admit a new worker; return its node ID and credentials."""
     token = cluster.get("/swarm")["JoinTokens"]["Worker"]
     node_id = get_certificate(node, token, cluster)
     return node_id, CertificateFiles(node.state).load()
 
 
-def assigned(cluster: ManagerProcess, service_id: str) -> dict[str, Any]:
-    """Return the service's only task once a node has it."""
-    found: list[dict[str, Any]] = []
+def wait_for_assignment(cluster: ManagerProcess, service_id: str) -> dict[str, Any]:
+    """Wait until a service's only task is assigned to a node; return the task."""
+    assigned: list[dict[str, Any]] = []
 
     def has_node() -> bool:
         tasks = cluster.get("/tasks")
-        found[:] = [
-            each for each in tasks if each["ServiceID"] == service_id and each.get("NodeID")
+        assigned[:] = [
+            task for task in tasks if task["ServiceID"] == service_id and task.get("NodeID")
         ]
-        return len(found) == 1
+        return len(assigned) == 1
 
     wait_until(has_node)
-    return found[0]
+    return assigned[0]
 
 
-async def refused(report: Any, error: type[SkepError], words: str) -> None:
-    """See a report refused."""
-    with pytest.raises(error, match=words):
+async def assert_refused(report: Any, error: type[SkepError], message: str) -> None:
+    """Assert that a report fails with this error."""
+    with pytest.raises(error, match=message):
         await report
 
 
@@ -159,26 +163,32 @@ async def refused(report: Any, error: type[SkepError], words: str) -> None:
 def workers(
     cluster: ManagerProcess, tmp_path_factory: pytest.TempPathFactory
 ) -> list[tuple[str, Credentials]]:
-    """Lend two workers' ids and certificates."""
-    return [admitted(cluster, ManagerProcess(tmp_path_factory.mktemp("node"))) for _ in range(2)]
+    """Provide two workers' ids and certificates."""
+    return [
+        admit_worker(cluster, ManagerProcess(tmp_path_factory.mktemp("node"))) for _ in range(2)
+    ]
 
 
-async def test_agent_that_reports_nonsense_changes_nothing(
+async def test_invalid_task_status_reports_change_nothing(
     cluster: ManagerProcess, workers: list[tuple[str, Credentials]]
 ) -> None:
-    """States of the managers, unknown tasks, other nodes' tasks, old sessions, time going back."""
-    mine, other = workers
-    async with registered(cluster, *mine) as agent, registered(cluster, *other) as foreign:
+    """Covers manager-only states, unknown or foreign tasks, wrong sessions and regressions."""
+    own, other = workers
+    async with open_session(cluster, *own) as agent, open_session(cluster, *other) as foreign:
         pinned = template(Placement={"Constraints": [f"node.id=={agent.node_id}"]})
-        made = cluster.request("POST", "/services/create", spec(TaskTemplate=pinned))
-        task = await asyncio.to_thread(assigned, cluster, made.json()["ID"])
+        created = cluster.request("POST", "/services/create", spec(TaskTemplate=pinned))
+        task = await asyncio.to_thread(wait_for_assignment, cluster, created.json()["ID"])
         task_id = task["ID"]
 
         for state in (S.NEW, S.PENDING, S.ASSIGNED, S.ORPHANED, S.REMOVE):
-            await refused(agent.report(task_id, state), InvalidArgument, "does not report")
-        await refused(foreign.report(task_id, S.FAILED), Forbidden, "is not assigned to node")
-        await refused(agent.report(task_id, S.FAILED, "no-session"), NotFound, "register again")
-        await refused(
+            await assert_refused(agent.report(task_id, state), InvalidArgument, "does not report")
+        await assert_refused(
+            foreign.report(task_id, S.FAILED), Forbidden, "is not assigned to node"
+        )
+        await assert_refused(
+            agent.report(task_id, S.FAILED, "no-session"), NotFound, "register again"
+        )
+        await assert_refused(
             foreign.report(task_id, S.FAILED, agent.session_id), NotFound, "register again"
         )
         await agent.report("nosuchtask", S.RUNNING)
@@ -188,8 +198,8 @@ async def test_agent_that_reports_nonsense_changes_nothing(
         for earlier in (S.ACCEPTED, S.PREPARING, S.STARTING):
             await agent.report(task_id, earlier)
 
-        kept = cluster.get(f"/tasks/{task_id}")
-        assert ("running", "running") == (kept["Status"]["State"], kept["DesiredState"])
-        assert kept["Status"]["Timestamp"] < "2100", "a node's clock is not believed"
+        stored = cluster.get(f"/tasks/{task_id}")
+        assert ("running", "running") == (stored["Status"]["State"], stored["DesiredState"])
+        assert stored["Status"]["Timestamp"] < "2100", "the manager ignores the node's clock"
         assert 200 == cluster.request("GET", "/services").status
-        cluster.request("DELETE", f"/services/{made.json()['ID']}")
+        cluster.request("DELETE", f"/services/{created.json()['ID']}")

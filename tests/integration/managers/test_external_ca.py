@@ -1,4 +1,4 @@
-"""A cluster whose certificates are signed elsewhere: by what speaks cfssl's protocol."""
+"""A cluster whose certificates are signed by an external CA that speaks the CFSSL protocol."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from tests.integration.managers.conftest import MakeManager
 from tests.integration.managers.joining import get_certificate
 from tests.integration.managers.process import ManagerProcess
 
-LIFE_NS = 24 * 3600 * 10**9
+VALIDITY_NS = 24 * 3600 * 10**9
 
 
-class Elsewhere:
-    """An authority on the loopback; it may be told to refuse."""
+class FakeExternalCa:
+    """A CFSSL server on loopback. Set `is_refusing` to fail all requests."""
 
     def __init__(self) -> None:
         self.issuer = LocalIssuer()
@@ -30,90 +30,90 @@ class Elsewhere:
         self.is_refusing = False
         self.url = ""
 
-    def answer(self, order: dict[str, Any]) -> dict[str, Any]:
-        """Answer as cfssl does."""
+    def sign(self, sign_request: dict[str, Any]) -> dict[str, Any]:
+        """Return CFSSL's response to a signing request."""
         if self.is_refusing:
             return {"success": False, "errors": [{"code": 1, "message": "closed today"}]}
-        names = order["subject"]["names"][0]
-        identity = Identity(order["subject"]["CN"], CertificateRole(names["OU"]), names["O"])
+        names = sign_request["subject"]["names"][0]
+        identity = Identity(sign_request["subject"]["CN"], CertificateRole(names["OU"]), names["O"])
         signer = Signer(self.root.certificate, self.root.key)
-        request = order["certificate_request"].encode()
-        chain = self.issuer.issue(signer, request, identity, LIFE_NS)
+        request = sign_request["certificate_request"].encode()
+        chain = self.issuer.issue(signer, request, identity, VALIDITY_NS)
         return {"success": True, "result": {"certificate": chain.decode()}, "errors": []}
 
     def config(self) -> dict[str, Any]:
-        """Return what the swarm's spec says of it."""
+        """Return the part of a swarm spec that configures this CA."""
         external = {"Protocol": "cfssl", "URL": self.url, "CACert": self.root.certificate}
         return {"CAConfig": {"ExternalCAs": [external]}}
 
 
 @pytest.fixture
-def elsewhere() -> Iterator[Elsewhere]:
-    """Lend an authority that serves."""
-    authority = Elsewhere()
+def external_ca() -> Iterator[FakeExternalCa]:
+    """Provide a running external CA."""
+    ca = FakeExternalCa()
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self) -> None:
-            order = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-            body = json.dumps(authority.answer(order)).encode()
+            sign_request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+            body = json.dumps(ca.sign(sign_request)).encode()
             self.send_response(200)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
             self.wfile.write(body)
 
         def log_message(self, *_: object) -> None:
-            """Say nothing."""
+            """Suppress the access log."""
 
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-    authority.url = f"http://127.0.0.1:{server.server_port}/api/v1/cfssl/sign"
+    ca.url = f"http://127.0.0.1:{server.server_port}/api/v1/cfssl/sign"
     thread = threading.Thread(target=server.serve_forever)
     thread.start()
-    yield authority
+    yield ca
     server.shutdown()
     thread.join()
     server.server_close()
 
 
-def test_cluster_lives_by_an_authority_elsewhere(
-    manager: ManagerProcess, make_manager: MakeManager, elsewhere: Elsewhere
+def test_external_ca_signs_manager_and_worker_certificates(
+    manager: ManagerProcess, make_manager: MakeManager, external_ca: FakeExternalCa
 ) -> None:
-    manager.init(Spec=elsewhere.config())
+    manager.init(Spec=external_ca.config())
     node = make_manager()
 
     get_certificate(node, manager.get("/swarm")["JoinTokens"]["Worker"], manager)
 
-    root = load_certificate(elsewhere.root.certificate.encode())
-    assert elsewhere.root.certificate == manager.get("/swarm")["TLSInfo"]["TrustRoot"]
-    for each in (manager, node):
-        _, chain = CertificateFiles(each.state).read_public()
+    root = load_certificate(external_ca.root.certificate.encode())
+    assert external_ca.root.certificate == manager.get("/swarm")["TLSInfo"]["TrustRoot"]
+    for member in (manager, node):
+        _, chain = CertificateFiles(member.state).read_public()
         assert is_issued_by(load_certificate(chain), root)
-    assert {"manager", "worker"} == {each["Spec"]["Role"] for each in manager.get("/nodes")}
+    assert {"manager", "worker"} == {node["Spec"]["Role"] for node in manager.get("/nodes")}
 
 
-def test_authority_that_refuses_is_quoted_and_nothing_is_left(
-    manager: ManagerProcess, elsewhere: Elsewhere
+def test_init_reports_the_external_cas_error_and_leaves_no_state(
+    manager: ManagerProcess, external_ca: FakeExternalCa
 ) -> None:
-    elsewhere.is_refusing = True
+    external_ca.is_refusing = True
 
-    said = manager.start("--init", orders={"Request": {"Spec": elsewhere.config()}})
+    startup = manager.start("--init", orders={"Request": {"Spec": external_ca.config()}})
 
-    assert "closed today" in said["error"]
+    assert "closed today" in startup["error"]
     assert not manager.state.exists() or [] == list(manager.state.iterdir())
 
 
-def test_root_is_moved_elsewhere_and_needs_somebody_who_signs(
-    manager: ManagerProcess, elsewhere: Elsewhere
+def test_rotation_to_a_root_without_its_key_requires_an_external_ca(
+    manager: ManagerProcess, external_ca: FakeExternalCa
 ) -> None:
     manager.init()
     swarm = manager.get("/swarm")
     target = f"/swarm/update?version={swarm['Version']['Index']}"
-    wanted = {**swarm["Spec"], "CAConfig": {"SigningCACert": elsewhere.root.certificate}}
+    spec = {**swarm["Spec"], "CAConfig": {"SigningCACert": external_ca.root.certificate}}
 
-    refused = manager.request("POST", target, wanted)
+    refused = manager.request("POST", target, spec)
     assert "at least one valid, reachable external CA" in refused.message
     assert not manager.get("/swarm").get("RootRotationInProgress")
 
-    external = elsewhere.config()["CAConfig"]["ExternalCAs"]
-    wanted["CAConfig"] = {**wanted["CAConfig"], "ExternalCAs": external}
-    assert 200 == manager.request("POST", target, wanted).status
+    external = external_ca.config()["CAConfig"]["ExternalCAs"]
+    spec["CAConfig"] = {**spec["CAConfig"], "ExternalCAs": external}
+    assert 200 == manager.request("POST", target, spec).status
     assert manager.get("/swarm")["RootRotationInProgress"]

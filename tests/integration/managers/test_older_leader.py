@@ -17,9 +17,9 @@ CANARY = {"skep.rollout.strategy": "canary"}
 ROTATE = {"skep.rotate": "auto"}
 
 
-def _service(name: str, labels: dict[str, str], **more: Any) -> dict[str, Any]:
+def _service(name: str, labels: dict[str, str], **fields: Any) -> dict[str, Any]:
     task = {"ContainerSpec": {"Image": "busybox"}}
-    return {"Name": name, "Labels": labels, "TaskTemplate": task, **more}
+    return {"Name": name, "Labels": labels, "TaskTemplate": task, **fields}
 
 
 def _update_path(manager: ManagerProcess, name: str) -> str:
@@ -28,7 +28,7 @@ def _update_path(manager: ManagerProcess, name: str) -> str:
 
 
 def _refusals(manager: ManagerProcess) -> list[tuple[int, str]]:
-    """Ask for each feature of 0.2.0; return the statuses and the features that are named."""
+    """Request each feature of 0.2.0; return each status and the first word of its message."""
     job = {"Mode": {"ReplicatedJob": {}}}
     requests = [
         (_update_path(manager, "web"), _service("web", CANARY)),
@@ -39,8 +39,11 @@ def _refusals(manager: ManagerProcess) -> list[tuple[int, str]]:
         ("/secrets/create", {"Name": "d", "Data": "eA==", "Labels": ROTATE}),
         ("/configs/site/rotate", {"Data": "eQ=="}),
     ]
-    answers = [manager.request("POST", target, content) for target, content in requests]
-    return [(each.status, each.json().get("message", "").partition(" ")[0]) for each in answers]
+    responses = [manager.request("POST", target, content) for target, content in requests]
+    return [
+        (response.status, response.json().get("message", "").partition(" ")[0])
+        for response in responses
+    ]
 
 
 REFUSED = [
@@ -50,10 +53,12 @@ REFUSED = [
 
 
 def _leader(managers: list[ManagerProcess]) -> ManagerProcess:
-    wait_until(lambda: all(is_settled(each, len(managers)) for each in managers), 60)
-    statuses = [each.get("/cluster/status") for each in managers]
+    wait_until(lambda: all(is_settled(manager, len(managers)) for manager in managers), 60)
+    statuses = [manager.get("/cluster/status") for manager in managers]
     leaders = (status["NodeID"] == status["LeaderID"] for status in statuses)
-    return next((each for each, leads in zip(managers, leaders, strict=True) if leads), managers[0])
+    return next(
+        (manager for manager, leads in zip(managers, leaders, strict=True) if leads), managers[0]
+    )
 
 
 def _restart(manager: ManagerProcess, release: Path | None) -> None:
@@ -87,7 +92,7 @@ def test_features_are_refused_until_the_last_manager_is_upgraded(
 
     wait_until(is_led_by_new, 120)
     assert [_refusals(manager) for manager in managers] == [REFUSED] * 3
-    assert [each["Spec"]["Labels"] for each in old.get("/services")] == [{}]
+    assert [service["Spec"]["Labels"] for service in old.get("/services")] == [{}]
 
     _restart(old, None)
     _leader(managers)

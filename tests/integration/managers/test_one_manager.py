@@ -1,4 +1,4 @@
-"""One manager: begun, asked, ended, begun again."""
+"""A single manager: init, restart, autolock, join tokens and backups."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ def _secret(name: str, data: bytes = b"x") -> dict[str, Any]:
     return {"Name": name, "Data": base64.b64encode(data).decode()}
 
 
-def test_init_makes_a_swarm_with_one_manager(manager: ManagerProcess) -> None:
-    said = manager.init(DefaultAddrPool=["10.20.0.0/16"], SubnetSize=26, Availability="drain")
+def test_init_creates_a_swarm_with_one_manager(manager: ManagerProcess) -> None:
+    startup = manager.init(DefaultAddrPool=["10.20.0.0/16"], SubnetSize=26, Availability="drain")
 
     swarm, [node] = manager.get("/swarm"), manager.get("/nodes")
     assert (["10.20.0.0/16"], 26, 4789) == (
@@ -32,14 +32,14 @@ def test_init_makes_a_swarm_with_one_manager(manager: ManagerProcess) -> None:
     )
     assert "default" == swarm["Spec"]["Name"]
     assert swarm["JoinTokens"]["Worker"].startswith("SWMTKN-1-")
-    assert said["node_id"] == node["ID"]
+    assert startup["node_id"] == node["ID"]
     assert ("manager", "drain") == (node["Spec"]["Role"], node["Spec"]["Availability"])
     assert {"Leader": True, "Reachability": "reachable", "Addr": manager.address} == node[
         "ManagerStatus"
     ]
 
 
-def test_state_outlives_the_process_and_a_kill(manager: ManagerProcess) -> None:
+def test_state_survives_a_kill_and_a_graceful_stop(manager: ManagerProcess) -> None:
     manager.init()
     swarm = manager.get("/swarm")
     assert 201 == manager.request("POST", "/secrets/create", _secret("one")).status
@@ -48,14 +48,14 @@ def test_state_outlives_the_process_and_a_kill(manager: ManagerProcess) -> None:
     assert manager.start()["ready"]
 
     assert swarm == manager.get("/swarm")
-    assert ["one"] == [each["Spec"]["Name"] for each in manager.get("/secrets")]
+    assert ["one"] == [secret["Spec"]["Name"] for secret in manager.get("/secrets")]
 
     assert 0 == manager.stop()
     assert manager.start()["ready"]
-    assert ["one"] == [each["Spec"]["Name"] for each in manager.get("/secrets")]
+    assert ["one"] == [secret["Spec"]["Name"] for secret in manager.get("/secrets")]
 
 
-def test_secrets_are_not_to_be_found_on_the_disk(manager: ManagerProcess) -> None:
+def test_secrets_are_encrypted_on_disk(manager: ManagerProcess) -> None:
     manager.init()
     manager.request("POST", "/secrets/create", _secret("one", b"rabbits-and-hats"))
     manager.stop()
@@ -76,13 +76,13 @@ def test_secrets_are_not_to_be_found_on_the_disk(manager: ManagerProcess) -> Non
         ({"Spec": {"CAConfig": {"SigningCACert": "no", "SigningCAKey": "no"}}}, "certificate"),
     ],
 )
-def test_impossible_init_says_why_and_leaves_nothing(
+def test_invalid_init_reports_the_reason_and_leaves_no_state(
     manager: ManagerProcess, request_: dict[str, Any], message: str
 ) -> None:
-    said = manager.start("--init", orders={"Request": request_})
+    startup = manager.start("--init", orders={"Request": request_})
 
-    assert 400 == said["code"]
-    assert message in said["error"]
+    assert 400 == startup["code"]
+    assert message in startup["error"]
     assert [] == [path for path in manager.state.rglob("*") if path.is_file()]
     assert manager.init()["ready"]
 
@@ -92,33 +92,35 @@ def test_init_never_overwrites_a_managers_state(manager: ManagerProcess) -> None
     swarm = manager.get("/swarm")
     manager.stop()
 
-    said = manager.start("--init")
-    assert 409 == said["code"]
+    startup = manager.start("--init")
+    assert 409 == startup["code"]
 
     assert manager.start()["ready"]
     assert swarm == manager.get("/swarm")
 
 
-def test_manager_without_a_state_says_that_it_is_none(manager: ManagerProcess) -> None:
-    said = manager.start()
+def test_manager_without_state_refuses_to_start(manager: ManagerProcess) -> None:
+    startup = manager.start()
 
-    assert 409 == said["code"]
-    assert "holds no certificate" in said["error"]
+    assert 409 == startup["code"]
+    assert "holds no certificate" in startup["error"]
 
 
-def test_port_that_is_taken_is_named(manager: ManagerProcess, make_manager: MakeManager) -> None:
+def test_port_in_use_is_named_in_the_error(
+    manager: ManagerProcess, make_manager: MakeManager
+) -> None:
     manager.init()
     second = make_manager()
     second.port = manager.port
 
-    said = second.start("--init")
+    startup = second.start("--init")
 
-    assert f"cannot listen on {manager.address}" in said["error"]
+    assert f"cannot listen on {manager.address}" in startup["error"]
     assert [] == [path for path in second.state.rglob("*") if path.is_file()]
 
 
-def test_damaged_log_is_refused_and_named(manager: ManagerProcess) -> None:
-    """To begin with an empty one would forget what was acknowledged."""
+def test_corrupt_raft_log_is_refused_and_named(manager: ManagerProcess) -> None:
+    """Starting with an empty log would lose acknowledged writes."""
     manager.init()
     manager.stop()
     path = manager.state / "raft.db"
@@ -126,9 +128,9 @@ def test_damaged_log_is_refused_and_named(manager: ManagerProcess) -> None:
     raw[len(raw) // 2 :] = bytes(len(raw) - len(raw) // 2)
     path.write_bytes(raw)
 
-    said = manager.start()
+    startup = manager.start()
 
-    assert str(path) in said["error"]
+    assert str(path) in startup["error"]
     assert bytes(raw) == path.read_bytes()
 
 
@@ -145,12 +147,12 @@ def test_metrics_and_health_are_served(manager: ManagerProcess) -> None:
     assert {"status": "ready"} == manager.get("/health/ready")
 
 
-def test_status_tells_of_the_managers(manager: ManagerProcess) -> None:
-    said = manager.init()
+def test_cluster_status_lists_the_manager(manager: ManagerProcess) -> None:
+    startup = manager.init()
 
     status = manager.get("/cluster/status")
 
-    assert (said["node_id"], True) == (status["LeaderID"], status["HasQuorum"])
+    assert (startup["node_id"], True) == (status["LeaderID"], status["HasQuorum"])
     [member] = status["Members"]
     assert ("m1", True, True, 0) == (
         member["Hostname"],
@@ -173,17 +175,17 @@ def test_locked_manager_waits_for_its_key(manager: ManagerProcess) -> None:
     wrong = {"UnlockKey": "SWMKEY-1-" + "A" * 43}
     assert "invalid key" in manager.request("POST", "/swarm/unlock", wrong).message
     assert 200 == manager.request("POST", "/swarm/unlock", {"UnlockKey": key}).status
-    until_answered(manager)
+    wait_until_serving(manager)
     assert manager.get("/swarm")["Spec"]["EncryptionConfig"]["AutoLockManagers"]
     assert "not locked" in manager.request("POST", "/swarm/unlock", {"UnlockKey": key}).message
 
 
-def until_answered(manager: ManagerProcess) -> None:
-    """Return when a manager that is being unlocked serves."""
+def wait_until_serving(manager: ManagerProcess) -> None:
+    """Wait until a manager serves requests after an unlock."""
     wait_until(lambda: manager.request("GET", "/swarm").status == 200)
 
 
-def test_lock_follows_the_swarms_spec(manager: ManagerProcess) -> None:
+def test_autolock_follows_the_swarm_spec_and_key_rotation(manager: ManagerProcess) -> None:
     manager.init()
     swarm = manager.get("/swarm")
     spec = {**swarm["Spec"], "EncryptionConfig": {"AutoLockManagers": True}}
@@ -203,21 +205,21 @@ def test_lock_follows_the_swarms_spec(manager: ManagerProcess) -> None:
     assert manager.start()["locked"]
     assert 401 == manager.request("POST", "/swarm/unlock", {"UnlockKey": first}).status
     assert 200 == manager.request("POST", "/swarm/unlock", {"UnlockKey": second}).status
-    until_answered(manager)
+    wait_until_serving(manager)
 
-    # While its log is played again, the manager must not lock by the keys of before.
+    # While it replays its log, the manager must not lock itself with earlier keys.
     assert is_locked_by(manager, second)
     assert changes == manager.log().count("manager.lock_changed")
 
 
 def is_locked_by(manager: ManagerProcess, key: str) -> bool:
-    """Tell whether a manager will need this key after a restart."""
+    """Return whether a manager will need this key after a restart."""
     path = manager.state / KEY_FILE
     file = read_key_file(path.read_bytes(), str(path))
     return file.is_locked and file.kek_digest == kek_digest(parse_unlock_key(key))
 
 
-def test_tokens_are_rotated_one_by_one(manager: ManagerProcess) -> None:
+def test_join_tokens_are_rotated_separately(manager: ManagerProcess) -> None:
     manager.init()
     swarm = manager.get("/swarm")
     target = f"/swarm/update?version={swarm['Version']['Index']}&rotateWorkerToken=1"
@@ -240,25 +242,27 @@ def test_last_manager_leaves_by_force_only(manager: ManagerProcess) -> None:
     assert 200 == manager.request("POST", "/swarm/leave?force=1").status
 
 
-def test_backup_is_restored_elsewhere(manager: ManagerProcess, make_manager: MakeManager) -> None:
+def test_backup_is_restored_on_another_manager(
+    manager: ManagerProcess, make_manager: MakeManager
+) -> None:
     manager.init()
     manager.request("POST", "/secrets/create", _secret("one", b"rabbits-and-hats"))
     swarm = manager.get("/swarm")
-    answer = manager.request("GET", "/cluster/backup")
+    response = manager.request("GET", "/cluster/backup")
     path = Path(manager.directory / "backup")
-    path.write_bytes(answer.body)
-    assert b"rabbits" not in answer.body
+    path.write_bytes(response.body)
+    assert b"rabbits" not in response.body
     manager.stop()
 
     second = make_manager()
-    key = answer.headers["Skep-Backup-Key"]
-    said = second.start("--init", orders={"Backup": str(path), "BackupKey": key})
+    key = response.headers["Skep-Backup-Key"]
+    startup = second.start("--init", orders={"Backup": str(path), "BackupKey": key})
 
-    assert said["ready"], said
+    assert startup["ready"], startup
     restored = second.get("/swarm")
     assert (swarm["ID"], swarm["JoinTokens"]) == (restored["ID"], restored["JoinTokens"])
-    assert ["one"] == [each["Spec"]["Name"] for each in second.get("/secrets")]
-    assert [said["node_id"]] == [node["ID"] for node in second.get("/nodes")]
+    assert ["one"] == [secret["Spec"]["Name"] for secret in second.get("/secrets")]
+    assert [startup["node_id"]] == [node["ID"] for node in second.get("/nodes")]
     assert 201 == second.request("POST", "/secrets/create", _secret("two")).status
     second.kill()
     assert second.start()["ready"]
@@ -267,19 +271,19 @@ def test_backup_is_restored_elsewhere(manager: ManagerProcess, make_manager: Mak
 
 def test_backup_is_checked_without_a_restore(manager: ManagerProcess) -> None:
     manager.init()
-    answer = manager.request("GET", "/cluster/backup")
+    response = manager.request("GET", "/cluster/backup")
     path = Path(manager.directory / "backup")
-    path.write_bytes(answer.body)
-    key = answer.headers["Skep-Backup-Key"].encode()
-    program = build_command("manager.check_backup", [str(path)])
+    path.write_bytes(response.body)
+    key = response.headers["Skep-Backup-Key"].encode()
+    command = build_command("manager.check_backup", [str(path)])
 
-    whole = subprocess.run(program, input=key, capture_output=True, check=False)
-    path.write_bytes(answer.body[:-100])
-    cut = subprocess.run(program, input=key, capture_output=True, check=False)
+    intact = subprocess.run(command, input=key, capture_output=True, check=False)
+    path.write_bytes(response.body[:-100])
+    truncated = subprocess.run(command, input=key, capture_output=True, check=False)
 
-    assert (0, 1) == (whole.returncode, json.loads(whole.stdout)["nodes"])
-    assert 1 == cut.returncode
-    assert "cannot restore the backup" in json.loads(cut.stdout)["error"]
+    assert (0, 1) == (intact.returncode, json.loads(intact.stdout)["nodes"])
+    assert 1 == truncated.returncode
+    assert "cannot restore the backup" in json.loads(truncated.stdout)["error"]
 
 
 def test_backup_with_another_key_restores_nothing(
@@ -291,7 +295,7 @@ def test_backup_with_another_key_restores_nothing(
     key = manager.request("GET", "/cluster/backup").headers["Skep-Backup-Key"]
     second = make_manager()
 
-    said = second.start("--init", orders={"Backup": str(path), "BackupKey": key})
+    startup = second.start("--init", orders={"Backup": str(path), "BackupKey": key})
 
-    assert "not its key" in said["error"]
-    assert [] == [found for found in second.state.rglob("*") if found.is_file()]
+    assert "not its key" in startup["error"]
+    assert [] == [file for file in second.state.rglob("*") if file.is_file()]

@@ -1,4 +1,4 @@
-"""Managers without agents: they find one another, and come back from the loss of their state."""
+"""Standalone managers, without agents: peer discovery, and recovery from lost state."""
 
 from __future__ import annotations
 
@@ -18,62 +18,62 @@ from tests.integration.managers.process import ManagerProcess, wait_until
 from tests.ports import free_port
 
 
-class Alone:
+class StandaloneCluster:
     """Three managers, and the file that holds their join token."""
 
-    def __init__(self, make: MakeManager, folder: Path) -> None:
+    def __init__(self, make: MakeManager, directory: Path) -> None:
         self.managers = [make() for _ in range(3)]
-        self.token = folder / "manager-token"
+        self.token = directory / "manager-token"
 
     def start(self, manager: ManagerProcess) -> None:
-        """Start a manager as a pod is: all have the same flags, each time."""
-        peers = (word for each in self.managers for word in ("--peer", each.address))
-        said = manager.start(*peers, "--join-token-file", str(self.token))
-        assert said.get("ready"), said
+        """Start a manager as a pod would: with the same flags for every manager and every start."""
+        peers = (arg for manager in self.managers for arg in ("--peer", manager.address))
+        startup = manager.start(*peers, "--join-token-file", str(self.token))
+        assert startup.get("ready"), startup
 
-    def publish(self) -> None:
-        """Write the token where the others look for it."""
+    def publish_token(self) -> None:
+        """Write the manager join token to the file that the other managers read."""
         self.token.write_text(self.managers[0].get("/swarm")["JoinTokens"]["Manager"])
 
-    def begin(self) -> None:
-        """Start all."""
+    def start_all(self) -> None:
+        """Start all managers, and wait until they form a cluster."""
         self.start(self.managers[0])
-        self.publish()
-        for each in self.managers[1:]:
-            self.start(each)
-        self.settle()
+        self.publish_token()
+        for manager in self.managers[1:]:
+            self.start(manager)
+        self.wait_until_settled()
 
-    def settle(self) -> None:
-        """Return when all take part, and are shown as nodes without tasks."""
-        wait_until(lambda: all(is_settled(each, 3) for each in self.managers), 40)
-        wait_until(lambda: _nodes(self.managers[0]) == [("drain", "ready")] * 3, 40)
+    def wait_until_settled(self) -> None:
+        """Wait until all managers are voters and are listed as ready, drained nodes."""
+        wait_until(lambda: all(is_settled(manager, 3) for manager in self.managers), 40)
+        wait_until(lambda: _node_states(self.managers[0]) == [("drain", "ready")] * 3, 40)
 
 
 @pytest.fixture
-def alone(make_manager: MakeManager, tmp_path: Path) -> Alone:
-    """Lend three managers that are not started yet."""
-    return Alone(make_manager, tmp_path)
+def standalone(make_manager: MakeManager, tmp_path: Path) -> StandaloneCluster:
+    """Provide three managers that are not started yet."""
+    return StandaloneCluster(make_manager, tmp_path)
 
 
-def _nodes(manager: ManagerProcess) -> list[tuple[str, str]]:
-    answer = manager.request("GET", "/nodes")
-    found = answer.json() if answer.status == 200 else []
-    return [(each["Spec"]["Availability"], each["Status"]["State"]) for each in found]
+def _node_states(manager: ManagerProcess) -> list[tuple[str, str]]:
+    response = manager.request("GET", "/nodes")
+    nodes = response.json() if response.status == 200 else []
+    return [(node["Spec"]["Availability"], node["Status"]["State"]) for node in nodes]
 
 
-def _write(manager: ManagerProcess, name: str) -> None:
-    """Keep a config; retried by its name while a leader is elected."""
+def _create_config(manager: ManagerProcess, name: str) -> None:
+    """Create a config, retrying during elections; 409 means that an earlier try succeeded."""
     content = {"Name": name, "Data": "eA=="}
     wait_until(lambda: manager.request("POST", "/configs/create", content).status in {201, 409}, 40)
 
 
-def _reachable(manager: ManagerProcess) -> int:
-    shown = [each.get("ManagerStatus", {}) for each in manager.get("/nodes")]
-    return sum(each.get("Reachability") == "reachable" for each in shown)
+def _count_reachable(manager: ManagerProcess) -> int:
+    statuses = [node.get("ManagerStatus", {}) for node in manager.get("/nodes")]
+    return sum(status.get("Reachability") == "reachable" for status in statuses)
 
 
 def _remove(manager: ManagerProcess, other: ManagerProcess) -> None:
-    """Demote another manager, and remove its node once it is none."""
+    """Demote another manager, and remove its node once the demotion is complete."""
 
     def find() -> dict[str, Any] | None:
         for node in manager.get("/nodes"):
@@ -92,105 +92,105 @@ def _remove(manager: ManagerProcess, other: ManagerProcess) -> None:
 
 
 def _configs(manager: ManagerProcess) -> set[str]:
-    answer = manager.request("GET", "/configs")
-    return {each["Spec"]["Name"] for each in answer.json()} if answer.status == 200 else set()
+    response = manager.request("GET", "/configs")
+    return (
+        {config["Spec"]["Name"] for config in response.json()} if response.status == 200 else set()
+    )
 
 
-def test_each_is_killed_and_comes_back_by_the_same_command(alone: Alone) -> None:
-    alone.begin()
+def test_killed_managers_restart_with_the_same_flags(standalone: StandaloneCluster) -> None:
+    standalone.start_all()
 
-    for number, each in enumerate(alone.managers):
-        other = alone.managers[number - 1]
-        each.kill()
-        _write(other, f"without-{number}")
-        alone.start(each)
-        alone.settle()
+    for number, manager in enumerate(standalone.managers):
+        other = standalone.managers[number - 1]
+        manager.kill()
+        _create_config(other, f"without-{number}")
+        standalone.start(manager)
+        standalone.wait_until_settled()
 
-    assert {"without-0", "without-1", "without-2"} == _configs(alone.managers[0])
+    assert {"without-0", "without-1", "without-2"} == _configs(standalone.managers[0])
 
 
-def test_lost_state_is_replaced_by_joining_again(alone: Alone) -> None:
-    """Also that of the first: a token says that there is a cluster, so it begins no other."""
-    alone.begin()
-    _write(alone.managers[1], "kept")
-    lost = alone.managers[0]
-    before = {each["ID"] for each in alone.managers[1].get("/nodes")}
+def test_lost_state_is_replaced_by_joining_again(standalone: StandaloneCluster) -> None:
+    """Even the first manager rejoins: it does not bootstrap while a join token exists."""
+    standalone.start_all()
+    _create_config(standalone.managers[1], "kept")
+    lost = standalone.managers[0]
+    before = {node["ID"] for node in standalone.managers[1].get("/nodes")}
 
     lost.kill()
     shutil.rmtree(lost.state)
-    alone.start(lost)
+    standalone.start(lost)
 
-    alone.settle()
-    after = {each["ID"] for each in alone.managers[1].get("/nodes")}
+    standalone.wait_until_settled()
+    after = {node["ID"] for node in standalone.managers[1].get("/nodes")}
     assert (3, 2) == (len(after), len(before & after))
     assert {"kept"} == _configs(lost)
-    _write(lost, "new")
+    _create_config(lost, "new")
 
 
-def test_removed_managers_join_again_at_their_next_start(alone: Alone) -> None:
-    """Removed while taking part, and while away: as pods when a cluster shrinks and grows."""
-    alone.begin()
-    first, here, away = alone.managers
-    away.kill()
-    wait_until(lambda: _reachable(first) == 2)
+def test_removed_managers_join_again_at_their_next_start(standalone: StandaloneCluster) -> None:
+    """One is removed while online and one while offline, as when a StatefulSet is scaled."""
+    standalone.start_all()
+    first, online, offline = standalone.managers
+    offline.kill()
+    wait_until(lambda: _count_reachable(first) == 2)
 
-    for each in (away, here):
-        _remove(first, each)
+    for manager in (offline, online):
+        _remove(first, manager)
 
-    alone.start(away)
-    for each in (here, away):
-        wait_until(lambda each=each: "joins the cluster as a new node" in each.log())
-        assert 0 == each.stop()
-        alone.start(each)
-    alone.settle()
+    standalone.start(offline)
+    for manager in (online, offline):
+        wait_until(lambda manager=manager: "joins the cluster as a new node" in manager.log())
+        assert 0 == manager.stop()
+        standalone.start(manager)
+    standalone.wait_until_settled()
 
 
-def test_a_survivor_goes_on_alone_and_the_others_join_it(alone: Alone) -> None:
-    """Two of three volumes are lost: an operator orders a new cluster by a file, once."""
-    alone.begin()
-    survivor, *others = alone.managers
-    _write(survivor, "kept")
-    for each in alone.managers:
-        each.kill()
-    for each in others:
-        shutil.rmtree(each.state)
-    order = survivor.state / "force-new-cluster"
-    order.touch()
+def test_survivor_forces_a_new_cluster_and_the_others_join(standalone: StandaloneCluster) -> None:
+    """Two of three volumes are lost; an operator creates a marker file, which is used once."""
+    standalone.start_all()
+    survivor, *others = standalone.managers
+    _create_config(survivor, "kept")
+    for manager in standalone.managers:
+        manager.kill()
+    for manager in others:
+        shutil.rmtree(manager.state)
+    marker = survivor.state / "force-new-cluster"
+    marker.touch()
 
-    for each in alone.managers:
-        alone.start(each)
+    for manager in standalone.managers:
+        standalone.start(manager)
 
-    alone.settle()
-    assert not order.exists()
+    standalone.wait_until_settled()
+    assert not marker.exists()
     assert {"kept"} == _configs(others[0])
 
 
-def test_state_of_a_beginning_that_was_cut_short_is_begun_again(alone: Alone) -> None:
-    first = alone.managers[0]
-    alone.start(first)
+def test_interrupted_bootstrap_is_repeated(standalone: StandaloneCluster) -> None:
+    first = standalone.managers[0]
+    standalone.start(first)
     first.kill()
     (first.state / "cluster.unfinished").touch()  # as if it had been killed before it served
 
-    alone.start(first)
+    standalone.start(first)
 
     assert not (first.state / "cluster.unfinished").exists()
-    wait_until(lambda: _nodes(first) == [("drain", "ready")])
+    wait_until(lambda: _node_states(first) == [("drain", "ready")])
 
 
-def test_only_manager_without_its_state_begins_no_second_cluster(
+def test_only_manager_does_not_bootstrap_again_after_losing_its_state(
     manager: ManagerProcess, tmp_path: Path
 ) -> None:
     token = tmp_path / "token"
     token.write_text("SWMTKN-1-x")
 
-    said = manager.start("--peer", manager.address, "--join-token-file", str(token))
+    startup = manager.start("--peer", manager.address, "--join-token-file", str(token))
 
-    assert "restore a backup" in said["error"]
+    assert "restore a backup" in startup["error"]
 
 
-def test_locked_manager_is_opened_by_the_key_in_a_file(
-    manager: ManagerProcess, tmp_path: Path
-) -> None:
+def test_locked_manager_is_unlocked_by_a_key_file(manager: ManagerProcess, tmp_path: Path) -> None:
     orders = tmp_path / "orders"
     orders.write_text(json.dumps({"Request": {"AutoLockManagers": True}}))
     key = tmp_path / "key"
@@ -199,14 +199,14 @@ def test_locked_manager_is_opened_by_the_key_in_a_file(
     unlock_key = manager.get("/swarm/unlockkey")["UnlockKey"]
     manager.kill()
 
-    said = manager.start(*flags, "--unlock-key-file", str(key))
+    startup = manager.start(*flags, "--unlock-key-file", str(key))
 
-    assert said["locked"]
+    assert startup["locked"]
     key.write_text(unlock_key)
     wait_until(lambda: manager.request("GET", "/swarm").status == 200)
 
 
-def test_certificate_follows_a_rotation_of_the_root(manager: ManagerProcess) -> None:
+def test_certificate_is_renewed_in_a_root_rotation(manager: ManagerProcess) -> None:
     """A rotation ends only when each node has a certificate of the new root."""
     assert manager.start("--peer", manager.address)["ready"]
     swarm = manager.get("/swarm")
@@ -221,13 +221,13 @@ def test_certificate_follows_a_rotation_of_the_root(manager: ManagerProcess) -> 
         return not now["RootRotationInProgress"] and now["TLSInfo"] != swarm["TLSInfo"]
 
     wait_until(is_rotated, 40)
-    _write(manager, "after")
+    _create_config(manager, "after")
     manager.kill()
     assert manager.start("--peer", manager.address)["ready"]
     wait_until(lambda: {"after"} == _configs(manager))
 
 
-def test_health_and_metrics_are_served_without_tls_and_nothing_else_is(
+def test_plaintext_port_serves_only_health_and_metrics(
     manager: ManagerProcess, tmp_path: Path
 ) -> None:
     port = free_port()
@@ -240,15 +240,15 @@ def test_health_and_metrics_are_served_without_tls_and_nothing_else_is(
     assert 404 == _status(port, "/swarm")
 
 
-def test_docker_api_wants_a_client_certificate(manager: ManagerProcess, tmp_path: Path) -> None:
+def test_docker_api_requires_a_client_certificate(manager: ManagerProcess, tmp_path: Path) -> None:
     files = make_certificates(tmp_path)
     port = free_port()
-    said = manager.start(
+    startup = manager.start(
         *("--peer", manager.address, "--host", f"tcp://127.0.0.1:{port}"),
         *("--tlscert", str(files / "server.pem"), "--tlskey", str(files / "server-key.pem")),
         *("--tlscacert", str(files / "ca.pem")),
     )
-    assert said["ready"]
+    assert startup["ready"]
     context = ssl.create_default_context(cafile=files / "ca.pem")
 
     with pytest.raises((ssl.SSLError, ConnectionError, http.client.HTTPException)):

@@ -1,4 +1,4 @@
-"""Three managers: any of them answers, each can be spared, two at once cannot."""
+"""Three managers: any of them serves requests, and the cluster tolerates one failure."""
 
 from __future__ import annotations
 
@@ -11,79 +11,79 @@ from tests.integration.managers.conftest import MakeManager, is_settled
 from tests.integration.managers.joining import get_certificate, join
 from tests.integration.managers.process import ManagerProcess, ManagerResponse, wait_until
 
-Three = list[ManagerProcess]
+Managers = list[ManagerProcess]
 
 
 def _secret(name: str) -> dict[str, Any]:
     return {"Name": name, "Data": base64.b64encode(b"x").decode()}
 
 
-def _create(manager: ManagerProcess, name: str) -> ManagerResponse:
+def _create_secret(manager: ManagerProcess, name: str) -> ManagerResponse:
     return manager.request("POST", "/secrets/create", _secret(name))
 
 
-def _names(manager: ManagerProcess) -> set[str]:
-    return {each["Spec"]["Name"] for each in manager.get("/secrets")}
+def _secret_names(manager: ManagerProcess) -> set[str]:
+    return {secret["Spec"]["Name"] for secret in manager.get("/secrets")}
 
 
-def _leader(managers: Three) -> ManagerProcess:
+def _leader(managers: Managers) -> ManagerProcess:
     status = managers[0].get("/cluster/status")
-    [address] = [each["Address"] for each in status["Members"] if each["IsLeader"]]
-    return next(each for each in managers if each.address == address)
+    [address] = [member["Address"] for member in status["Members"] if member["IsLeader"]]
+    return next(manager for manager in managers if manager.address == address)
 
 
 def _node(manager: ManagerProcess, address: str) -> dict[str, Any]:
     """Return the node whose manager is, or was, at the address."""
-    found: dict[str, Any] = next(
+    match: dict[str, Any] = next(
         node
         for node in manager.get("/nodes")
         if node.get("ManagerStatus", {}).get("Addr") == address
     )
-    return found
+    return match
 
 
-def _want_role(manager: ManagerProcess, node: dict[str, Any], role: str) -> ManagerResponse:
+def _set_role(manager: ManagerProcess, node: dict[str, Any], role: str) -> ManagerResponse:
     target = f"/nodes/{node['ID']}/update?version={node['Version']['Index']}"
     return manager.request("POST", target, {**node["Spec"], "Role": role})
 
 
-def test_every_manager_shows_the_same_nodes_and_takes_writes(three: Three) -> None:
-    # The leader still notes what it learns of the last one that joined.
-    wait_until(lambda: len({json.dumps(each.get("/nodes")) for each in three}) == 1)
+def test_every_manager_shows_the_same_nodes_and_takes_writes(three: Managers) -> None:
+    # The leader may still be updating the node that joined last.
+    wait_until(lambda: len({json.dumps(manager.get("/nodes")) for manager in three}) == 1)
     nodes = three[0].get("/nodes")
     assert 1 == sum(node["ManagerStatus"].get("Leader", False) for node in nodes)
 
     for number, manager in enumerate(three):
-        assert 201 == _create(manager, f"s{number}").status
-        # No waiting: whoever was told of a write finds it on any manager.
-        assert all(f"s{number}" in _names(other) for other in three)
+        assert 201 == _create_secret(manager, f"s{number}").status
+        # No wait is needed: an acknowledged write is readable on every manager.
+        assert all(f"s{number}" in _secret_names(other) for other in three)
 
 
-def test_errors_of_forwarded_writes_arrive_as_they_are(three: Three) -> None:
-    follower = next(each for each in three if each is not _leader(three))
-    _create(follower, "one")
+def test_errors_of_forwarded_writes_are_returned_unchanged(three: Managers) -> None:
+    follower = next(manager for manager in three if manager is not _leader(three))
+    _create_secret(follower, "one")
 
-    again = _create(follower, "one")
+    again = _create_secret(follower, "one")
 
     assert 409 == again.status
     assert "secret one already exists" in again.message
 
 
-def test_killed_leader_is_replaced_and_nothing_is_lost(three: Three) -> None:
+def test_killed_leader_is_replaced_and_nothing_is_lost(three: Managers) -> None:
     leader = _leader(three)
-    rest = [each for each in three if each is not leader]
-    assert all(201 == _create(rest[0], f"before-{number}").status for number in range(10))
+    rest = [manager for manager in three if manager is not leader]
+    assert all(201 == _create_secret(rest[0], f"before-{number}").status for number in range(10))
 
     leader.kill()
-    wait_until(lambda: _create(rest[0], "after").status in {201, 409})
+    wait_until(lambda: _create_secret(rest[0], "after").status in {201, 409})
 
-    assert {f"before-{number}" for number in range(10)} | {"after"} == _names(rest[1])
+    assert {f"before-{number}" for number in range(10)} | {"after"} == _secret_names(rest[1])
     leader.start()
     wait_until(lambda: is_settled(leader, 3))
-    assert "after" in _names(leader)
+    assert "after" in _secret_names(leader)
 
 
-def test_lost_quorum_is_an_error_and_ends_with_it(three: Three) -> None:
+def test_requests_fail_without_quorum_and_succeed_when_it_returns(three: Managers) -> None:
     three[1].kill()
     three[2].kill()
 
@@ -92,40 +92,40 @@ def test_lost_quorum_is_an_error_and_ends_with_it(three: Three) -> None:
         ("GET", "/secrets", None),
         ("GET", "/swarm", None),
     ):
-        answer = three[0].request(method, target, content)
-        assert 503 == answer.status
-        assert "does not have a leader" in answer.message or "unknown" in answer.message
+        response = three[0].request(method, target, content)
+        assert 503 == response.status
+        assert "does not have a leader" in response.message or "unknown" in response.message
     assert 503 == three[0].request("GET", "/health/ready").status
     assert not three[0].get("/cluster/status")["HasQuorum"]
 
     three[1].start()
-    wait_until(lambda: _create(three[0], "y").status == 201)
+    wait_until(lambda: _create_secret(three[0], "y").status == 201)
 
 
-def test_survivor_goes_on_alone_when_it_is_told_to(three: Three) -> None:
-    _create(three[1], "kept")
-    for each in three:
-        each.kill()
+def test_survivor_recovers_with_force_new_cluster(three: Managers) -> None:
+    _create_secret(three[1], "kept")
+    for manager in three:
+        manager.kill()
 
     assert three[0].start("--force-new-cluster")["ready"]
 
     wait_until(lambda: three[0].request("GET", "/swarm").status == 200)
-    assert {"kept"} == _names(three[0])
+    assert {"kept"} == _secret_names(three[0])
     wait_until(lambda: 1 == len(three[0].get("/cluster/status")["Members"]))
-    assert 201 == _create(three[0], "new").status
+    assert 201 == _create_secret(three[0], "new").status
     three[0].kill()
     assert three[0].start()["ready"]
     wait_until(lambda: three[0].request("GET", "/swarm").status == 200)
-    assert {"kept", "new"} == _names(three[0])
+    assert {"kept", "new"} == _secret_names(three[0])
 
 
-def test_demoted_manager_leaves_raft_and_can_be_removed(three: Three) -> None:
+def test_demoted_manager_leaves_raft_and_can_be_removed(three: Managers) -> None:
     leader = _leader(three)
-    other = next(each for each in three if each is not leader)
+    other = next(manager for manager in three if manager is not leader)
     node = _node(leader, other.address)
     assert "must be demoted" in leader.request("DELETE", f"/nodes/{node['ID']}").message
 
-    assert 200 == _want_role(leader, node, "worker").status
+    assert 200 == _set_role(leader, node, "worker").status
 
     wait_until(lambda: 2 == len(leader.get("/cluster/status")["Members"]))
     wait_until(lambda: "ManagerStatus" not in leader.get(f"/nodes/{node['ID']}"))
@@ -135,40 +135,40 @@ def test_demoted_manager_leaves_raft_and_can_be_removed(three: Three) -> None:
     assert "this manager was removed from the cluster" in other.log()
     assert 200 == leader.request("DELETE", f"/nodes/{node['ID']}?force=1").status
     assert 2 == len(leader.get("/nodes"))
-    rest = next(each for each in three if each not in (leader, other))
-    assert 201 == _create(rest, "x").status
+    rest = next(manager for manager in three if manager not in (leader, other))
+    assert 201 == _create_secret(rest, "x").status
 
 
-def test_leader_that_is_demoted_hands_over(three: Three) -> None:
+def test_demoted_leader_transfers_leadership(three: Managers) -> None:
     leader = _leader(three)
-    rest = [each for each in three if each is not leader]
+    rest = [manager for manager in three if manager is not leader]
 
-    assert 200 == _want_role(rest[0], _node(rest[0], leader.address), "worker").status
+    assert 200 == _set_role(rest[0], _node(rest[0], leader.address), "worker").status
 
     wait_until(lambda: is_settled(rest[0], 2))
     assert leader.address not in {
-        each["Address"] for each in rest[0].get("/cluster/status")["Members"]
+        member["Address"] for member in rest[0].get("/cluster/status")["Members"]
     }
-    assert 201 == _create(rest[1], "x").status
+    assert 201 == _create_secret(rest[1], "x").status
 
 
-def test_quorum_is_not_given_away(three: Three) -> None:
+def test_demotion_that_would_lose_quorum_is_refused(three: Managers) -> None:
     leader = _leader(three)
-    dead, other = [each for each in three if each is not leader]
+    dead, other = [manager for manager in three if manager is not leader]
     dead.kill()
     wait_until(lambda: _node(leader, dead.address)["ManagerStatus"]["Reachability"] != "reachable")
 
-    refused = _want_role(leader, _node(leader, other.address), "worker")
+    refused = _set_role(leader, _node(leader, other.address), "worker")
 
     assert 400 == refused.status
     assert "this would result in a loss of quorum" in refused.message
-    assert 200 == _want_role(leader, _node(leader, dead.address), "worker").status
+    assert 200 == _set_role(leader, _node(leader, dead.address), "worker").status
     wait_until(lambda: is_settled(leader, 2))
 
 
-def test_manager_that_leaves_by_force_is_missed_by_nobody(three: Three) -> None:
+def test_manager_that_leaves_by_force_is_removed_from_raft(three: Managers) -> None:
     leader = _leader(three)
-    rest = [each for each in three if each is not leader]
+    rest = [manager for manager in three if manager is not leader]
     refused = leader.request("POST", "/swarm/leave")
     assert 503 == refused.status
     assert "participating as a manager" in refused.message
@@ -177,36 +177,36 @@ def test_manager_that_leaves_by_force_is_missed_by_nobody(three: Three) -> None:
     leader.stop()
 
     wait_until(lambda: is_settled(rest[0], 2))
-    assert 201 == _create(rest[0], "x").status
+    assert 201 == _create_secret(rest[0], "x").status
 
 
-def test_frozen_leader_is_replaced(three: Three) -> None:
-    """It answers nothing, and its connections stand: only its silence tells."""
+def test_frozen_leader_is_replaced(three: Managers) -> None:
+    """Its connections stay open, so only the missing heartbeats reveal the failure."""
     leader = _leader(three)
-    rest = [each for each in three if each is not leader]
+    rest = [manager for manager in three if manager is not leader]
 
     leader.suspend()
-    first = _create(rest[0], "first")
+    first = _create_secret(rest[0], "first")
     assert first.status == 201 or "unknown" in first.message
-    wait_until(lambda: _create(rest[0], "second").status in {201, 409})
+    wait_until(lambda: _create_secret(rest[0], "second").status in {201, 409})
     leader.resume()
 
     wait_until(lambda: is_settled(leader, 3))
-    assert "second" in _names(leader)
+    assert "second" in _secret_names(leader)
 
 
-def test_stopped_leader_hands_over_before_it_exits(three: Three) -> None:
+def test_stopped_leader_transfers_leadership_before_it_exits(three: Managers) -> None:
     leader = _leader(three)
-    rest = [each for each in three if each is not leader]
+    rest = [manager for manager in three if manager is not leader]
 
     assert 0 == leader.stop()
 
     *_, last_role = (line for line in leader.log().splitlines() if "raft.role" in line)
     assert "follower" in last_role
-    wait_until(lambda: _create(rest[0], "x").status == 201)
+    wait_until(lambda: _create_secret(rest[0], "x").status == 201)
 
 
-def test_rotated_token_lets_nobody_in(manager: ManagerProcess, make_manager: MakeManager) -> None:
+def test_rotated_join_token_is_refused(manager: ManagerProcess, make_manager: MakeManager) -> None:
     manager.init()
     swarm = manager.get("/swarm")
     version = swarm["Version"]["Index"]
@@ -235,7 +235,7 @@ def test_promoted_worker_may_become_a_manager(
     node = manager.get(f"/nodes/{node_id}")
     assert ("worker", None) == (node["Spec"]["Role"], node.get("ManagerStatus"))
 
-    assert 200 == _want_role(manager, node, "manager").status
+    assert 200 == _set_role(manager, node, "manager").status
 
     assert "manager" == manager.get(f"/nodes/{node_id}")["Spec"]["Role"]
 
@@ -256,10 +256,10 @@ def test_manager_that_joins_a_locked_cluster_locks(
     wait_until(lambda: is_settled(second, 2))
 
 
-def test_one_of_two_managers_leaves_and_the_other_goes_on(
+def test_one_of_two_managers_leaves_and_the_other_keeps_serving(
     manager: ManagerProcess, make_manager: MakeManager
 ) -> None:
-    """The refusal without force is right: to stop the one would stop both."""
+    """Leaving without force is refused, because stopping one of two managers loses the quorum."""
     manager.init()
     second = make_manager()
     join(second, manager)
@@ -270,5 +270,5 @@ def test_one_of_two_managers_leaves_and_the_other_goes_on(
     assert 200 == manager.request("POST", "/swarm/leave?force=1").status
     manager.stop()
 
-    assert 201 == _create(second, "x").status
+    assert 201 == _create_secret(second, "x").status
     assert is_settled(second, 1)
