@@ -1,4 +1,4 @@
-"""Authorities elsewhere, asked over HTTP: what they sign, and what they may not get away with."""
+"""External CAs over cfssl's HTTP API: signing, and validation of their responses."""
 
 from __future__ import annotations
 
@@ -34,257 +34,271 @@ from pki.ssl_context import load_credentials
 
 MANAGER = Identity("node1", CertificateRole.MANAGER, "cluster1")
 LOCALHOST = Identity("localhost", CertificateRole.MANAGER, "cluster1")
-LIFE_NS = 24 * 3600 * 10**9
-Answer = Callable[[dict[str, Any]], Awaitable[web.Response]]
+VALIDITY_NS = 24 * 3600 * 10**9
+Responder = Callable[[dict[str, Any]], Awaitable[web.Response]]
 
 
-class Cfssl:
-    """An authority that answers as a test wants."""
+class FakeCfssl:
+    """A cfssl server; a test replaces `respond` to change its responses."""
 
     def __init__(self) -> None:
         self.issuer = LocalIssuer()
         self.root = self.issuer.new_root()
-        self.answer: Answer = self.sign
-        self.orders: list[dict[str, Any]] = []
+        self.respond: Responder = self.sign
+        self.sign_requests: list[dict[str, Any]] = []
         self.url = ""
 
     async def handle(self, request: web.Request) -> web.Response:
-        """Answer a request."""
-        order = await request.json()
-        self.orders.append(order)
-        return await self.answer(order)
+        """Record a request, and respond to it."""
+        sign_request = await request.json()
+        self.sign_requests.append(sign_request)
+        return await self.respond(sign_request)
 
-    async def sign(self, order: dict[str, Any]) -> web.Response:
-        """Sign as ordered."""
-        return signed(self.issue(order, by=self.root))
+    async def sign(self, sign_request: dict[str, Any]) -> web.Response:
+        """Sign the certificate as requested."""
+        return certificate_response(self.issue(sign_request, signing_root=self.root))
 
-    def issue(self, order: dict[str, Any], by: RootKeyPair) -> str:
-        """Return the certificate that an order is for, by any root."""
-        subject = order["subject"]
+    def issue(self, sign_request: dict[str, Any], signing_root: RootKeyPair) -> str:
+        """Return the requested certificate, signed by `signing_root`."""
+        subject = sign_request["subject"]
         names = subject["names"][0]
         identity = Identity(subject["CN"], CertificateRole(names["OU"]), names["O"])
-        request = order["certificate_request"].encode()
+        request = sign_request["certificate_request"].encode()
         return self.issuer.issue(
-            Signer(by.certificate, by.key), request, identity, LIFE_NS
+            Signer(signing_root.certificate, signing_root.key), request, identity, VALIDITY_NS
         ).decode()
 
-    def authorities(self) -> list[ExternalCA]:
-        """Return how the cluster's spec names this authority."""
+    def external_cas(self) -> list[ExternalCA]:
+        """Return this CA as the swarm's spec lists it."""
         return [ExternalCA(Protocol="cfssl", URL=self.url, CACert=self.root.certificate)]
 
 
-def signed(certificate: str) -> web.Response:
-    """Return cfssl's answer with a certificate."""
+def certificate_response(certificate: str) -> web.Response:
+    """Return cfssl's response with a certificate."""
     return web.json_response(
         {"success": True, "result": {"certificate": certificate}, "errors": [], "messages": []}
     )
 
 
 @pytest_asyncio.fixture
-async def cfssl() -> AsyncIterator[Cfssl]:
-    """Lend an authority without TLS."""
-    authority = Cfssl()
+async def cfssl() -> AsyncIterator[FakeCfssl]:
+    """Yield a cfssl server without TLS."""
+    ca = FakeCfssl()
     app = web.Application()
-    app.router.add_post("/api/v1/cfssl/sign", authority.handle)
+    app.router.add_post("/api/v1/cfssl/sign", ca.handle)
     runner = web.AppRunner(app)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
-    authority.url = f"http://127.0.0.1:{runner.addresses[0][1]}/api/v1/cfssl/sign"
-    yield authority
+    ca.url = f"http://127.0.0.1:{runner.addresses[0][1]}/api/v1/cfssl/sign"
+    yield ca
     await runner.cleanup()
 
 
-def asking(credentials: Credentials | None = None, timeout_s: float = 5) -> CfsslIssuer:
-    """Return the manager's side."""
+def new_issuer(credentials: Credentials | None = None, timeout_s: float = 5) -> CfsslIssuer:
+    """Return the manager's client for external CAs."""
     return CfsslIssuer(lambda: credentials, timeout_s)
 
 
-async def ask(cfssl: Cfssl) -> bytes:
-    """Have a certificate for a manager signed."""
+async def request_certificate(cfssl: FakeCfssl) -> bytes:
+    """Request a manager's certificate."""
     request = new_csr(new_key())
-    return await asking().issue(cfssl.authorities(), cfssl.root.certificate, request, MANAGER)
+    return await new_issuer().issue(cfssl.external_cas(), cfssl.root.certificate, request, MANAGER)
 
 
-async def test_certificate_is_signed_as_ordered(cfssl: Cfssl) -> None:
-    certificate = load_certificate(await ask(cfssl))
+async def test_certificate_is_signed_as_requested(cfssl: FakeCfssl) -> None:
+    certificate = load_certificate(await request_certificate(cfssl))
 
     assert MANAGER == identity_of(certificate)
     assert is_issued_by(certificate, load_certificate(cfssl.root.certificate.encode()))
-    assert ["swarm-manager", "node1"] == cfssl.orders[0]["hosts"]
+    assert ["swarm-manager", "node1"] == cfssl.sign_requests[0]["hosts"]
 
 
-async def test_refusal_is_told_in_the_authoritys_words(cfssl: Cfssl) -> None:
+async def test_error_contains_the_cas_message(cfssl: FakeCfssl) -> None:
     async def refuse(_: dict[str, Any]) -> web.Response:
         errors = [{"code": 5200, "message": "policy violation"}]
         return web.json_response({"success": False, "errors": errors}, status=400)
 
-    cfssl.answer = refuse
+    cfssl.respond = refuse
 
     with pytest.raises(ExternalIssuerFailed, match=r"policy violation \(code 5200\)") as raised:
-        await ask(cfssl)
+        await request_certificate(cfssl)
     assert cfssl.url in raised.value.message
 
 
 @pytest.mark.parametrize(
     "body", [b"", b"<html>", b"[]", b'{"success": true}', b"{" * 100_000, b"\xff" * 3_000_000]
 )
-async def test_nonsense_is_refused(cfssl: Cfssl, body: bytes) -> None:
-    async def babble(_: dict[str, Any]) -> web.Response:
+async def test_malformed_response_is_rejected(cfssl: FakeCfssl, body: bytes) -> None:
+    async def send_garbage(_: dict[str, Any]) -> web.Response:
         return web.Response(body=body, status=200)
 
-    cfssl.answer = babble
+    cfssl.respond = send_garbage
 
     with pytest.raises(ExternalIssuerFailed):
-        await ask(cfssl)
+        await request_certificate(cfssl)
 
 
-async def test_certificate_by_another_root_is_refused(cfssl: Cfssl) -> None:
+async def test_certificate_by_another_root_is_refused(cfssl: FakeCfssl) -> None:
     other = cfssl.issuer.new_root()
-    cfssl.answer = altered(cfssl, by=other)
+    cfssl.respond = tampering_responder(cfssl, signing_root=other)
 
     with pytest.raises(ExternalIssuerFailed, match="not signed by the cluster's root"):
-        await ask(cfssl)
+        await request_certificate(cfssl)
 
 
-def altered(cfssl: Cfssl, by: RootKeyPair, **changes: Any) -> Answer:
-    """Return an authority that signs something else than what was ordered."""
+def tampering_responder(cfssl: FakeCfssl, signing_root: RootKeyPair, **changes: Any) -> Responder:
+    """Return a responder that alters the request before signing it."""
 
-    async def answer(order: dict[str, Any]) -> web.Response:
-        return signed(cfssl.issue({**order, **changes}, by))
+    async def respond(sign_request: dict[str, Any]) -> web.Response:
+        return certificate_response(cfssl.issue({**sign_request, **changes}, signing_root))
 
-    return answer
+    return respond
 
 
-async def test_certificate_for_another_key_is_refused(cfssl: Cfssl) -> None:
+async def test_certificate_for_another_key_is_refused(cfssl: FakeCfssl) -> None:
     request = new_csr(new_key()).decode()
-    cfssl.answer = altered(cfssl, cfssl.root, certificate_request=request)
+    cfssl.respond = tampering_responder(cfssl, cfssl.root, certificate_request=request)
 
     with pytest.raises(ExternalIssuerFailed, match="for another key"):
-        await ask(cfssl)
+        await request_certificate(cfssl)
 
 
-async def test_certificate_for_another_subject_is_refused(cfssl: Cfssl) -> None:
+async def test_certificate_for_another_subject_is_refused(cfssl: FakeCfssl) -> None:
     subject = {"CN": "node2", "names": [{"OU": "swarm-manager", "O": "cluster1"}]}
-    cfssl.answer = altered(cfssl, cfssl.root, subject=subject)
+    cfssl.respond = tampering_responder(cfssl, cfssl.root, subject=subject)
 
     with pytest.raises(ExternalIssuerFailed, match="for another subject"):
-        await ask(cfssl)
+        await request_certificate(cfssl)
 
 
-async def test_next_authority_is_asked_when_one_fails(cfssl: Cfssl, unused_tcp_port: int) -> None:
+async def test_next_ca_is_tried_when_one_fails(cfssl: FakeCfssl, unused_tcp_port: int) -> None:
     dead = ExternalCA(URL=f"http://127.0.0.1:{unused_tcp_port}/sign")
 
-    chain = await asking().issue(
-        [dead, *cfssl.authorities()], cfssl.root.certificate, new_csr(new_key()), MANAGER
+    chain = await new_issuer().issue(
+        [dead, *cfssl.external_cas()], cfssl.root.certificate, new_csr(new_key()), MANAGER
     )
 
     assert MANAGER == identity_of(load_certificate(chain))
 
 
-async def test_silence_ends_at_the_time_limit(cfssl: Cfssl) -> None:
+async def test_unresponsive_ca_times_out(cfssl: FakeCfssl) -> None:
     released = asyncio.Event()
 
     async def wait(_: dict[str, Any]) -> web.Response:
         await released.wait()
         return web.Response()
 
-    cfssl.answer = wait
+    cfssl.respond = wait
 
     with pytest.raises(ExternalIssuerFailed, match="no answer in time"):
-        await asking(timeout_s=0.2).issue(
-            cfssl.authorities(), cfssl.root.certificate, new_csr(new_key()), MANAGER
+        await new_issuer(timeout_s=0.2).issue(
+            cfssl.external_cas(), cfssl.root.certificate, new_csr(new_key()), MANAGER
         )
     released.set()
 
 
-async def test_redirects_are_not_followed(cfssl: Cfssl) -> None:
-    """A request for a manager's certificate goes where the operator said, nowhere else."""
+async def test_redirects_are_not_followed(cfssl: FakeCfssl) -> None:
+    """A request for a manager's certificate must go only to the configured URL."""
 
     async def redirect(_: dict[str, Any]) -> web.Response:
         return web.Response(status=307, headers={"Location": cfssl.url})
 
-    cfssl.answer = redirect
+    cfssl.respond = redirect
 
     with pytest.raises(ExternalIssuerFailed, match="HTTP 307"):
-        await ask(cfssl)
-    assert 1 == len(cfssl.orders)
+        await request_certificate(cfssl)
+    assert 1 == len(cfssl.sign_requests)
 
 
-async def test_no_authority_at_all_is_said() -> None:
+async def test_empty_ca_list_is_reported() -> None:
     with pytest.raises(ExternalIssuerFailed, match="there is none"):
-        await asking().issue([], "", new_csr(new_key()), MANAGER)
+        await new_issuer().issue([], "", new_csr(new_key()), MANAGER)
 
 
 @pytest.mark.parametrize("url", ["nonsense", "ftp://127.0.0.1/x", "http://"])
-async def test_url_that_is_none_is_said(cfssl: Cfssl, url: str) -> None:
-    broken = [replace(each, URL=url) for each in cfssl.authorities()]
+async def test_invalid_url_is_reported(cfssl: FakeCfssl, url: str) -> None:
+    broken = [replace(ca, URL=url) for ca in cfssl.external_cas()]
 
     with pytest.raises(ExternalIssuerFailed):
-        await asking().issue(broken, cfssl.root.certificate, new_csr(new_key()), MANAGER)
+        await new_issuer().issue(broken, cfssl.root.certificate, new_csr(new_key()), MANAGER)
 
 
-async def test_new_root_is_cross_signed_elsewhere(cfssl: Cfssl) -> None:
+async def test_new_root_is_cross_signed_by_external_ca(cfssl: FakeCfssl) -> None:
     new = cfssl.issuer.new_root()
 
-    async def cross_sign(order: dict[str, Any]) -> web.Response:
-        assert "CA" == order["profile"]
-        return signed(cfssl.issuer.cross_sign(order["certificate_request"], cfssl.root))
+    async def cross_sign(sign_request: dict[str, Any]) -> web.Response:
+        assert "CA" == sign_request["profile"]
+        return certificate_response(
+            cfssl.issuer.cross_sign(sign_request["certificate_request"], cfssl.root)
+        )
 
-    cfssl.answer = cross_sign
+    cfssl.respond = cross_sign
     old = RootCA(certificate=cfssl.root.certificate)
 
-    bridge = await asking().cross_sign(cfssl.authorities(), new.certificate, old)
+    cross_signed = await new_issuer().cross_sign(cfssl.external_cas(), new.certificate, old)
 
-    middle = load_certificate(bridge.encode())
-    assert is_issued_by(middle, load_certificate(cfssl.root.certificate.encode()))
-    assert load_certificate(new.certificate.encode()).public_key() == middle.public_key()
+    intermediate = load_certificate(cross_signed.encode())
+    assert is_issued_by(intermediate, load_certificate(cfssl.root.certificate.encode()))
+    assert load_certificate(new.certificate.encode()).public_key() == intermediate.public_key()
 
 
-async def test_cross_signature_over_something_else_is_refused(cfssl: Cfssl) -> None:
+async def test_cross_signature_of_another_root_is_rejected(cfssl: FakeCfssl) -> None:
     async def other(_: dict[str, Any]) -> web.Response:
-        return signed(cfssl.issuer.cross_sign(cfssl.issuer.new_root().certificate, cfssl.root))
+        return certificate_response(
+            cfssl.issuer.cross_sign(cfssl.issuer.new_root().certificate, cfssl.root)
+        )
 
-    cfssl.answer = other
+    cfssl.respond = other
     old = RootCA(certificate=cfssl.root.certificate)
 
     with pytest.raises(ExternalIssuerFailed, match="not for the new root"):
-        await asking().cross_sign(cfssl.authorities(), cfssl.issuer.new_root().certificate, old)
+        await new_issuer().cross_sign(
+            cfssl.external_cas(), cfssl.issuer.new_root().certificate, old
+        )
 
 
-async def test_manager_shows_its_certificate_where_tls_asks_for_one(cfssl: Cfssl) -> None:
+async def test_manager_presents_client_certificate_for_mutual_tls(cfssl: FakeCfssl) -> None:
     issuer, root = cfssl.issuer, cfssl.root
-    mine = credentials(issuer, root, MANAGER)
+    manager_credentials = issue_credentials(issuer, root, MANAGER)
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cadata=root.certificate)
     context.verify_mode = ssl.CERT_REQUIRED
-    load_credentials(context, credentials(issuer, root, LOCALHOST))
-    async with over_tls(cfssl, context) as authorities:
+    load_credentials(context, issue_credentials(issuer, root, LOCALHOST))
+    async with serve_with_tls(cfssl, context) as external_cas:
         request = new_csr(new_key())
 
-        chain = await asking(mine).issue(authorities, root.certificate, request, MANAGER)
+        chain = await new_issuer(manager_credentials).issue(
+            external_cas, root.certificate, request, MANAGER
+        )
         with pytest.raises(ExternalIssuerFailed, match=r"(?i)certificate"):
-            await asking(None).issue(authorities, root.certificate, request, MANAGER)
+            await new_issuer(None).issue(external_cas, root.certificate, request, MANAGER)
 
     assert issuer.has_issued(root.certificate, chain)
 
 
-async def test_authority_is_trusted_by_an_issuing_certificate_alone(cfssl: Cfssl) -> None:
-    """Its root need not be known."""
+async def test_ca_server_is_trusted_through_intermediate_certificate(cfssl: FakeCfssl) -> None:
+    """The manager does not need the root of that chain."""
     issuer, root = cfssl.issuer, cfssl.root
     issuing = issuer.cross_sign(root.certificate, issuer.new_root())
-    mine = replace_roots(credentials(issuer, root, MANAGER), roots=issuing.encode())
+    manager_credentials = replace_roots(
+        issue_credentials(issuer, root, MANAGER), roots=issuing.encode()
+    )
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    load_credentials(context, credentials(issuer, root, LOCALHOST))
-    async with over_tls(cfssl, context) as authorities:
+    load_credentials(context, issue_credentials(issuer, root, LOCALHOST))
+    async with serve_with_tls(cfssl, context) as external_cas:
         request = new_csr(new_key())
 
-        chain = await asking(mine).issue(authorities, root.certificate, request, MANAGER)
+        chain = await new_issuer(manager_credentials).issue(
+            external_cas, root.certificate, request, MANAGER
+        )
 
     assert issuer.has_issued(root.certificate, chain)
 
 
 @asynccontextmanager
-async def over_tls(cfssl: Cfssl, context: ssl.SSLContext) -> AsyncIterator[list[ExternalCA]]:
-    """Serve the authority with this TLS while the block runs; yield how a spec names it."""
+async def serve_with_tls(
+    cfssl: FakeCfssl, context: ssl.SSLContext
+) -> AsyncIterator[list[ExternalCA]]:
+    """Serve the CA over TLS, and yield it as the swarm's spec lists it."""
     app = web.Application()
     app.router.add_post("/sign", cfssl.handle)
     runner = web.AppRunner(app)
@@ -296,9 +310,9 @@ async def over_tls(cfssl: Cfssl, context: ssl.SSLContext) -> AsyncIterator[list[
         await runner.cleanup()
 
 
-def credentials(issuer: LocalIssuer, root: RootKeyPair, identity: Identity) -> Credentials:
-    """Return what a node with this identity shows."""
+def issue_credentials(issuer: LocalIssuer, root: RootKeyPair, identity: Identity) -> Credentials:
+    """Return the credentials of a node with this identity."""
     key = new_key()
     signer = Signer(root.certificate, root.key)
-    chain = issuer.issue(signer, new_csr(key), identity, LIFE_NS)
+    chain = issuer.issue(signer, new_csr(key), identity, VALIDITY_NS)
     return Credentials(root.certificate.encode(), chain, key_to_pem(key))

@@ -22,7 +22,7 @@ TARGET = "/file?signature=a%2Fb%3Ac"
 
 @pytest.fixture
 async def url(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[str]:
-    """Serve the request's own target over TLS; the host trusts only the intermediate authority."""
+    """Yield the URL of a TLS server that echoes the path; only its intermediate CA is trusted."""
 
     async def echo(request: web.BaseRequest) -> web.Response:
         return web.Response(text=request.raw_path)
@@ -39,14 +39,14 @@ async def url(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[
     await server.close()
 
 
-async def test_download_trusts_an_intermediate_authority(url: str, tmp_path: Path) -> None:
-    kept = SourceCache(tmp_path / "kept", SystemClock())
+async def test_download_trusts_an_intermediate_ca(url: str, tmp_path: Path) -> None:
+    cache = SourceCache(tmp_path / "cache", SystemClock())
 
-    lent = await HttpDownloader(kept).acquire(RemoteFile(url), lambda *_: None)
+    source = await HttpDownloader(cache).acquire(RemoteFile(url), lambda *_: None)
 
-    assert (lent.tree.root / "file").read_text() == TARGET
-    kept.close()
+    assert (source.tree.root / "file").read_text() == TARGET
+    cache.close()
 
 
-async def test_manager_trusts_an_intermediate_authority_and_keeps_escapes(url: str) -> None:
+async def test_manager_trusts_an_intermediate_ca_and_keeps_escapes(url: str) -> None:
     assert await http_client.request("GET", url, None, 60) == (200, TARGET.encode())

@@ -1,4 +1,4 @@
-"""The servers that tell load balancers of a node's tasks, and clients who mean no good."""
+"""The health ports that report a node's tasks to load balancers, with misbehaving clients."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ import pytest_asyncio
 from engine.adapters.overlay.health_ports import HealthServers
 from tests.ports import free_port
 
-_ASK = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"
+_REQUEST = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"
 
 
 @pytest_asyncio.fixture
 async def port() -> AsyncIterator[int]:
-    """Lend a port at which a service with two tasks is told of."""
+    """Yield the health port of a service with two tasks."""
     number = free_port()
     servers = HealthServers()
     await servers.set_counts({number: ("web", 2)})
@@ -26,21 +26,21 @@ async def port() -> AsyncIterator[int]:
     await servers.set_counts({})
 
 
-async def test_a_crowd_of_silent_clients_keeps_no_balancer_out(port: int) -> None:
-    """They are hung up on, those first who came first, and their sockets are closed."""
-    before = _open_files()
+async def test_idle_clients_do_not_block_health_checks(port: int) -> None:
+    """The server closes idle connections, oldest first."""
+    before = _count_open_files()
     async with AsyncExitStack() as stack:
-        silent = []
+        idle_readers = []
         for _ in range(200):
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
             stack.callback(writer.close)
             writer.write(b"GET /")
-            silent.append(reader)
+            idle_readers.append(reader)
 
-        assert b" 200 OK" in await _asked(port, _ASK)
-        for each in silent[:130]:
-            assert await _rest(each) == b""
-        assert _open_files() - before <= 200 + 64
+        assert b" 200 OK" in await _exchange(port, _REQUEST)
+        for idle_reader in idle_readers[:130]:
+            assert await _read_all(idle_reader) == b""
+        assert _count_open_files() - before <= 200 + 64
 
 
 @pytest.mark.parametrize(
@@ -48,34 +48,34 @@ async def test_a_crowd_of_silent_clients_keeps_no_balancer_out(port: int) -> Non
     [b"", b"\0" * 100 + b"\r\n\r\n", os.urandom(5000), b"GET / HTTP/1.1\r\nX: " + b"x" * 5_000_000],
     ids=["nothing", "zeros", "noise", "endless"],
 )
-async def test_what_is_no_request_gets_no_ok(port: int, sent: bytes) -> None:
-    """Nor does a client that goes in the middle hurt the next one."""
+async def test_invalid_request_gets_no_200(port: int, sent: bytes) -> None:
+    """A client that aborts its request does not affect the next client."""
     for _ in range(5):
         _, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(sent)
         writer.transport.abort()
-    assert b" 200 OK" not in await _asked(port, sent, is_over=True)
+    assert b" 200 OK" not in await _exchange(port, sent, half_close=True)
 
-    assert b'"localEndpoints": 2' in await _asked(port, _ASK)
+    assert b'"localEndpoints": 2' in await _exchange(port, _REQUEST)
 
 
-async def _asked(port: int, request: bytes, *, is_over: bool = False) -> bytes:
+async def _exchange(port: int, request: bytes, *, half_close: bool = False) -> bytes:
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     with suppress(ConnectionError):
         writer.write(request)
         await writer.drain()
-        if is_over:
+        if half_close:
             writer.write_eof()
-    answer = await _rest(reader)
+    response = await _read_all(reader)
     writer.close()
-    return answer
+    return response
 
 
-async def _rest(reader: asyncio.StreamReader) -> bytes:
+async def _read_all(reader: asyncio.StreamReader) -> bytes:
     with suppress(ConnectionError):
         return await asyncio.wait_for(reader.read(), 30)
     return b""
 
 
-def _open_files() -> int:
+def _count_open_files() -> int:
     return len(os.listdir("/proc/self/fd"))

@@ -1,4 +1,4 @@
-"""Certificates by the cluster's own key: whose, for how long, and what a request cannot get."""
+"""The cluster's own CA: subjects, validity, cross-signing, and validation of roots."""
 
 from __future__ import annotations
 
@@ -37,22 +37,24 @@ HOUR = timedelta(hours=1)
 
 @pytest.fixture
 def issuer() -> LocalIssuer:
-    """Lend an issuer whose clock stands."""
+    """Return an issuer with a fixed clock."""
     return LocalIssuer(lambda: NOW)
 
 
 def signer(root: RootKeyPair) -> Signer:
-    """Return a signer by the root itself."""
+    """Return a signer that uses the root directly."""
     return Signer(root.certificate, root.key)
 
 
-def issued(issuer: LocalIssuer, identity: Identity, life_ns: int) -> x509.Certificate:
-    """Return a certificate by a fresh root."""
-    chain = issuer.issue(signer(issuer.new_root()), new_csr(new_key()), identity, life_ns)
+def issue_certificate(
+    issuer: LocalIssuer, identity: Identity, validity_ns: int
+) -> x509.Certificate:
+    """Return a certificate signed by a new root."""
+    chain = issuer.issue(signer(issuer.new_root()), new_csr(new_key()), identity, validity_ns)
     return load_certificate(chain)
 
 
-def test_root_lasts_twenty_years_and_is_a_signing_authority(issuer: LocalIssuer) -> None:
+def test_root_is_a_ca_valid_for_twenty_years(issuer: LocalIssuer) -> None:
     root = load_certificate(issuer.new_root().certificate.encode())
 
     assert is_issued_by(root, root)
@@ -82,28 +84,32 @@ def test_certificate_names_the_node_and_carries_its_key(
     ]
 
 
-def test_managers_alone_are_servers(issuer: LocalIssuer) -> None:
-    """A stolen worker certificate cannot play a manager to other nodes."""
-    worker, manager = (issued(issuer, each, NINETY_DAYS_NS) for each in (WORKER, MANAGER))
+def test_only_manager_certificates_allow_server_auth(issuer: LocalIssuer) -> None:
+    """A stolen worker certificate cannot impersonate a manager."""
+    worker, manager = (
+        issue_certificate(issuer, identity, NINETY_DAYS_NS) for identity in (WORKER, MANAGER)
+    )
 
-    assert [ExtendedKeyUsageOID.CLIENT_AUTH] == usages(worker)
-    assert {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH} == {*usages(manager)}
-    assert ["swarm-worker", "node1"] == names(worker)
-    assert ["swarm-manager", "node2"] == names(manager)
+    assert [ExtendedKeyUsageOID.CLIENT_AUTH] == key_usages(worker)
+    assert {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH} == {
+        *key_usages(manager)
+    }
+    assert ["swarm-worker", "node1"] == dns_names(worker)
+    assert ["swarm-manager", "node2"] == dns_names(manager)
 
 
-def usages(certificate: x509.Certificate) -> list[x509.ObjectIdentifier]:
-    """Return what a certificate may be used for."""
+def key_usages(certificate: x509.Certificate) -> list[x509.ObjectIdentifier]:
+    """Return a certificate's extended key usages."""
     return list(certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value)
 
 
-def names(certificate: x509.Certificate) -> list[str]:
+def dns_names(certificate: x509.Certificate) -> list[str]:
     """Return a certificate's DNS names."""
-    found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
-    return found.value.get_values_for_type(x509.DNSName)
+    extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
+    return extension.value.get_values_for_type(x509.DNSName)
 
 
-def test_request_cannot_ask_for_a_role_a_node_or_an_authority(issuer: LocalIssuer) -> None:
+def test_csr_cannot_choose_role_node_or_ca_flag(issuer: LocalIssuer) -> None:
     key = new_key()
     request = (
         x509.CertificateSigningRequestBuilder()
@@ -119,36 +125,36 @@ def test_request_cannot_ask_for_a_role_a_node_or_an_authority(issuer: LocalIssue
     )
 
     assert WORKER == identity_of(certificate)
-    assert ["swarm-worker", "node1"] == names(certificate)
+    assert ["swarm-worker", "node1"] == dns_names(certificate)
     assert not certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
 
 
 @pytest.mark.parametrize(
-    ("life_ns", "lasts"),
+    ("validity_ns", "lifetime"),
     [(0, HOUR), (3_600_000_000_000, HOUR), (2**63 - 1, None), (24 * 3600 * 10**9, DAY)],
 )
-def test_life_is_at_least_an_hour_and_ends_with_the_root(
-    issuer: LocalIssuer, life_ns: int, lasts: timedelta | None
+def test_validity_is_at_least_an_hour_and_capped_by_root(
+    issuer: LocalIssuer, validity_ns: int, lifetime: timedelta | None
 ) -> None:
     root = issuer.new_root()
-    chain = issuer.issue(signer(root), new_csr(new_key()), WORKER, life_ns)
+    chain = issuer.issue(signer(root), new_csr(new_key()), WORKER, validity_ns)
 
     end = load_certificate(root.certificate.encode()).not_valid_after_utc
-    expected = end if lasts is None else NOW + lasts
+    expected = end if lifetime is None else NOW + lifetime
     assert expected == load_certificate(chain).not_valid_after_utc
 
 
 def test_cross_signed_root_bridges_old_and_new(issuer: LocalIssuer) -> None:
     old, new = issuer.new_root(), issuer.new_root()
-    bridge = issuer.cross_sign(new.certificate, old)
+    cross_signed = issuer.cross_sign(new.certificate, old)
 
     chain = issuer.issue(
-        Signer(new.certificate, new.key, bridge), new_csr(new_key()), WORKER, NINETY_DAYS_NS
+        Signer(new.certificate, new.key, cross_signed), new_csr(new_key()), WORKER, NINETY_DAYS_NS
     )
 
-    leaf, middle = load_chain(chain)
-    assert is_issued_by(leaf, middle)
-    assert is_issued_by(middle, load_certificate(old.certificate.encode()))
+    leaf, intermediate = load_chain(chain)
+    assert is_issued_by(leaf, intermediate)
+    assert is_issued_by(intermediate, load_certificate(old.certificate.encode()))
     assert is_issued_by(leaf, load_certificate(new.certificate.encode()))
 
 
@@ -162,11 +168,11 @@ def test_token_pins_the_roots_digest(issuer: LocalIssuer) -> None:
     assert digest.hex() == issuer.digest(root.certificate)
 
 
-def test_root_of_users_is_taken_as_it_is(issuer: LocalIssuer) -> None:
-    given = issuer.new_root()
+def test_user_supplied_root_is_accepted_unchanged(issuer: LocalIssuer) -> None:
+    supplied = issuer.new_root()
 
-    assert given == issuer.validate_root(f"\n comment\n{given.certificate}", given.key)
-    assert RootKeyPair(given.certificate) == issuer.validate_root(given.certificate, "")
+    assert supplied == issuer.validate_root(f"\n comment\n{supplied.certificate}", supplied.key)
+    assert RootKeyPair(supplied.certificate) == issuer.validate_root(supplied.certificate, "")
 
 
 def test_rsa_roots_sign_too(issuer: LocalIssuer) -> None:
@@ -180,57 +186,59 @@ def test_rsa_roots_sign_too(issuer: LocalIssuer) -> None:
 
 def pem_of(
     key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | ed25519.Ed25519PrivateKey,
-    sealing: serialization.KeySerializationEncryption | None = None,
+    encryption: serialization.KeySerializationEncryption | None = None,
 ) -> str:
     """Return a private key in PEM."""
     return key.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.PKCS8,
-        sealing or serialization.NoEncryption(),
+        encryption or serialization.NoEncryption(),
     ).decode()
 
 
 def self_signed(
     key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey,
     *,
-    is_authority: bool = True,
-    life: timedelta = 800 * DAY,
+    is_ca: bool = True,
+    validity: timedelta = 800 * DAY,
 ) -> str:
     """Return a self-signed certificate of any kind in PEM."""
     builder = (
         x509.CertificateBuilder(name(CN="mine"), name(CN="mine"), key.public_key())
         .serial_number(1)
         .not_valid_before(NOW - DAY)
-        .not_valid_after(NOW + life)
-        .add_extension(x509.BasicConstraints(ca=is_authority, path_length=None), critical=True)
+        .not_valid_after(NOW + validity)
+        .add_extension(x509.BasicConstraints(ca=is_ca, path_length=None), critical=True)
     )
     return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode()
 
 
 def unusable_roots() -> dict[str, tuple[str, str]]:
-    """Return pairs that must be refused, by the words that say why."""
+    """Return invalid pairs of certificate and key, by their expected error message."""
     key, other = new_key(), new_key()
     good = self_signed(key)
     leaf = Authority().issue(WORKER).certificate.public_bytes(serialization.Encoding.PEM).decode()
-    sealed = serialization.BestAvailableEncryption(b"x")
+    encrypted = serialization.BestAvailableEncryption(b"x")
     return {
         "not a certificate in PEM": ("garbage", ""),
         "cannot contain multiple": (good + good, ""),
-        "not a self-signed authority": (self_signed(key, is_authority=False), ""),
+        "not a self-signed authority": (self_signed(key, is_ca=False), ""),
         "self-signed authority's": (leaf, ""),
-        "expires too soon": (self_signed(key, life=300 * DAY), ""),
+        "expires too soon": (self_signed(key, validity=300 * DAY), ""),
         "is not that of": (good, key_to_pem(other).decode()),
-        "not an unencrypted private key": (good, pem_of(key, sealed)),
+        "not an unencrypted private key": (good, pem_of(key, encrypted)),
         "unencrypted private key in PEM": (good, "garbage"),
         "must be an ECDSA or RSA key": (good, pem_of(ed25519.Ed25519PrivateKey.generate())),
     }
 
 
-@pytest.mark.parametrize(("words", "given"), unusable_roots().items(), ids=lambda each: each[:20])
+@pytest.mark.parametrize(
+    ("message", "supplied"), unusable_roots().items(), ids=lambda value: value[:20]
+)
 def test_unusable_root_is_refused_and_says_why(
-    issuer: LocalIssuer, words: str, given: tuple[str, str]
+    issuer: LocalIssuer, message: str, supplied: tuple[str, str]
 ) -> None:
-    with pytest.raises(InvalidSpec, match=words) as raised:
-        issuer.validate_root(*given)
+    with pytest.raises(InvalidSpec, match=message) as raised:
+        issuer.validate_root(*supplied)
 
     assert "PRIVATE KEY-----" not in raised.value.message

@@ -1,4 +1,4 @@
-"""A manager's keys on disk: locked or not, changed at any moment, tried by the wrong people."""
+"""A manager's keyring on disk: autolock, key rotation, crashes, and wrong unlock keys."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from pki.tokens import new_unlock_key
 from tests.kill import killed_at_every_stage
 
 
-class Clock:
-    """A clock that stands until it is moved."""
+class ManualClock:
+    """A clock that advances only when a test sets it."""
 
     now_s = 0.0
 
@@ -27,31 +27,31 @@ class Clock:
         return self.now_s
 
 
-def opened(folder: Path, unlock_key: bytes | None = None) -> Keys:
-    """Return the keys of a manager that starts."""
-    keys = Keys(folder, Clock())
+def open_keys(directory: Path, unlock_key: bytes | None = None) -> Keys:
+    """Open the keys, as a restarting manager does."""
+    keys = Keys(directory, ManualClock())
     if not keys.open():
         keys.unlock(unlock_key or b"")
     return keys
 
 
-def created(folder: Path, unlock_key: bytes | None = None) -> Keys:
-    """Return the keys of a manager that is new."""
-    keys = Keys(folder, Clock())
+def create_keys(directory: Path, unlock_key: bytes | None = None) -> Keys:
+    """Create the keys, as a new manager does."""
+    keys = Keys(directory, ManualClock())
     keys.create(unlock_key)
     return keys
 
 
-def test_keys_without_a_lock_open_by_themselves(tmp_path: Path) -> None:
-    ring = created(tmp_path).ring
+def test_keys_open_without_unlock_key_if_not_locked(tmp_path: Path) -> None:
+    ring = create_keys(tmp_path).ring
 
-    assert ring == opened(tmp_path).ring
+    assert ring == open_keys(tmp_path).ring
 
 
-def test_keys_with_a_lock_need_the_operators_key(tmp_path: Path) -> None:
+def test_locked_keys_need_the_unlock_key(tmp_path: Path) -> None:
     unlock_key = new_unlock_key()
-    ring = created(tmp_path, unlock_key).ring
-    restarted = Keys(tmp_path, Clock())
+    ring = create_keys(tmp_path, unlock_key).ring
+    restarted = Keys(tmp_path, ManualClock())
 
     assert not restarted.open()
     with pytest.raises(SwarmLocked):
@@ -65,9 +65,9 @@ def test_keys_with_a_lock_need_the_operators_key(tmp_path: Path) -> None:
         restarted.unlock(unlock_key)
 
 
-def test_file_is_for_its_owner_and_tells_no_key(tmp_path: Path) -> None:
+def test_key_file_is_private_and_has_no_plaintext_key(tmp_path: Path) -> None:
     unlock_key = new_unlock_key()
-    keys = created(tmp_path, unlock_key)
+    keys = create_keys(tmp_path, unlock_key)
     content = (tmp_path / "keys.json").read_bytes()
 
     assert 0o600 == stat.S_IMODE((tmp_path / "keys.json").stat().st_mode)
@@ -77,68 +77,68 @@ def test_file_is_for_its_owner_and_tells_no_key(tmp_path: Path) -> None:
         assert repr(secret) not in repr(keys.ring)
 
 
-def test_keys_are_never_made_twice(tmp_path: Path) -> None:
-    created(tmp_path)
+def test_existing_keys_are_not_overwritten(tmp_path: Path) -> None:
+    create_keys(tmp_path)
 
     with pytest.raises(FileExistsError):
-        created(tmp_path)
+        create_keys(tmp_path)
 
 
-def test_lock_is_put_on_changed_and_taken_off(tmp_path: Path) -> None:
+def test_unlock_key_is_set_rotated_and_removed(tmp_path: Path) -> None:
     first, second = new_unlock_key(), new_unlock_key()
-    keys = created(tmp_path)
+    keys = create_keys(tmp_path)
     sealed = RingCipher(lambda: keys.ring).seal(b"before", b"")
 
     assert keys.set_unlock_key(first)
     assert not keys.set_unlock_key(first)
-    assert not Keys(tmp_path, Clock()).open()
+    assert not Keys(tmp_path, ManualClock()).open()
 
-    assert opened(tmp_path, first).is_locked_by(first)
-    assert opened(tmp_path, first).set_unlock_key(second)
+    assert open_keys(tmp_path, first).is_locked_by(first)
+    assert open_keys(tmp_path, first).set_unlock_key(second)
     with pytest.raises(InvalidUnlockKey):
-        opened(tmp_path, first)
+        open_keys(tmp_path, first)
 
-    assert opened(tmp_path, second).set_unlock_key(None)
+    assert open_keys(tmp_path, second).set_unlock_key(None)
     content = (tmp_path / "keys.json").read_text()
-    assert not opened(tmp_path).set_unlock_key(None)
-    assert not opened(tmp_path).is_locked_by(second)
+    assert not open_keys(tmp_path).set_unlock_key(None)
+    assert not open_keys(tmp_path).is_locked_by(second)
     assert second.hex() not in content
-    ring = opened(tmp_path).ring
+    ring = open_keys(tmp_path).ring
     assert b"before" == RingCipher(lambda: ring).open(sealed, b"")
 
 
 @pytest.mark.parametrize("locks", [(None, b"n" * 32), (b"o" * 32, b"n" * 32), (b"o" * 32, None)])
-def test_kill_at_any_stage_of_a_change_opens_by_the_old_key_or_the_new(
+def test_kill_during_unlock_key_change_leaves_old_or_new_key(
     tmp_path: Path, locks: tuple[bytes | None, bytes | None]
 ) -> None:
     old, new = locks
-    before = created(tmp_path, old).ring
+    before = create_keys(tmp_path, old).ring
     sealed = RingCipher(lambda: before).seal(b"data", b"")
     content = (tmp_path / "keys.json").read_bytes()
 
-    for _ in killed_at_every_stage(lambda: _follow(tmp_path, old, new)):
-        ring = _opened_by_either(tmp_path, old, new).ring
+    for _ in killed_at_every_stage(lambda: _change_unlock_key(tmp_path, old, new)):
+        ring = _open_with_either(tmp_path, old, new).ring
         assert b"data" == RingCipher(lambda ring=ring: ring).open(sealed, b"")  # type: ignore[misc]
         (tmp_path / "keys.json").write_bytes(content)
 
-    assert b"data" == RingCipher(lambda: opened(tmp_path, new).ring).open(sealed, b"")
+    assert b"data" == RingCipher(lambda: open_keys(tmp_path, new).ring).open(sealed, b"")
 
 
-def _follow(folder: Path, old: bytes | None, new: bytes | None) -> None:
-    opened(folder, old).set_unlock_key(new)
+def _change_unlock_key(directory: Path, old: bytes | None, new: bytes | None) -> None:
+    open_keys(directory, old).set_unlock_key(new)
 
 
-def _opened_by_either(folder: Path, old: bytes | None, new: bytes | None) -> Keys:
+def _open_with_either(directory: Path, old: bytes | None, new: bytes | None) -> Keys:
     try:
-        return opened(folder, old)
+        return open_keys(directory, old)
     except InvalidUnlockKey:
-        return opened(folder, new)
+        return open_keys(directory, new)
 
 
-def test_wrong_keys_cannot_be_tried_fast(tmp_path: Path) -> None:
+def test_unlock_attempts_are_rate_limited(tmp_path: Path) -> None:
     unlock_key = new_unlock_key()
-    created(tmp_path, unlock_key)
-    clock = Clock()
+    create_keys(tmp_path, unlock_key)
+    clock = ManualClock()
     keys = Keys(tmp_path, clock)
     for _ in range(3):
         with pytest.raises(InvalidUnlockKey):
@@ -155,16 +155,16 @@ def test_wrong_keys_cannot_be_tried_fast(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "damage", [b"", b"{}", b"\0" * 100, b'{"version":1,"kek_digest":"","keys":[]}']
 )
-def test_damaged_file_says_which_and_what_to_do(tmp_path: Path, damage: bytes) -> None:
-    created(tmp_path)
+def test_damaged_key_file_is_reported_with_advice(tmp_path: Path, damage: bytes) -> None:
+    create_keys(tmp_path)
     (tmp_path / "keys.json").write_bytes(damage)
 
     with pytest.raises(DamagedKeys, match=r"keys\.json is damaged.*backup"):
-        Keys(tmp_path, Clock()).open()
+        Keys(tmp_path, ManualClock()).open()
 
 
 def test_one_changed_byte_of_a_key_is_noticed(tmp_path: Path) -> None:
-    created(tmp_path)
+    create_keys(tmp_path)
     path = tmp_path / "keys.json"
     document = json.loads(path.read_text())
     document["keys"][1]["sealed"] = "A" + document["keys"][1]["sealed"][1:]
@@ -172,16 +172,16 @@ def test_one_changed_byte_of_a_key_is_noticed(tmp_path: Path) -> None:
     path.write_text(json.dumps(document))
 
     with pytest.raises(DamagedKeys):
-        Keys(tmp_path, Clock()).open()
+        Keys(tmp_path, ManualClock()).open()
 
 
-def test_missing_file_is_not_made_up(tmp_path: Path) -> None:
+def test_missing_key_file_is_not_recreated(tmp_path: Path) -> None:
     with pytest.raises(FileNotFoundError):
-        Keys(tmp_path, Clock()).open()
+        Keys(tmp_path, ManualClock()).open()
 
 
-def test_cipher_opens_what_it_sealed_in_its_place_alone(tmp_path: Path) -> None:
-    keys = created(tmp_path)
+def test_cipher_rejects_other_associated_data_and_tampering(tmp_path: Path) -> None:
+    keys = create_keys(tmp_path)
     cipher = RingCipher(lambda: keys.ring)
 
     sealed = cipher.seal(b"plain", b"record 7")
@@ -191,18 +191,18 @@ def test_cipher_opens_what_it_sealed_in_its_place_alone(tmp_path: Path) -> None:
     assert b"plain" not in sealed
     with pytest.raises(DecryptionFailed):
         cipher.open(sealed, b"record 8")
-    for place in range(len(sealed)):
+    for offset in range(len(sealed)):
         damaged = bytearray(sealed)
-        damaged[place] ^= 1
+        damaged[offset] ^= 1
         with pytest.raises(DecryptionFailed):
             cipher.open(bytes(damaged), b"record 7")
-    for cut in (b"", sealed[:-1], sealed[:20]):
+    for truncated in (b"", sealed[:-1], sealed[:20]):
         with pytest.raises(DecryptionFailed):
-            cipher.open(cut, b"record 7")
+            cipher.open(truncated, b"record 7")
 
 
-def test_data_keys_rotate_and_old_ones_are_forgotten_when_told(tmp_path: Path) -> None:
-    keys = created(tmp_path)
+def test_data_keys_rotate_and_old_keys_can_be_deleted(tmp_path: Path) -> None:
+    keys = create_keys(tmp_path)
     cipher = RingCipher(lambda: keys.ring)
     old = cipher.seal(b"x", b"")
 
@@ -213,14 +213,14 @@ def test_data_keys_rotate_and_old_ones_are_forgotten_when_told(tmp_path: Path) -
     assert (1, 3) == (key_number(old), key_number(new))
     assert b"x" == cipher.open(old, b"")
     keys.delete_keys_before(key_number(new))
-    fresh = RingCipher(lambda: opened(tmp_path).ring)
+    fresh = RingCipher(lambda: open_keys(tmp_path).ring)
     assert b"x" == fresh.open(new, b"")
     with pytest.raises(DecryptionFailed):
         fresh.open(old, b"")
 
 
-def test_newest_data_key_is_never_forgotten(tmp_path: Path) -> None:
-    keys = created(tmp_path)
+def test_newest_data_key_is_never_deleted(tmp_path: Path) -> None:
+    keys = create_keys(tmp_path)
 
     keys.delete_keys_before(99)
 
@@ -228,9 +228,9 @@ def test_newest_data_key_is_never_forgotten(tmp_path: Path) -> None:
 
 
 def test_nonces_do_not_repeat(tmp_path: Path) -> None:
-    keys = created(tmp_path)
+    keys = create_keys(tmp_path)
     ciphers = [RingCipher(lambda: keys.ring) for _ in range(4)]
 
-    nonces = {each.seal(b"", b"")[5:17] for each in ciphers for _ in range(500)}
+    nonces = {cipher.seal(b"", b"")[5:17] for cipher in ciphers for _ in range(500)}
 
     assert 2000 == len(nonces)

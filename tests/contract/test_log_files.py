@@ -17,7 +17,7 @@ PREFIX = b"2024-01-01T00:00:00.000000000+00:00 stdout F "
 
 @pytest.fixture
 async def files() -> AsyncIterator[LogFiles]:
-    """Give the adapter, and close it."""
+    """Yield the adapter."""
     adapter = DiskLogFiles()
     yield adapter
     adapter.close()
@@ -25,12 +25,12 @@ async def files() -> AsyncIterator[LogFiles]:
 
 @pytest.fixture
 def path(tmp_path: Path) -> Path:
-    """Where the log is, or will be."""
+    """Return the log's path; the file does not exist yet."""
     return tmp_path / "container.log"
 
 
 def lines(*texts: str) -> bytes:
-    """Return records."""
+    """Return a log record for each text."""
     return b"".join(PREFIX + text.encode() + b"\n" for text in texts)
 
 
@@ -46,7 +46,7 @@ def rotate(path: Path) -> Path:
 
 
 async def read_all(cursor: LogCursor) -> bytes:
-    """Read to the present end."""
+    """Read to the current end of the log."""
     parts = []
     while (part := await cursor.read(lambda block: block)) is not None:
         parts.append(part)
@@ -62,7 +62,6 @@ async def test_a_missing_log_is_empty(files: LogFiles, path: Path) -> None:
 
 
 async def test_rotated_files_are_read_oldest_first(files: LogFiles, path: Path) -> None:
-    """One log in several files is one log."""
     for name, text in ((".10", "a"), (".2", "b"), (".1", "c"), ("", "d")):
         append(Path(f"{path}{name}"), lines(text))
 
@@ -72,9 +71,9 @@ async def test_rotated_files_are_read_oldest_first(files: LogFiles, path: Path) 
     cursor.close()
 
 
-@pytest.mark.parametrize(("count", "kept"), [(1, "e"), (2, "de"), (4, "bcde"), (9, "abcde")])
-async def test_tail_reaches_back_over_rotation(
-    files: LogFiles, path: Path, count: int, kept: str
+@pytest.mark.parametrize(("count", "expected"), [(1, "e"), (2, "de"), (4, "bcde"), (9, "abcde")])
+async def test_tail_spans_rotated_files(
+    files: LogFiles, path: Path, count: int, expected: str
 ) -> None:
     """A rotation a moment ago must not hide the last lines."""
     append(Path(f"{path}.2"), lines("a", "b"))
@@ -84,12 +83,12 @@ async def test_tail_reaches_back_over_rotation(
 
     await cursor.seek_tail(count)
 
-    assert await read_all(cursor) == lines(*kept)
+    assert await read_all(cursor) == lines(*expected)
     cursor.close()
 
 
 async def test_growth_wakes_the_follower(files: LogFiles, path: Path) -> None:
-    """Without polling."""
+    """The follower does not poll."""
     append(path, lines("a"))
     cursor = await files.open(path, follow=True)
     await read_all(cursor)
@@ -118,8 +117,8 @@ async def test_follower_survives_rotation_without_loss(files: LogFiles, path: Pa
     cursor.close()
 
 
-async def test_follower_goes_on_in_a_log_that_was_emptied(files: LogFiles, path: Path) -> None:
-    """Logrotate's copytruncate; the monitor appends, and so writes from the beginning again."""
+async def test_follower_continues_after_truncation(files: LogFiles, path: Path) -> None:
+    """After logrotate's copytruncate, the monitor appends at the start of the file."""
     append(path, lines("old", "older"))
     cursor = await files.open(path, follow=True)
     await read_all(cursor)
@@ -132,7 +131,7 @@ async def test_follower_goes_on_in_a_log_that_was_emptied(files: LogFiles, path:
 
 
 async def test_several_followers_of_one_log(files: LogFiles, path: Path) -> None:
-    """One leaving does not deafen the other."""
+    """Closing one follower does not stop another's notifications."""
     append(path, lines("a"))
     first = await files.open(path, follow=True)
     second = await files.open(path, follow=True)
@@ -147,9 +146,7 @@ async def test_several_followers_of_one_log(files: LogFiles, path: Path) -> None
     second.close()
 
 
-async def test_changed_returns_when_the_time_is_over_and_when_woken(
-    files: LogFiles, path: Path
-) -> None:
+async def test_wait_for_change_returns_on_timeout_and_on_wake(files: LogFiles, path: Path) -> None:
     """`until` in the future, and a container's exit, end the wait."""
     cursor = await files.open(path, follow=True)
 
@@ -160,7 +157,7 @@ async def test_changed_returns_when_the_time_is_over_and_when_woken(
     cursor.close()
 
 
-async def test_a_link_in_the_logs_place_is_not_followed(
+async def test_symlink_at_log_path_is_not_followed(
     files: LogFiles, path: Path, tmp_path: Path
 ) -> None:
     """A log path swapped for a link must not show another file of the host."""

@@ -1,4 +1,4 @@
-"""Rotation of log files on disk, step by step, and what a reader sees of it."""
+"""Rotation of log files on disk, and reading across rotations."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from engine.adapters.logs.log_rotator import DiskLogRotator
 
 @pytest.fixture
 async def files() -> AsyncIterator[tuple[DiskLogFiles, DiskLogRotator]]:
-    """Return a reader and a rotator that know of one another."""
+    """Yield a reader and a rotator that share a lock."""
     renaming = threading.Lock()
     reader, rotator = DiskLogFiles(renaming), DiskLogRotator(renaming)
     yield reader, rotator
@@ -23,14 +23,18 @@ async def files() -> AsyncIterator[tuple[DiskLogFiles, DiskLogRotator]]:
     rotator.close()
 
 
-async def _rotated(rotator: DiskLogRotator, path: Path, text: str, **how: object) -> None:
-    """Write a log, set it aside, and do what the monitor does."""
+async def _write_and_rotate(
+    rotator: DiskLogRotator, path: Path, text: str, **options: object
+) -> None:
+    """Write a log, rotate it, reopen it as the monitor does, and prune old files."""
     _write(path, text)
     await rotator.rotate(path)
     assert await rotator.is_reopen_pending(path)
     path.with_name(f"{path.name}.tmp").rename(path)
     assert not await rotator.is_reopen_pending(path)
-    await rotator.prune(path, int(str(how.get("keep", 9))), compress=bool(how.get("compress")))
+    await rotator.prune(
+        path, int(str(options.get("keep", 9))), compress=bool(options.get("compress"))
+    )
 
 
 def _write(path: Path, text: str) -> None:
@@ -38,7 +42,7 @@ def _write(path: Path, text: str) -> None:
 
 
 def _names(directory: Path) -> set[str]:
-    return {each.name for each in directory.iterdir()}
+    return {path.name for path in directory.iterdir()}
 
 
 async def _read_all(reader: DiskLogFiles, path: Path) -> str:
@@ -55,11 +59,11 @@ async def _read_all(reader: DiskLogFiles, path: Path) -> str:
 async def test_files_are_read_oldest_first(
     files: tuple[DiskLogFiles, DiskLogRotator], tmp_path: Path
 ) -> None:
-    """Compressed and plain in one row."""
+    """Compressed and plain files may be mixed."""
     reader, rotator = files
     path = tmp_path / "x.log"
-    await _rotated(rotator, path, "one\n", compress=True)
-    await _rotated(rotator, path, "two\n")
+    await _write_and_rotate(rotator, path, "one\n", compress=True)
+    await _write_and_rotate(rotator, path, "two\n")
     path.write_text("three\n")
 
     assert await _read_all(reader, path) == "one\ntwo\nthree\n"
@@ -69,11 +73,11 @@ async def test_files_are_read_oldest_first(
 async def test_only_the_newest_are_kept(
     files: tuple[DiskLogFiles, DiskLogRotator], tmp_path: Path
 ) -> None:
-    """`max-file` of three is two aside."""
+    """`max-file=3` keeps two rotated files."""
     _, rotator = files
     path = tmp_path / "x.log"
     for text in ("one\n", "two\n", "three\n"):
-        await _rotated(rotator, path, text, keep=2)
+        await _write_and_rotate(rotator, path, text, keep=2)
 
     assert (path.with_name("x.log.1").read_text(), path.with_name("x.log.2").read_text()) == (
         "three\n",
@@ -82,35 +86,35 @@ async def test_only_the_newest_are_kept(
     assert not path.with_name("x.log.3").exists()
 
 
-async def test_a_gap_in_the_row_is_filled_first(
+async def test_gap_in_file_numbers_is_filled_first(
     files: tuple[DiskLogFiles, DiskLogRotator], tmp_path: Path
 ) -> None:
-    """What a crash between two renames leaves."""
+    """A crash between two renames leaves such a gap."""
     reader, rotator = files
     path = tmp_path / "x.log"
     path.with_name("x.log.3").write_text("old\n")
     path.with_name("x.log.1").write_text("new\n")
 
-    await _rotated(rotator, path, "newest\n")
+    await _write_and_rotate(rotator, path, "newest\n")
 
     assert path.with_name("x.log.2").read_text() == "new\n"
     assert await _read_all(reader, path) == "old\nnew\nnewest\n"
 
 
-async def test_a_reader_goes_on_where_it_was_though_its_file_was_compressed(
+async def test_reader_keeps_position_when_its_file_is_compressed(
     files: tuple[DiskLogFiles, DiskLogRotator], tmp_path: Path
 ) -> None:
-    """Nothing twice, nothing left out."""
+    """No line is repeated or skipped."""
     reader, rotator = files
     path = tmp_path / "x.log"
-    await _rotated(rotator, path, "zero\n", compress=True)
+    await _write_and_rotate(rotator, path, "zero\n", compress=True)
     path.write_text("one\n")
     cursor = await reader.open(path, follow=True)
     while await cursor.read(bytes) is not None:
         pass
 
-    await _rotated(rotator, path, "one\nmore\n", compress=True)
-    await _rotated(rotator, path, "two\n", compress=True)
+    await _write_and_rotate(rotator, path, "one\nmore\n", compress=True)
+    await _write_and_rotate(rotator, path, "two\n", compress=True)
     path.write_text("three\n")
 
     parts = []
@@ -120,13 +124,13 @@ async def test_a_reader_goes_on_where_it_was_though_its_file_was_compressed(
     assert b"".join(parts) == b"more\ntwo\nthree\n"
 
 
-async def test_a_cut_compression_is_read_once(
+async def test_interrupted_compression_is_read_once(
     files: tuple[DiskLogFiles, DiskLogRotator], tmp_path: Path
 ) -> None:
     """A crash between the two last steps leaves both files."""
     reader, rotator = files
     path = tmp_path / "x.log"
-    await _rotated(rotator, path, "one\n", compress=True)
+    await _write_and_rotate(rotator, path, "one\n", compress=True)
     path.with_name("x.log.1").write_text("one\n")
     path.with_name("x.log.1.gz.tmp").write_text("rubbish")
 
@@ -136,7 +140,7 @@ async def test_a_cut_compression_is_read_once(
 async def test_a_damaged_file_does_not_hide_the_others(
     files: tuple[DiskLogFiles, DiskLogRotator], tmp_path: Path
 ) -> None:
-    """After a power cut."""
+    """A power cut can leave such a file."""
     reader, _ = files
     path = tmp_path / "x.log"
     path.with_name("x.log.1.gz").write_bytes(b"\x1f\x8brubbish")
@@ -145,13 +149,13 @@ async def test_a_damaged_file_does_not_hide_the_others(
     assert await _read_all(reader, path) == "now\n"
 
 
-async def test_what_the_monitors_end_cut_is_cleared_away(
+async def test_finish_prunes_files_after_monitor_exits_during_rotation(
     files: tuple[DiskLogFiles, DiskLogRotator], tmp_path: Path
 ) -> None:
-    """As many files as asked for, and no more."""
+    """Only the configured number of files remains."""
     _, rotator = files
     path = tmp_path / "x.log"
-    await _rotated(rotator, path, "one\n")
+    await _write_and_rotate(rotator, path, "one\n")
     path.write_text("two\n")
     await rotator.rotate(path)
 
@@ -161,21 +165,21 @@ async def test_what_the_monitors_end_cut_is_cleared_away(
     assert path.with_name("x.log.1").read_text() == "two\n"
 
 
-async def test_a_rotation_that_the_monitors_end_cut_is_completed(
+async def test_finish_completes_rotation_after_monitor_exits(
     files: tuple[DiskLogFiles, DiskLogRotator], tmp_path: Path
 ) -> None:
-    """`LogPath` names a file, and the same files stay at whatever moment a container ends."""
+    """`LogPath` exists, and the same files remain, whenever the container exits."""
     _, rotator = files
     path = tmp_path / "x.log"
     for text in ("one\n", "two\n"):
-        await _rotated(rotator, path, text)
+        await _write_and_rotate(rotator, path, text)
     path.write_text("three\n")
     await rotator.rotate(path)
 
     await rotator.finish(path, 3)
 
-    kept = {name: (tmp_path / name).read_text() for name in _names(tmp_path)}
-    assert kept == {"x.log": "", "x.log.1": "three\n", "x.log.2": "two\n"}
+    contents = {name: (tmp_path / name).read_text() for name in _names(tmp_path)}
+    assert contents == {"x.log": "", "x.log.1": "three\n", "x.log.2": "two\n"}
 
 
 @pytest.mark.parametrize(
@@ -184,11 +188,11 @@ async def test_a_rotation_that_the_monitors_end_cut_is_completed(
 async def test_the_tail_counts_a_line_across_two_files_once(
     files: tuple[DiskLogFiles, DiskLogRotator], tmp_path: Path, lines: int, expected: str
 ) -> None:
-    """A line longer than the monitor's buffer, with a rotation in its middle."""
+    """A line longer than the monitor's buffer can be split by a rotation."""
     reader, rotator = files
     path = tmp_path / "x.log"
     stamp = "2024-01-01T00:00:00.000000000+00:00 stdout"
-    await _rotated(rotator, path, f"{stamp} F 1\n{stamp} P 2\n", compress=True)
+    await _write_and_rotate(rotator, path, f"{stamp} F 1\n{stamp} P 2\n", compress=True)
     _write(path, f"{stamp} F 3\n")
 
     cursor = await reader.open(path, follow=False)
@@ -198,22 +202,22 @@ async def test_the_tail_counts_a_line_across_two_files_once(
         parts.append(part)
     cursor.close()
 
-    told = b"".join(parts).decode().replace(stamp, "").replace(" ", "").replace("\n", "")
-    assert told == expected
+    tail = b"".join(parts).decode().replace(stamp, "").replace(" ", "").replace("\n", "")
+    assert tail == expected
 
 
-async def test_growth_is_told_once_asked_for(
+async def test_watch_growth_fires_on_append(
     files: tuple[DiskLogFiles, DiskLogRotator], tmp_path: Path
 ) -> None:
-    """And a cancelled wait leaves none behind for the next."""
+    """A cancelled watch does not affect the next watch."""
     _, rotator = files
     path = tmp_path / "x.log"
     path.touch()
     rotator.watch_growth(path).cancel()
-    grown = rotator.watch_growth(path)
+    growth = rotator.watch_growth(path)
 
     with path.open("a") as log:
         log.write("x")
 
     async with asyncio.timeout(5):
-        await grown
+        await growth

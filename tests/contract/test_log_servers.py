@@ -1,4 +1,4 @@
-"""Sending messages to real sockets: a journal, syslog over every transport, a server that goes."""
+"""Log delivery over real sockets: journald, syslog transports, and servers that disconnect."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ from tests.integration.node.node import wait_until
 JOURNALD = Path("/lib/systemd/systemd-journald")
 STAMP = b"2026-01-02T15:04:05.123456789+00:00"
 # Its directories are a mount namespace's own: the machine's journal is not touched.
-BEGIN_JOURNAL = f"""
+START_JOURNALD = f"""
 set -e
-for each in /run /var/log; do mount -t tmpfs tmpfs $each; done
+for path in /run /var/log; do mount -t tmpfs tmpfs $path; done
 mkdir -p /run/systemd/journal
 exec {JOURNALD}
 """
@@ -38,7 +38,7 @@ exec {JOURNALD}
 
 @pytest.fixture
 async def servers() -> AsyncIterator[LogServers]:
-    """Give the adapter, and close it."""
+    """Yield the adapter."""
     adapter = LogServers()
     yield adapter
     adapter.close()
@@ -46,11 +46,16 @@ async def servers() -> AsyncIterator[LogServers]:
 
 @pytest.fixture
 def journal() -> Iterator[subprocess.Popen[bytes]]:
-    """Start a journal of the test's own."""
-    lacks = [name for name in ("unshare", "journalctl") if shutil.which(name) is None]
-    if os.geteuid() or lacks or not JOURNALD.exists() or not Path("/etc/machine-id").exists():
+    """Start a private journald."""
+    missing_tools = [name for name in ("unshare", "journalctl") if shutil.which(name) is None]
+    if (
+        os.geteuid()
+        or missing_tools
+        or not JOURNALD.exists()
+        or not Path("/etc/machine-id").exists()
+    ):
         pytest.skip("needs root and systemd's journal")
-    process = subprocess.Popen(["unshare", "-m", "sh", "-c", BEGIN_JOURNAL])
+    process = subprocess.Popen(["unshare", "-m", "sh", "-c", START_JOURNALD])
     yield process
     process.terminate()
     process.wait()
@@ -59,7 +64,7 @@ def journal() -> Iterator[subprocess.Popen[bytes]]:
 async def test_the_journal_keeps_fields_and_long_messages(
     servers: LogServers, journal: subprocess.Popen[bytes]
 ) -> None:
-    """What fits no datagram goes by a sealed file."""
+    """A message too large for a datagram is sent as a sealed memfd."""
     path = f"/proc/{journal.pid}/root{journald.SOCKET}"
     wait_until(lambda: Path(path).exists(), "the journal to listen")
     big = "x" * 300_000
@@ -68,22 +73,24 @@ async def test_the_journal_keeps_fields_and_long_messages(
     lines = [LogLine(b"stdout", STAMP, b"one"), LogLine(b"stderr", STAMP, b"two")]
     messages = deque(message for line in lines for message in write(line))
 
-    link = await servers.connect([LogServer(network="unixgram", path=path, accepts_memfd=True)])
-    await link.send(messages)
-    link.close()
+    connection = await servers.connect(
+        [LogServer(network="unixgram", path=path, accepts_memfd=True)]
+    )
+    await connection.send(messages)
+    connection.close()
 
     read = ["nsenter", "-m", "-t", str(journal.pid), "journalctl", "-a", "-o", "json"]
 
     def entries() -> list[dict[str, str]]:
-        done = subprocess.run([*read, "CONTAINER_NAME=web"], capture_output=True, check=False)
-        return [json.loads(line) for line in done.stdout.splitlines()]
+        result = subprocess.run([*read, "CONTAINER_NAME=web"], capture_output=True, check=False)
+        return [json.loads(line) for line in result.stdout.splitlines()]
 
     wait_until(lambda: len(entries()) == 2, "the entries")
-    assert [(each["MESSAGE"], each["PRIORITY"]) for each in entries()] == [
+    assert [(entry["MESSAGE"], entry["PRIORITY"]) for entry in entries()] == [
         ("one", "6"),
         ("two", "3"),
     ]
-    assert {(each["NOTE"], each["BIG"]) for each in entries()} == {("two\nlines", big)}
+    assert {(entry["NOTE"], entry["BIG"]) for entry in entries()} == {("two\nlines", big)}
 
 
 async def test_datagrams_wait_for_a_slow_reader(servers: LogServers, tmp_path: Path) -> None:
@@ -92,46 +99,48 @@ async def test_datagrams_wait_for_a_slow_reader(servers: LogServers, tmp_path: P
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as server:
         server.bind(str(tmp_path / "log"))
         server.settimeout(5)
-        link = await servers.connect([LogServer(network="unixgram", path=str(tmp_path / "log"))])
-        sending = asyncio.create_task(link.send(deque(messages)))
+        connection = await servers.connect(
+            [LogServer(network="unixgram", path=str(tmp_path / "log"))]
+        )
+        sending = asyncio.create_task(connection.send(deque(messages)))
 
-        found = await asyncio.to_thread(lambda: [server.recv(100) for _ in messages])
+        received = await asyncio.to_thread(lambda: [server.recv(100) for _ in messages])
 
         await sending
-        link.close()
-    assert messages == found
+        connection.close()
+    assert messages == received
 
 
-async def test_tls_checks_the_server_and_shows_a_certificate(
+async def test_tls_verifies_server_and_presents_client_certificate(
     servers: LogServers, tmp_path: Path
 ) -> None:
-    """Without its authority the server is refused, unless the check is switched off."""
+    """Without its CA the server is rejected, unless verification is off."""
     keys = make_certificates(tmp_path)
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=keys / "ca.pem")
     context.load_cert_chain(keys / "server.pem", keys / "server-key.pem")
     context.verify_mode = ssl.CERT_REQUIRED
-    found: asyncio.Queue[bytes] = asyncio.Queue()
+    received: asyncio.Queue[bytes] = asyncio.Queue()
 
     async def read(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        await found.put(await reader.read())
+        await received.put(await reader.read())
         writer.close()
 
     server = await asyncio.start_server(read, "127.0.0.1", 0, ssl=context)
     plain = LogServer(network="tcp", host="127.0.0.1", port=server.sockets[0].getsockname()[1])
-    own = TlsOptions(cert=str(keys / "client.pem"), key=str(keys / "client-key.pem"))
+    client_tls = TlsOptions(cert=str(keys / "client.pem"), key=str(keys / "client-key.pem"))
 
-    for tls in (replace(own, ca=str(keys / "ca.pem")), replace(own, verify=False)):
-        link = await servers.connect([replace(plain, tls=tls)])
-        await link.send(deque([b"one ", b"two"]))
-        link.close()
-        assert await found.get() == b"one two"
+    for tls in (replace(client_tls, ca=str(keys / "ca.pem")), replace(client_tls, verify=False)):
+        connection = await servers.connect([replace(plain, tls=tls)])
+        await connection.send(deque([b"one ", b"two"]))
+        connection.close()
+        assert await received.get() == b"one two"
     with pytest.raises(Unavailable, match="certificate verify failed"):
-        await servers.connect([replace(plain, tls=own)])
+        await servers.connect([replace(plain, tls=client_tls)])
     server.close()
 
 
-async def test_a_server_that_closed_is_found_out(servers: LogServers) -> None:
-    """Before lines are written into the void."""
+async def test_connection_closed_by_server_is_detected(servers: LogServers) -> None:
+    """The closure is detected before any message is lost."""
     closed = asyncio.Event()
 
     async def hang_up(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -141,57 +150,59 @@ async def test_a_server_that_closed_is_found_out(servers: LogServers) -> None:
 
     server = await asyncio.start_server(hang_up, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
-    link = await servers.connect([LogServer(network="tcp", host="127.0.0.1", port=port)])
+    connection = await servers.connect([LogServer(network="tcp", host="127.0.0.1", port=port)])
     await closed.wait()
     messages = deque([b"x"])
 
     with pytest.raises(Unavailable, match="closed by the server"):
-        await link.send(messages)
+        await connection.send(messages)
 
     assert messages == deque([b"x"])
-    link.close()
+    connection.close()
     server.close()
 
 
-async def test_acknowledged_messages_wait_for_the_answer(servers: LogServers) -> None:
-    """Those without one are kept."""
+async def test_send_waits_for_acknowledgements(servers: LogServers) -> None:
+    """Messages without an acknowledgement stay queued."""
 
-    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def acknowledge(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readexactly(4)
         writer.write(b"ok" * 2)
         await reader.readexactly(2)
         writer.close()
 
-    server = await asyncio.start_server(answer, "127.0.0.1", 0)
+    server = await asyncio.start_server(acknowledge, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     address = LogServer(network="tcp", host="127.0.0.1", port=port, reply_bytes=2)
-    link = await servers.connect([address])
+    connection = await servers.connect([address])
 
-    await link.send(deque([b"aa", b"bb"]))
+    await connection.send(deque([b"aa", b"bb"]))
     messages = deque([b"cc"])
     with pytest.raises(Unavailable):
-        await link.send(messages)
+        await connection.send(messages)
 
     assert messages == deque([b"cc"])
-    link.close()
+    connection.close()
     server.close()
 
 
-async def test_the_first_server_that_answers_is_taken(servers: LogServers, tmp_path: Path) -> None:
-    """As the machine's own syslog is looked for; if there is none, the reason is the last one's."""
-    missing = [LogServer(network=each, path=str(tmp_path / each)) for each in ("unixgram", "unix")]
+async def test_first_reachable_server_is_used(servers: LogServers, tmp_path: Path) -> None:
+    """The local syslog is found this way. If all servers fail, the last error is raised."""
+    missing = [
+        LogServer(network=network, path=str(tmp_path / network)) for network in ("unixgram", "unix")
+    ]
 
     with pytest.raises(Unavailable, match=r"dial unix .*: connect: no such file or directory"):
         await servers.connect(missing)
 
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as server:
         server.bind(str(tmp_path / "log"))
-        there = LogServer(network="unixgram", path=str(tmp_path / "log"))
-        (await servers.connect([*missing, there])).close()
+        available = LogServer(network="unixgram", path=str(tmp_path / "log"))
+        (await servers.connect([*missing, available])).close()
 
 
-async def test_marks_are_kept_beside_the_log(servers: LogServers, tmp_path: Path) -> None:
-    """And nothing is made anew for a container that is gone."""
+async def test_checkpoint_is_stored_beside_the_log(servers: LogServers, tmp_path: Path) -> None:
+    """Saving a checkpoint does not recreate a removed container's directory."""
     path = tmp_path / "x.log"
 
     assert await servers.load_checkpoint(path) == b""

@@ -1,4 +1,4 @@
-"""Prometheus and webhooks as they answer over HTTP."""
+"""The metrics provider's Prometheus queries and webhook calls, against HTTP servers."""
 
 from __future__ import annotations
 
@@ -17,30 +17,30 @@ from manager.adapters.http_metrics_provider import HttpMetricsProvider
 
 @asynccontextmanager
 async def server(status: int, body: object) -> AsyncIterator[tuple[str, list[bytes]]]:
-    """Lend a server that answers everything the same, and what it was asked."""
-    heard: list[bytes] = []
+    """Yield the address of a server with one fixed response, and its recorded requests."""
+    requests: list[bytes] = []
     content = json.dumps(body).encode()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         head = await reader.readuntil(b"\r\n\r\n")
         length = re.search(rb"Content-Length: (\d+)", head)
-        heard.append(head + await reader.readexactly(int(length[1]) if length else 0))
+        requests.append(head + await reader.readexactly(int(length[1]) if length else 0))
         writer.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n" % (status, len(content)))
         writer.write(content)
         writer.close()
 
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as listener:
         port = listener.sockets[0].getsockname()[1]
-        yield f"http://127.0.0.1:{port}", heard
+        yield f"http://127.0.0.1:{port}", requests
 
 
 def vector(*values: str) -> dict[str, object]:
-    found = [{"metric": {}, "value": [1, value]} for value in values]
-    return {"status": "success", "data": {"resultType": "vector", "result": found}}
+    samples = [{"metric": {}, "value": [1, value]} for value in values]
+    return {"status": "success", "data": {"resultType": "vector", "result": samples}}
 
 
-@pytest.mark.parametrize(
-    ("answer", "expected"),
+@pytest.marker.parametrize(
+    ("response", "expected"),
     [
         (vector("0.5"), 0.5),
         (vector(), None),
@@ -48,20 +48,20 @@ def vector(*values: str) -> dict[str, object]:
         ({"data": {"resultType": "scalar", "result": [1, "3"]}}, 3.0),
     ],
 )
-async def test_a_query_is_a_number_or_no_data(answer: object, expected: float | None) -> None:
-    async with server(200, answer) as (address, heard):
+async def test_query_returns_number_or_none(response: object, expected: float | None) -> None:
+    async with server(200, response) as (address, requests):
         assert expected == await HttpMetricsProvider().query(f"{address}/", "sum(a)")
 
-    assert heard[0].startswith(b"GET /api/v1/query?query=sum%28a%29 ")
+    assert requests[0].startswith(b"GET /api/v1/query?query=sum%28a%29 ")
 
 
-async def test_several_values_are_refused_with_the_cure() -> None:
+async def test_several_series_are_rejected_with_advice() -> None:
     async with server(200, vector("1", "2")) as (address, _):
         with pytest.raises(InvalidArgument, match=r"wrap it in sum\(\)"):
             await HttpMetricsProvider().query(address, "a")
 
 
-async def test_what_is_no_prometheus_is_told() -> None:
+async def test_non_prometheus_server_is_unavailable() -> None:
     async with server(200, []) as (address, _):
         with pytest.raises(Unavailable, match="is no Prometheus"):
             await HttpMetricsProvider().query(address, "a")
@@ -69,7 +69,7 @@ async def test_what_is_no_prometheus_is_told() -> None:
         await HttpMetricsProvider().query(address, "a")
 
 
-@pytest.mark.parametrize(
+@pytest.marker.parametrize(
     ("status", "refusal"), [(202, ""), (200, ""), (403, "status 403"), (500, "status 500")]
 )
 async def test_a_webhook_approves_by_its_status(status: int, refusal: str) -> None:
@@ -77,7 +77,7 @@ async def test_a_webhook_approves_by_its_status(status: int, refusal: str) -> No
         assert await HttpMetricsProvider().call_webhook(address, {"Share": 10}) == refusal
 
 
-@pytest.mark.parametrize("status", [408, 429, 502, 503, 504])
+@pytest.marker.parametrize("status", [408, 429, 502, 503, 504])
 async def test_overloaded_webhook_gives_no_verdict(status: int) -> None:
     async with server(status, {}) as (address, _):
         with pytest.raises(Unavailable, match=f"status {status}"):
@@ -85,15 +85,15 @@ async def test_overloaded_webhook_gives_no_verdict(status: int) -> None:
 
 
 async def test_webhook_gets_its_address_as_written_and_its_credentials() -> None:
-    async with server(200, {}) as (address, heard):
+    async with server(200, {}) as (address, requests):
         webhook = address.replace("//", "//ci:p%40ss@") + "/a%2Fb?sig=c%2Fd%3A"
         await HttpMetricsProvider().call_webhook(webhook, {})
 
-    assert heard[0].startswith(b"POST /a%2Fb?sig=c%2Fd%3A ")
-    assert b"Authorization: Basic " + base64.b64encode(b"ci:p@ss") in heard[0]
+    assert requests[0].startswith(b"POST /a%2Fb?sig=c%2Fd%3A ")
+    assert b"Authorization: Basic " + base64.b64encode(b"ci:p@ss") in requests[0]
 
 
-@pytest.mark.parametrize(
+@pytest.marker.parametrize(
     "form",
     [
         "http://ci:SECRET@{}/SECRET?key=SECRET",
@@ -118,20 +118,20 @@ async def test_errors_contain_neither_password_nor_path(form: str) -> None:
     assert [error for error in errors if "secret" in error.lower()] == []
 
 
-@pytest.mark.parametrize("mark", [{"warnings": ["no StoreAPIs matched"]}, {"isPartial": True}])
-async def test_partial_data_is_no_result(mark: dict[str, object]) -> None:
-    async with server(200, vector("0") | mark) as (address, _):
+@pytest.marker.parametrize("marker", [{"warnings": ["no StoreAPIs matched"]}, {"isPartial": True}])
+async def test_partial_data_is_rejected(marker: dict[str, object]) -> None:
+    async with server(200, vector("0") | marker) as (address, _):
         with pytest.raises(Unavailable, match="the data is incomplete"):
             await HttpMetricsProvider().query(address, "a")
 
 
-async def test_advice_among_warnings_is_ignored() -> None:
-    answer = vector("2") | {"warnings": ["PromQL info: metric might not be a counter"]}
-    async with server(200, answer) as (address, _):
+async def test_promql_info_warning_is_ignored() -> None:
+    response = vector("2") | {"warnings": ["PromQL info: metric might not be a counter"]}
+    async with server(200, response) as (address, _):
         assert await HttpMetricsProvider().query(address, "a") == 2
 
 
-@pytest.mark.parametrize(
+@pytest.marker.parametrize(
     ("kind", "result", "message"),
     [
         ("vector", [{"histogram": [1, {"count": "1"}]}], "histogram_quantile"),
@@ -142,17 +142,15 @@ async def test_advice_among_warnings_is_ignored() -> None:
         ("vector", [7], "is no Prometheus"),
     ],
 )
-async def test_result_that_is_no_number_is_explained(
-    kind: str, result: object, message: str
-) -> None:
+async def test_non_numeric_result_is_explained(kind: str, result: object, message: str) -> None:
     async with server(200, {"data": {"resultType": kind, "result": result}}) as (address, _):
         with pytest.raises(SkepError, match=message):
             await HttpMetricsProvider().query(address, "a")
 
 
 async def test_long_query_is_sent_by_post() -> None:
-    async with server(200, vector("1")) as (address, heard):
+    async with server(200, vector("1")) as (address, requests):
         assert await HttpMetricsProvider().query(address, "a" * 9000) == 1
 
-    assert heard[0].startswith(b"POST /api/v1/query ")
-    assert heard[0].endswith(b"\r\n\r\nquery=" + b"a" * 9000)
+    assert requests[0].startswith(b"POST /api/v1/query ")
+    assert requests[0].endswith(b"\r\n\r\nquery=" + b"a" * 9000)

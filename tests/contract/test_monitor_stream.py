@@ -11,7 +11,7 @@ from engine.adapters.runtime.late_output import TIMEOUT_S, LateOutput
 
 
 async def test_output_is_read_although_the_monitor_left_input_unread() -> None:
-    """The kernel reports the lost input first, and hands the output out behind it."""
+    """The kernel first reports the unread input as an error, then delivers the output."""
     ours, monitor = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     ours.settimeout(0)
     ours.send(b"never read")
@@ -26,8 +26,8 @@ async def test_output_is_read_although_the_monitor_left_input_unread() -> None:
     stream.close()
 
 
-async def test_late_output_ends_as_soon_as_nobody_can_write() -> None:
-    """Every command ends this way; waiting for more would hold each of them back."""
+async def test_late_output_ends_when_all_writers_close() -> None:
+    """Every command ends this way, so waiting for the timeout would delay them all."""
     (out, out_writer), (err, err_writer) = os.pipe2(os.O_NONBLOCK), os.pipe2(os.O_NONBLOCK)
     late = LateOutput([out, err])
     os.write(err_writer, b"last")

@@ -1,4 +1,4 @@
-"""Programs of ours that a process starts are its own installation's, wherever it is started."""
+"""Child processes run the caller's own installation of Skep, in any working directory."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ import pytest
 from agent import own_program
 
 
-def _plant(directory: Path) -> Path:
-    """Put a program called `manager` in a directory; return that."""
+def _create_fake_manager(directory: Path) -> Path:
+    """Create a fake `manager` package in a directory, and return the directory."""
     (directory / "manager").mkdir(parents=True)
     (directory / "manager" / "__init__.py").touch()
     (directory / "manager" / "__main__.py").write_text(
@@ -21,7 +21,7 @@ def _plant(directory: Path) -> Path:
     return directory
 
 
-def _say(command: list[str], directory: Path) -> str:
+def _run(command: list[str], directory: Path) -> str:
     return subprocess.run(
         command, cwd=directory, capture_output=True, text=True, check=True, timeout=60
     ).stdout
@@ -38,14 +38,14 @@ def _say(command: list[str], directory: Path) -> str:
 def test_the_working_directory_cannot_replace_the_manager(
     tmp_path: Path, command: list[str]
 ) -> None:
-    assert "--state-dir" in _say(command, _plant(tmp_path))
+    assert "--state-dir" in _run(command, _create_fake_manager(tmp_path))
 
 
-def test_packages_beside_the_caller_go_before_installed_ones(tmp_path: Path) -> None:
+def test_packages_beside_the_caller_win_over_installed_packages(tmp_path: Path) -> None:
     """A checkout runs its own manager, also where another checkout is installed."""
-    other = _plant(tmp_path / "other")
+    other = _create_fake_manager(tmp_path / "other")
     (other / "agent").mkdir()
     start = shutil.copy(own_program.__file__, other / "agent")
     command = own_program.build_command("manager", ["--x"])
 
-    assert "planted --x\n" == _say([*command[:2], str(start), *command[3:]], tmp_path)
+    assert "planted --x\n" == _run([*command[:2], str(start), *command[3:]], tmp_path)

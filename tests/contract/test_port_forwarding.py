@@ -1,4 +1,4 @@
-"""Ports of one family that lead to addresses of another: what connections and datagrams feel."""
+"""The userland proxy that forwards TCP and UDP between IPv4 and IPv6."""
 
 from __future__ import annotations
 
@@ -19,28 +19,28 @@ from engine.core.networks.bindings import PortInUse
 from engine.core.networks.firewall import Publication
 from tests.integration.node.node import wait_until
 
-_LIMIT_S = 20.0
-_BIG = 30 << 20
+_TIMEOUT_S = 20.0
+_LARGE_BYTES = 30 << 20
 
 
 @pytest_asyncio.fixture
 async def ports() -> AsyncIterator[BoundPorts]:
-    """Lend reservations, let go of in the end."""
-    made = BoundPorts()
-    yield made
-    made.close()
+    """Yield the port reservations, and release them afterwards."""
+    bound_ports = BoundPorts()
+    yield bound_ports
+    bound_ports.close()
 
 
 @pytest.fixture
 def server() -> Iterator[socket.socket]:
-    """Lend a listening socket that stands for the container's."""
-    with socket.create_server(("127.0.0.1", 0)) as made:
-        made.settimeout(_LIMIT_S)
-        yield made
+    """Yield a listening socket that stands in for the container's."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(_TIMEOUT_S)
+        yield listener
 
 
-def led(ports: BoundPorts, target: socket.socket, protocol: str = "tcp") -> Publication:
-    """Publish a port on ::1 that leads to a socket; its number is that socket's."""
+def publish(ports: BoundPorts, target: socket.socket, protocol: str = "tcp") -> Publication:
+    """Publish a socket's port number on ::1, forwarded to that socket."""
     address, port = target.getsockname()
     published = Publication(protocol, "::1", port, address, port)
     ports.reserve(protocol, "::1", port)
@@ -48,22 +48,22 @@ def led(ports: BoundPorts, target: socket.socket, protocol: str = "tcp") -> Publ
     return published
 
 
-def connected(published: Publication) -> socket.socket:
+def connect(published: Publication) -> socket.socket:
     """Connect to a published port."""
-    return socket.create_connection((published.host_ip, published.host_port), _LIMIT_S)
+    return socket.create_connection((published.host_ip, published.host_port), _TIMEOUT_S)
 
 
-async def blocking(work: Callable[..., Any], *arguments: object) -> Any:
-    """Run what waits for a socket beside the event loop, which starts the forwarder."""
+async def in_thread(work: Callable[..., Any], *arguments: object) -> Any:
+    """Run blocking socket calls in a thread: the event loop must start the forwarder."""
     return await asyncio.to_thread(work, *arguments)
 
 
-def received(source: socket.socket) -> int:
-    """Read to the end; return how much it was."""
+def count_received(source: socket.socket) -> int:
+    """Read to the end, and return the number of bytes."""
     return sum(len(part) for part in iter(lambda: source.recv(1 << 20), b""))
 
 
-def forwarders() -> list[int]:
+def forwarder_pids() -> list[int]:
     """Return the process ids of the forwarders that this process has started and that still run."""
     children = [
         child
@@ -77,116 +77,114 @@ def forwarders() -> list[int]:
     return [child for child, command in commands.items() if "forwarding" in command]
 
 
-async def test_a_half_closed_connection_still_brings_the_answer(
+async def test_half_closed_connection_receives_response(
     ports: BoundPorts, server: socket.socket
 ) -> None:
-    """As `nc` and old protocols use it: a request's end is the end of what the client sends."""
-    published = led(ports, server)
+    """`nc` and old protocols mark the end of a request by a half-close."""
+    published = publish(ports, server)
 
-    def converse() -> tuple[bytes, bytes]:
-        with connected(published) as client, server.accept()[0] as inside:
+    def exchange() -> tuple[bytes, bytes]:
+        with connect(published) as client, server.accept()[0] as container:
             client.sendall(b"question")
             client.shutdown(socket.SHUT_WR)
-            question = b"".join(iter(lambda: inside.recv(100), b""))
-            inside.sendall(b"answer")
-            inside.shutdown(socket.SHUT_WR)
-            return question, b"".join(iter(lambda: client.recv(100), b""))
+            request = b"".join(iter(lambda: container.recv(100), b""))
+            container.sendall(b"answer")
+            container.shutdown(socket.SHUT_WR)
+            return request, b"".join(iter(lambda: client.recv(100), b""))
 
-    assert (b"question", b"answer") == await blocking(converse)
+    assert (b"question", b"answer") == await in_thread(exchange)
 
 
-async def test_a_reader_that_waits_makes_the_sender_wait(
-    ports: BoundPorts, server: socket.socket
-) -> None:
+async def test_slow_reader_applies_backpressure(ports: BoundPorts, server: socket.socket) -> None:
     """The forwarder keeps nothing in its memory, and nothing is lost."""
-    published = led(ports, server)
+    published = publish(ports, server)
 
-    def converse() -> tuple[int, int]:
-        with connected(published) as client, server.accept()[0] as inside:
+    def exchange() -> tuple[int, int]:
+        with connect(published) as client, server.accept()[0] as container:
             client.settimeout(0)
             sent = 0
             try:
-                while sent < _BIG:
+                while sent < _LARGE_BYTES:
                     sent += client.send(bytes(1 << 20))
             except BlockingIOError:
                 pass
-            client.settimeout(_LIMIT_S)
+            client.settimeout(_TIMEOUT_S)
             client.shutdown(socket.SHUT_WR)
-            return sent, received(inside)
+            return sent, count_received(container)
 
-    sent, arrived = await blocking(converse)
+    sent, received = await in_thread(exchange)
 
-    assert sent == arrived
-    assert sent < _BIG
+    assert sent == received
+    assert sent < _LARGE_BYTES
 
 
 async def test_a_container_that_does_not_listen_resets(ports: BoundPorts) -> None:
-    """A client must not take an accepted connection for a server that says nothing."""
-    with socket.create_server(("127.0.0.1", 0)) as gone:
-        address, port = gone.getsockname()
+    """Otherwise a client would take the accepted connection for a silent server."""
+    with socket.create_server(("127.0.0.1", 0)) as closed_listener:
+        address, port = closed_listener.getsockname()
     ports.reserve("tcp", "::1", port)
     published = Publication("tcp", "::1", port, address, port)
     ports.forward(published)
 
-    def converse() -> None:
-        with connected(published) as client:
+    def exchange() -> None:
+        with connect(published) as client:
             client.recv(1)
 
     with pytest.raises(ConnectionResetError):
-        await blocking(converse)
+        await in_thread(exchange)
 
 
-async def test_ports_of_ipv4_lead_to_ipv6(ports: BoundPorts) -> None:
-    """For containers on networks without IPv4."""
-    with socket.create_server(("::1", 0), family=socket.AF_INET6) as inside:
-        port = inside.getsockname()[1]
+async def test_ipv4_port_forwards_to_ipv6(ports: BoundPorts) -> None:
+    """Containers on networks without IPv4 need this."""
+    with socket.create_server(("::1", 0), family=socket.AF_INET6) as container:
+        port = container.getsockname()[1]
         ports.reserve("tcp", "127.0.0.1", port)
         published = Publication("tcp", "127.0.0.1", port, "::1", port)
         ports.forward(published)
 
         def greet() -> bytes:
-            with connected(published) as client, inside.accept()[0] as answering:
-                answering.sendall(b"hello")
+            with connect(published) as client, container.accept()[0] as accepted:
+                accepted.sendall(b"hello")
                 return client.recv(100)
 
-        assert await blocking(greet) == b"hello"
+        assert await in_thread(greet) == b"hello"
 
 
-async def test_datagrams_and_their_answers_find_their_way(ports: BoundPorts) -> None:
-    """Two clients at once, each with its own answers."""
-    with socket.socket(type=socket.SOCK_DGRAM) as inside:
-        inside.bind(("127.0.0.1", 0))
-        inside.settimeout(_LIMIT_S)
-        published = led(ports, inside, "udp")
+async def test_udp_replies_reach_their_clients(ports: BoundPorts) -> None:
+    """Two concurrent clients each get their own replies."""
+    with socket.socket(type=socket.SOCK_DGRAM) as container:
+        container.bind(("127.0.0.1", 0))
+        container.settimeout(_TIMEOUT_S)
+        published = publish(ports, container, "udp")
 
-        def converse() -> list[bytes]:
+        def exchange() -> list[bytes]:
             clients = [socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) for _ in range(2)]
             for number, client in enumerate(clients):
-                client.settimeout(_LIMIT_S)
+                client.settimeout(_TIMEOUT_S)
                 client.connect((published.host_ip, published.host_port))
                 client.send(b"%d" % number)
             for _ in clients:
-                text, sender = inside.recvfrom(100)
-                inside.sendto(b"to " + text, sender)
-            answers = [client.recv(100) for client in clients]
+                text, sender = container.recvfrom(100)
+                container.sendto(b"to " + text, sender)
+            replies = [client.recv(100) for client in clients]
             for client in clients:
                 client.close()
-            return answers
+            return replies
 
-        assert [b"to 0", b"to 1"] == await blocking(converse)
+        assert [b"to 0", b"to 1"] == await in_thread(exchange)
 
 
 @pytest.mark.parametrize("protocol", ["tcp", "udp"])
-async def test_a_released_port_is_free_at_once(ports: BoundPorts, protocol: str) -> None:
-    """Another container gets it, although the process that had it may not have heard yet."""
+async def test_released_port_is_free_immediately(ports: BoundPorts, protocol: str) -> None:
+    """Another container can take the port before the forwarder has closed it."""
     kind = socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM
-    with socket.socket(type=kind) as inside:
-        inside.bind(("127.0.0.1", 0))
-        published = led(ports, inside, protocol)
+    with socket.socket(type=kind) as container:
+        container.bind(("127.0.0.1", 0))
+        published = publish(ports, container, protocol)
         with socket.socket(socket.AF_INET6, kind) as client:
             client.connect((published.host_ip, published.host_port))
             client.send(b"x")
-            await blocking(wait_until, lambda: bool(forwarders()), "the forwarder")
+            await in_thread(wait_until, lambda: bool(forwarder_pids()), "the forwarder")
 
             for _ in range(20):
                 ports.release(protocol, published.host_ip, published.host_port)
@@ -194,66 +192,64 @@ async def test_a_released_port_is_free_at_once(ports: BoundPorts, protocol: str)
                 ports.forward(published)
 
 
-async def test_a_released_port_cuts_its_connections(
+async def test_released_port_resets_its_connections(
     ports: BoundPorts, server: socket.socket
 ) -> None:
-    """The container is gone, or on other networks."""
-    published = led(ports, server)
+    """The container has been removed, or has changed networks."""
+    published = publish(ports, server)
 
-    def begin() -> tuple[socket.socket, socket.socket]:
-        return connected(published), server.accept()[0]
+    def open_pair() -> tuple[socket.socket, socket.socket]:
+        return connect(published), server.accept()[0]
 
-    client, inside = await blocking(begin)
-    with client, inside:
+    client, container = await in_thread(open_pair)
+    with client, container:
         ports.release("tcp", published.host_ip, published.host_port)
 
         with pytest.raises(ConnectionResetError):
-            await blocking(client.recv, 1)
+            await in_thread(client.recv, 1)
 
 
-async def test_connections_outlive_the_daemon_and_the_next_one_has_the_port(
+async def test_connections_and_port_survive_daemon_restart(
     server: socket.socket,
 ) -> None:
-    """With live-restore a restart cuts nothing."""
+    """With live-restore, a restart drops no connection."""
     first, second = BoundPorts(), BoundPorts()
-    published = led(first, server)
+    published = publish(first, server)
 
-    def begin() -> tuple[socket.socket, socket.socket]:
-        return connected(published), server.accept()[0]
+    def open_pair() -> tuple[socket.socket, socket.socket]:
+        return connect(published), server.accept()[0]
 
-    client, inside = await blocking(begin)
-    with client, inside:
+    client, container = await in_thread(open_pair)
+    with client, container:
         first.close()
-        led(second, server)
+        publish(second, server)
 
-        await blocking(client.sendall, b"still there")
-        assert await blocking(inside.recv, 100) == b"still there"
-        later, inside_later = await blocking(begin)
+        await in_thread(client.sendall, b"still there")
+        assert await in_thread(container.recv, 100) == b"still there"
+        later, container_later = await in_thread(open_pair)
         later.close()
-        inside_later.close()
+        container_later.close()
     second.close()
 
 
-async def test_a_forwarder_that_was_killed_comes_back(
-    ports: BoundPorts, server: socket.socket
-) -> None:
-    """With the next client; until then its socket waits in the daemon."""
-    published = led(ports, server)
+async def test_killed_forwarder_is_restarted(ports: BoundPorts, server: socket.socket) -> None:
+    """The daemon holds the socket, and restarts the forwarder for the next client."""
+    published = publish(ports, server)
 
     def greet() -> bytes:
-        with connected(published) as client, server.accept()[0] as inside:
-            inside.sendall(b"hello")
+        with connect(published) as client, server.accept()[0] as container:
+            container.sendall(b"hello")
             return client.recv(100)
 
-    before = await blocking(greet)
-    (process,) = forwarders()
+    before = await in_thread(greet)
+    (process,) = forwarder_pids()
     os.kill(process, signal.SIGKILL)
 
-    assert [b"hello", b"hello"] == [before, await blocking(greet)]
+    assert [b"hello", b"hello"] == [before, await in_thread(greet)]
 
 
-async def test_another_programs_port_is_refused(ports: BoundPorts) -> None:
-    """Also by a socket that would share it."""
+async def test_port_bound_by_another_process_is_refused(ports: BoundPorts) -> None:
+    """The other socket's SO_REUSEADDR makes no difference."""
     with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as other:
         other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         other.bind(("::1", 0))

@@ -20,20 +20,20 @@ from tests.integration.node.node import wait_until
 
 @pytest.fixture
 def child() -> Iterator[subprocess.Popen[bytes]]:
-    """Give a process of ours."""
+    """Yield a child process."""
     with subprocess.Popen(["sleep", "60"]) as process:
         yield process
         process.kill()
 
 
-async def test_members_hold_a_process_and_its_child(child: subprocess.Popen[bytes]) -> None:
-    """A child stays in its parent's control group."""
-    members = await HostProcesses().list_pids(os.getpid())
+async def test_list_pids_includes_process_and_child(child: subprocess.Popen[bytes]) -> None:
+    """A child stays in its parent's cgroup."""
+    pids = await HostProcesses().list_pids(os.getpid())
 
-    assert {os.getpid(), child.pid} <= members
+    assert {os.getpid(), child.pid} <= pids
 
 
-async def test_a_process_that_is_gone_has_no_members(child: subprocess.Popen[bytes]) -> None:
+async def test_list_pids_of_exited_process_is_empty(child: subprocess.Popen[bytes]) -> None:
     """The container ended a moment ago."""
     child.kill()
     child.wait()
@@ -42,8 +42,7 @@ async def test_a_process_that_is_gone_has_no_members(child: subprocess.Popen[byt
 
 
 @pytest.mark.skipif(shutil.which("ps") is None, reason="needs ps")
-async def test_listing_is_what_ps_prints() -> None:
-    """With the columns asked for."""
+async def test_run_ps_returns_requested_columns() -> None:
     listing = await HostProcesses().run_ps(["-eo", "pid,ppid"])
 
     table = select_processes(listing, {os.getpid()})
@@ -51,8 +50,8 @@ async def test_listing_is_what_ps_prints() -> None:
 
 
 @pytest.mark.skipif(shutil.which("ps") is None, reason="needs ps")
-async def test_arguments_that_ps_refuses_are_the_callers_fault() -> None:
-    """400 with the words of `ps`."""
+async def test_invalid_ps_arguments_are_rejected() -> None:
+    """The status is 400, with the message of `ps`."""
     with pytest.raises(InvalidArgument, match="ps: "):
         await HostProcesses().run_ps(["--nosuch"])
 
@@ -76,20 +75,20 @@ async def test_without_ps_the_default_columns_are_read_from_proc(
 
 
 @pytest.fixture
-def wordy_child() -> Iterator[subprocess.Popen[bytes]]:
-    """Give a process whose arguments hold all that may be taken for the end of a line."""
+def multiline_child() -> Iterator[subprocess.Popen[bytes]]:
+    """Yield a process whose arguments contain several kinds of line break."""
     script = "import sys\n\n'''\x1c\u2028'''\nsys.stdin.read()"
     with subprocess.Popen([sys.executable, "-c", script], stdin=subprocess.PIPE) as process:
-        shown = Path(f"/proc/{process.pid}/cmdline")
-        wait_until(lambda: b"sys.stdin" in shown.read_bytes(), "the arguments to be there")
+        cmdline = Path(f"/proc/{process.pid}/cmdline")
+        wait_until(lambda: b"sys.stdin" in cmdline.read_bytes(), "the arguments to be there")
         yield process
         process.kill()
 
 
 async def test_a_command_line_of_several_lines_stays_one_row(
-    wordy_child: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch
+    multiline_child: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Whether `ps` lists the processes or we do."""
+    """The listings from `ps` and from /proc both keep it on one row."""
 
     async def missing(_: object) -> str:
         raise FileNotFoundError
@@ -99,6 +98,6 @@ async def test_a_command_line_of_several_lines_stays_one_row(
     listings.append(await HostProcesses().run_ps(["-ef"]))
 
     for listing in listings:
-        (row,) = select_processes(listing, {wordy_child.pid}).rows
+        (row,) = select_processes(listing, {multiline_child.pid}).rows
         assert row[-1].startswith(f"{sys.executable} -c import sys")
         assert row[-1].endswith("sys.stdin.read()")

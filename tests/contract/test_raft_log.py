@@ -1,4 +1,4 @@
-"""The raft log: what was written is read back, and what contradicts itself is refused."""
+"""The Raft log on disk: entries and snapshots are read back, and corruption is detected."""
 
 from __future__ import annotations
 
@@ -36,15 +36,15 @@ def entries(first: int, last: int, term: int = 1) -> list[Entry]:
 
 @pytest.fixture
 async def path(tmp_path: Path) -> Path:
-    """Lend the path of an empty log."""
+    """Return the path of an empty log."""
     path = tmp_path / "swarm" / "raft.db"
     await create_log(path, OneKeyCipher(), RAFT_ID)
     return path
 
 
 @asynccontextmanager
-async def opened(path: Path) -> AsyncIterator[tuple[SqliteRaftStorage, StoredLog]]:
-    """Open the log for the time of a block."""
+async def open_storage(path: Path) -> AsyncIterator[tuple[SqliteRaftStorage, StoredLog]]:
+    """Open the log while the block runs."""
     log, stored = await open_log(path, OneKeyCipher())
     try:
         yield log, stored
@@ -52,16 +52,16 @@ async def opened(path: Path) -> AsyncIterator[tuple[SqliteRaftStorage, StoredLog
         await log.close()
 
 
-async def read(path: Path) -> StoredLog:
-    """Return what a fresh start would find."""
-    async with opened(path) as (_, stored):
+async def load_log(path: Path) -> StoredLog:
+    """Return the log as a restart would load it."""
+    async with open_storage(path) as (_, stored):
         return stored
 
 
 async def take_snapshot(
     log: SqliteRaftStorage, index: int, pieces: Sequence[bytes]
 ) -> StoredSnapshot:
-    """Store and keep a snapshot as of an entry of term 1."""
+    """Save a snapshot at an index of term 1."""
     handle = await log.stage_snapshot()
     for number, piece in enumerate(pieces):
         await log.write_piece(handle, number, piece)
@@ -72,48 +72,48 @@ async def take_snapshot(
 
 
 async def test_new_log_is_empty_and_knows_its_member(path: Path) -> None:
-    stored = await read(path)
+    stored = await load_log(path)
 
     assert RAFT_ID == stored.raft_id
     assert stored.is_empty
 
 
-async def test_what_was_written_is_read_back(path: Path) -> None:
+async def test_entries_and_hard_state_are_read_back(path: Path) -> None:
     change = Entry(term=2, index=3, kind=EntryKind.CHANGE, data=b"change", key=b"the key")
-    async with opened(path) as (log, _):
+    async with open_storage(path) as (log, _):
         await log.write(WriteBatch(entries(1, 2), HardState(term=2, vote=RAFT_ID, commit=1)))
         await log.write(WriteBatch([change]))
 
-    stored = await read(path)
+    stored = await load_log(path)
 
     assert [*entries(1, 2), change] == stored.entries
     assert HardState(term=2, vote=RAFT_ID, commit=1) == stored.hard_state
 
 
-async def test_later_entries_replace_from_their_first_index_on(path: Path) -> None:
-    async with opened(path) as (log, _):
+async def test_conflicting_entries_replace_the_log_suffix(path: Path) -> None:
+    async with open_storage(path) as (log, _):
         await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         await log.write(WriteBatch(entries(4, 5, term=2), HardState(term=2)))
 
-    assert [*entries(1, 3), *entries(4, 5, term=2)] == (await read(path)).entries
+    assert [*entries(1, 3), *entries(4, 5, term=2)] == (await load_log(path)).entries
 
 
 async def test_snapshot_then_compaction_keeps_the_tail(path: Path) -> None:
-    async with opened(path) as (log, _):
+    async with open_storage(path) as (log, _):
         await log.write(WriteBatch(entries(1, 2000), HardState(term=1, commit=2000)))
         snapshot = await take_snapshot(log, 1900, [b"one", b"two"])
         await log.compact(EntryId(index=1500, term=1))
 
-    async with opened(path) as (log, stored):
+    async with open_storage(path) as (log, stored):
         assert EntryId(index=1500, term=1) == stored.start
         assert entries(1501, 2000) == stored.entries
         assert snapshot == stored.snapshot
         assert [b"one", b"two"] == [await log.read_piece(snapshot.handle, n) for n in range(2)]
 
 
-async def test_received_snapshot_takes_the_place_of_the_log(path: Path) -> None:
+async def test_received_snapshot_replaces_the_log(path: Path) -> None:
     meta = SnapshotMeta(index=50, term=3, conf=CONF)
-    async with opened(path) as (log, _):
+    async with open_storage(path) as (log, _):
         await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         handle = await log.stage_snapshot()
         await log.write_piece(handle, 0, b"state")
@@ -121,7 +121,7 @@ async def test_received_snapshot_takes_the_place_of_the_log(path: Path) -> None:
         after = Entry(term=3, index=51, data=b"after")
         await log.write(WriteBatch([after], HardState(term=3, commit=50), snapshot))
 
-    stored = await read(path)
+    stored = await load_log(path)
 
     assert EntryId(index=50, term=3) == stored.start
     assert [after] == stored.entries
@@ -129,8 +129,8 @@ async def test_received_snapshot_takes_the_place_of_the_log(path: Path) -> None:
 
 
 async def test_older_pieces_can_be_read_until_dropped(path: Path) -> None:
-    """A snapshot on its way to a slow follower outlives the next one."""
-    async with opened(path) as (log, _):
+    """A snapshot that is being sent to a slow follower outlives the next snapshot."""
+    async with open_storage(path) as (log, _):
         await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         old = await take_snapshot(log, 3, [b"x"] * 10)
         await take_snapshot(log, 6, [b"y"])
@@ -143,33 +143,33 @@ async def test_older_pieces_can_be_read_until_dropped(path: Path) -> None:
 
 
 async def test_pieces_of_an_unfinished_snapshot_are_gone_after_a_restart(path: Path) -> None:
-    async with opened(path) as (log, _):
+    async with open_storage(path) as (log, _):
         await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         handle = await log.stage_snapshot()
         await log.write_piece(handle, 0, b"half")
 
-    async with opened(path) as (log, stored):
+    async with open_storage(path) as (log, stored):
         assert 0 == stored.snapshot.pieces
         with pytest.raises(LookupError):
             await log.read_piece(handle, 0)
 
 
-async def test_making_a_log_where_one_is_is_refused(path: Path) -> None:
+async def test_create_refuses_existing_log(path: Path) -> None:
     with pytest.raises(LogDamaged, match=f"{path} exists already"):
         await create_log(path, OneKeyCipher(), 7)
 
 
-async def test_interrupted_making_is_done_anew(tmp_path: Path) -> None:
+async def test_interrupted_creation_is_repeated(tmp_path: Path) -> None:
     path = tmp_path / "raft.db"
     path.touch()
     (tmp_path / "raft.db-wal").write_bytes(b"half")
 
     await create_log(path, OneKeyCipher(), 7)
 
-    assert 7 == (await read(path)).raft_id
+    assert 7 == (await load_log(path)).raft_id
 
 
-async def test_missing_file_is_refused_and_not_made(path: Path) -> None:
+async def test_missing_file_is_refused_and_not_created(path: Path) -> None:
     os.unlink(path)
 
     with pytest.raises(LogDamaged, match=rf"{path} is missing.*join again"):
@@ -179,25 +179,25 @@ async def test_missing_file_is_refused_and_not_made(path: Path) -> None:
 
 
 async def test_two_processes_cannot_share_a_log(path: Path) -> None:
-    async with opened(path):
+    async with open_storage(path):
         with pytest.raises(LogDamaged, match="in use by another process"):
             await open_log(path, OneKeyCipher())
 
 
-async def test_another_key_is_named_as_the_reason(path: Path) -> None:
+async def test_wrong_key_is_reported(path: Path) -> None:
     with pytest.raises(LogDamaged, match="encrypted with a key that this manager does not have"):
         await open_log(path, OneKeyCipher(b"o" * 32))
 
 
 async def test_newer_schema_is_refused(path: Path) -> None:
-    edit(path, "UPDATE schema SET version = 99")
+    execute_sql(path, "UPDATE schema SET version = 99")
 
     with pytest.raises(LogDamaged, match="newer release: it has version 99"):
         await open_log(path, OneKeyCipher())
 
 
-async def test_resealed_log_needs_the_old_key_no_more(path: Path) -> None:
-    async with opened(path) as (log, _):
+async def test_reencrypted_log_does_not_need_the_old_key(path: Path) -> None:
+    async with open_storage(path) as (log, _):
         await log.write(WriteBatch(entries(1, 400), HardState(term=1)))
         snapshot = await take_snapshot(log, 300, [b"one", b"two"])
     ring = TwoKeyCipher()
@@ -214,7 +214,7 @@ async def test_resealed_log_needs_the_old_key_no_more(path: Path) -> None:
 
 
 class TwoKeyCipher:
-    """Seals by a new key, and opens what the old one sealed too."""
+    """Encrypts with a new key, and decrypts with the new or the old key."""
 
     new = b"n" * 32
 
@@ -228,8 +228,8 @@ class TwoKeyCipher:
             return OneKeyCipher().open(sealed, associated)
 
 
-async def test_nothing_readable_is_on_disk(path: Path) -> None:
-    async with opened(path) as (log, _):
+async def test_no_plaintext_is_on_disk(path: Path) -> None:
+    async with open_storage(path) as (log, _):
         await log.write(WriteBatch([Entry(term=1, index=1, data=b"secret")], HardState(term=1)))
         handle = await log.stage_snapshot()
         await log.write_piece(handle, 0, b"secret")
@@ -237,12 +237,12 @@ async def test_nothing_readable_is_on_disk(path: Path) -> None:
     assert not any(b"secret" in file.read_bytes() for file in path.parent.iterdir())
 
 
-def content(path: Path) -> bytes:
+def read_file(path: Path) -> bytes:
     """Return a file's bytes."""
     return path.read_bytes()
 
 
-def edit(path: Path, statement: str) -> None:
+def execute_sql(path: Path, statement: str) -> None:
     """Change the file as a bug or a curious operator would."""
     connection = sqlite3.connect(path)
     connection.execute(statement)
@@ -251,7 +251,7 @@ def edit(path: Path, statement: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("statement", "words"),
+    ("statement", "message"),
     [
         ("DELETE FROM log WHERE position = 5", "lacks entry 5"),
         ("DELETE FROM log WHERE position = 9", "ends at entry 8 and not at 9"),
@@ -269,45 +269,47 @@ def edit(path: Path, statement: str) -> None:
         ("DROP TABLE log", "no such table"),
     ],
 )
-async def test_damage_is_refused_by_name(path: Path, statement: str, words: str) -> None:
-    async with opened(path) as (log, _):
+async def test_corruption_is_detected_and_described(
+    path: Path, statement: str, message: str
+) -> None:
+    async with open_storage(path) as (log, _):
         await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         await take_snapshot(log, 6, [b"one", b"two"])
         await log.compact(EntryId(index=3, term=1))
-    edit(path, statement)
-    before = content(path)
+    execute_sql(path, statement)
+    before = read_file(path)
 
-    with pytest.raises(LogDamaged, match=words) as caught:
+    with pytest.raises(LogDamaged, match=message) as caught:
         await open_log(path, OneKeyCipher())
 
     assert str(path) in caught.value.message
-    assert before == content(path)
+    assert before == read_file(path)
 
 
-async def test_records_swapped_with_one_another_are_refused(path: Path) -> None:
-    """Each is whole by itself; what it was sealed with says where it belongs."""
-    async with opened(path) as (log, _):
+async def test_swapped_records_are_refused(path: Path) -> None:
+    """Each record is intact, but its associated data binds it to its position."""
+    async with open_storage(path) as (log, _):
         await log.write(WriteBatch(entries(1, 2), HardState(term=1)))
-    edit(path, "UPDATE log SET position = 3 - position + 10")
-    edit(path, "UPDATE log SET position = position - 10")
+    execute_sql(path, "UPDATE log SET position = 3 - position + 10")
+    execute_sql(path, "UPDATE log SET position = position - 10")
 
     with pytest.raises(LogDamaged, match="entry 1 is damaged"):
         await open_log(path, OneKeyCipher())
 
 
 async def test_damaged_piece_is_refused_when_read(path: Path) -> None:
-    async with opened(path) as (log, _):
+    async with open_storage(path) as (log, _):
         await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         snapshot = await take_snapshot(log, 6, [b"one", b"two"])
-    edit(path, "UPDATE piece SET payload = zeroblob(33) WHERE number = 1")
+    execute_sql(path, "UPDATE piece SET payload = zeroblob(33) WHERE number = 1")
 
-    async with opened(path) as (log, _):
+    async with open_storage(path) as (log, _):
         with pytest.raises(LogDamaged, match="piece 1 of the snapshot is damaged"):
             await log.read_piece(snapshot.handle, 1)
 
 
 async def test_lost_write_ahead_log_is_noticed(path: Path) -> None:
-    """SQLite itself would open without a word what came before it."""
+    """SQLite itself would silently open the older state."""
     log, _ = await open_log(path, OneKeyCipher())
     await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
     copy = path.parent.with_name("copy")
@@ -331,48 +333,50 @@ def test_damaged_mark_is_refused(path: Path) -> None:
     mark.write_bytes(b"x" * mark.stat().st_size)
 
     with pytest.raises(LogDamaged, match=f"damaged companion {mark}"):
-        asyncio.run(read(path))
+        asyncio.run(load_log(path))
 
 
 async def test_every_flipped_byte_is_harmless_or_refused(path: Path) -> None:
-    """A sample of all bytes of the database and of its write-ahead log."""
+    """The test samples bytes of the database and of its write-ahead log."""
     log, _ = await open_log(path, OneKeyCipher())
     await log.write(WriteBatch(entries(1, 40), HardState(term=1)))
     await take_snapshot(log, 30, [b"state" * 100] * 2)
     live = path.parent.with_name("live")
     shutil.copytree(path.parent, live)
     await log.close()
-    expected = await read(path)
+    expected = await load_log(path)
 
-    for folder in (path.parent, live):
-        for name in sorted(file.name for file in folder.iterdir() if file.suffix != ".db-shm"):
-            await asyncio.to_thread(flip_all, folder, name, expected)
+    for directory in (path.parent, live):
+        for name in sorted(file.name for file in directory.iterdir() if file.suffix != ".db-shm"):
+            await asyncio.to_thread(check_flipped_bytes, directory, name, expected)
 
 
-def flip_all(folder: Path, name: str, expected: StoredLog) -> None:
-    """Open copies of a folder in which one byte of a file differs."""
-    size = (folder / name).stat().st_size
+def check_flipped_bytes(directory: Path, name: str, expected: StoredLog) -> None:
+    """Load copies of a directory, each with one corrupted byte in the file."""
+    size = (directory / name).stat().st_size
     for offset in range(0, size, max(1, size // 60)):
-        copy = folder.with_name("flipped")
-        shutil.copytree(folder, copy)
+        copy = directory.with_name("flipped")
+        shutil.copytree(directory, copy)
         with (copy / name).open("r+b") as file:
             file.seek(offset)
             byte = file.read(1)[0]
             file.seek(offset)
             file.write(bytes([byte ^ 0x41]))
         try:
-            found = asyncio.run(read(copy / "raft.db"))
+            loaded = asyncio.run(load_log(copy / "raft.db"))
         except LogDamaged:
             pass
         else:
-            assert expected == found, f"byte {offset} of {name}"
+            assert expected == loaded, f"byte {offset} of {name}"
         shutil.rmtree(copy)
 
 
-async def test_first_failed_write_is_the_last(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """After a failure nobody knows what the disk has: nothing is retried, nothing acknowledged."""
-    async with opened(path) as (log, _):
-        monkeypatch.setattr(os, "pwrite", failing)
+async def test_all_writes_fail_after_first_failure(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After a failure the disk's state is unknown, so no write is retried or acknowledged."""
+    async with open_storage(path) as (log, _):
+        monkeypatch.setattr(os, "pwrite", fail_with_enospc)
         with pytest.raises(LogFailed, match="No space left"):
             await log.write(WriteBatch(entries(1, 1), HardState(term=1)))
         monkeypatch.undo()
@@ -381,13 +385,13 @@ async def test_first_failed_write_is_the_last(path: Path, monkeypatch: pytest.Mo
             await log.write(WriteBatch(entries(2, 2), HardState(term=1)))
 
 
-def failing(*_: object) -> int:
+def fail_with_enospc(*_: object) -> int:
     """Fail as a full disk does."""
     raise OSError(28, "No space left on device")
 
 
 async def test_write_ahead_log_stays_small_though_writes_never_pause(tmp_path: Path) -> None:
-    """It is merged beside the writes; what they add meanwhile must not keep it from ending."""
+    """Checkpoints run concurrently with writes, and must finish despite them."""
     path = tmp_path / "raft.db"
     await create_log(path, OneKeyCipher(), RAFT_ID)
     log, _ = await open_log(path, OneKeyCipher())

@@ -1,4 +1,4 @@
-"""Messages between members over real gRPC: in order or told as lost, and nobody ever waits."""
+"""The Raft transport over real gRPC: ordered delivery, loss reports, and non-blocking sends."""
 
 from __future__ import annotations
 
@@ -22,41 +22,41 @@ from protos.errors import code_of, details_of, metadata_of
 from protos.skep.v1.raft_pb2_grpc import add_RaftServicer_to_server
 
 
-class Receiver:
-    """A member that notes what it gets; it may refuse, or stop reading."""
+class FakeReceiver:
+    """A member that records its messages, or refuses streams with `refusal`."""
 
     def __init__(self) -> None:
-        self.got: list[Message] = []
-        self.greetings: list[tuple[int, int, str]] = []
+        self.received: list[Message] = []
+        self.handshakes: list[tuple[int, int, str]] = []
         self.pieces: list[bytes] = []
-        self.refuses: Exception | None = None
+        self.refusal: Exception | None = None
         self.streams = 0
 
     def accept_stream(self, sender: int, receiver: int, address: str, _node_id: str) -> None:
-        self.greetings.append((sender, receiver, address))
-        if self.refuses:
-            raise self.refuses
+        self.handshakes.append((sender, receiver, address))
+        if self.refusal:
+            raise self.refusal
 
     def receive(self, _sender: int, messages: Sequence[Message]) -> None:
-        self.got += messages
+        self.received += messages
 
     async def receive_snapshot(
         self, _sender: int, message: Message, pieces: AsyncIterator[bytes]
     ) -> None:
         self.pieces = [piece async for piece in pieces]
-        self.got.append(message)
+        self.received.append(message)
 
 
-class Service(RaftService):
-    """The servicer, with errors sent as the guard sends them."""
+class ErrorMappingService(RaftService):
+    """The servicer, with errors converted as the server's interceptor does."""
 
     async def Step(self, requests: Any, context: Any) -> Any:  # noqa: N802 - gRPC's name
-        return await self._sending(super().Step(requests, context), context)
+        return await self._map_errors(super().Step(requests, context), context)
 
     async def SendSnapshot(self, chunks: Any, context: Any) -> Any:  # noqa: N802 - gRPC's name
-        return await self._sending(super().SendSnapshot(chunks, context), context)
+        return await self._map_errors(super().SendSnapshot(chunks, context), context)
 
-    async def _sending(self, call: Any, context: Any) -> Any:
+    async def _map_errors(self, call: Any, context: Any) -> Any:
         try:
             return await call
         except (MemberRemoved, InvalidArgument) as error:
@@ -64,21 +64,21 @@ class Service(RaftService):
 
 
 @asynccontextmanager
-async def served(receiver: Receiver, port: int = 0) -> AsyncIterator[int]:
-    """Serve a receiver; lend its port."""
+async def serve(receiver: FakeReceiver, port: int = 0) -> AsyncIterator[int]:
+    """Serve a receiver, and yield its port."""
     server = grpc.aio.server()
-    service = Service(receiver, node_id=lambda: "")  # type: ignore[arg-type]  # it is used as an Inbound
+    service = ErrorMappingService(receiver, node_id=lambda: "")  # type: ignore[arg-type]  # it is used as an Inbound
     add_RaftServicer_to_server(service, server)
-    found = server.add_insecure_port(f"127.0.0.1:{port}")
+    bound_port = server.add_insecure_port(f"127.0.0.1:{port}")
     await server.start()
     try:
-        yield found
+        yield bound_port
     finally:
         await server.stop(None)
 
 
-class Events:
-    """Notes what the transport tells."""
+class RecordedEvents:
+    """Records the transport's callbacks."""
 
     def __init__(self) -> None:
         self.unreachable: list[int] = []
@@ -92,11 +92,11 @@ class Events:
 
 
 class Sender:
-    """A transport that runs."""
+    """The transport of member 1, with its recorded events."""
 
     def __init__(self) -> None:
         self.peers = GrpcRaftTransport(1, "here:1", grpc.aio.insecure_channel)
-        self.events = Events()
+        self.events = RecordedEvents()
 
     def send(self, index: int, size: int = 0) -> None:
         entry = Entry(data=bytes(size))
@@ -107,83 +107,83 @@ class Sender:
 
 @pytest_asyncio.fixture
 async def sender() -> AsyncIterator[Sender]:
-    """Lend a running transport of member 1."""
-    made = Sender()
-    running = asyncio.create_task(made.peers.run(made.events))
+    """Yield a running transport of member 1."""
+    member = Sender()
+    task = asyncio.create_task(member.peers.run(member.events))
     await asyncio.sleep(0)
-    yield made
-    running.cancel()
-    await asyncio.wait([running])
+    yield member
+    task.cancel()
+    await asyncio.wait([task])
 
 
-async def until(condition: Any, what: str) -> None:
+async def wait_for(condition: Any, description: str) -> None:
     deadline = time.monotonic() + 20
     while not condition():
-        assert time.monotonic() < deadline, f"waited in vain for {what}"
+        assert time.monotonic() < deadline, f"timed out waiting for {description}"
         await asyncio.sleep(0.005)
 
 
-async def test_messages_arrive_in_order_after_a_greeting(sender: Sender) -> None:
-    receiver = Receiver()
-    async with served(receiver) as port:
+async def test_messages_arrive_in_order_after_handshake(sender: Sender) -> None:
+    receiver = FakeReceiver()
+    async with serve(receiver) as port:
         sender.peers.set_addresses({1: "here:1", 2: f"127.0.0.1:{port}"})
         for index in range(3000):
             sender.send(index)
-        await until(lambda: len(receiver.got) == 3000, "all messages")
+        await wait_for(lambda: len(receiver.received) == 3000, "all messages")
 
-    assert list(range(3000)) == [message.index for message in receiver.got]
-    assert [(1, 2, "here:1")] == receiver.greetings
+    assert list(range(3000)) == [message.index for message in receiver.received]
+    assert [(1, 2, "here:1")] == receiver.handshakes
 
 
-async def test_who_has_nothing_to_say_tells_where_it_is(sender: Sender) -> None:
-    """Also to a member that comes up later: a learner that moved would not be found otherwise."""
-    receiver = Receiver()
-    async with served(receiver) as port:
+async def test_idle_member_announces_its_address(sender: Sender) -> None:
+    """Peers that start later get it too; otherwise they could not find a learner that moved."""
+    receiver = FakeReceiver()
+    async with serve(receiver) as port:
         pass
     sender.peers.set_address(2, f"127.0.0.1:{port}")
-    await until(lambda: bool(sender.events.unreachable), "a first try")
+    await wait_for(lambda: bool(sender.events.unreachable), "a first try")
 
-    async with served(receiver, port):
-        await until(lambda: bool(receiver.greetings), "the greeting")
+    async with serve(receiver, port):
+        await wait_for(lambda: bool(receiver.handshakes), "the handshake")
 
-    assert receiver.greetings[0] == (1, 2, "here:1")
+    assert receiver.handshakes[0] == (1, 2, "here:1")
 
 
 async def test_large_messages_pass(sender: Sender) -> None:
-    receiver = Receiver()
-    async with served(receiver) as port:
+    receiver = FakeReceiver()
+    async with serve(receiver) as port:
         sender.peers.set_address(2, f"127.0.0.1:{port}")
         for index in range(6):
             sender.send(index, size=1_500_000)
-        await until(lambda: len(receiver.got) == 6, "all messages")
+        await wait_for(lambda: len(receiver.received) == 6, "all messages")
 
 
-async def test_nobody_there_is_told_and_found_again_later(sender: Sender) -> None:
-    receiver = Receiver()
-    async with served(receiver) as port:
+async def test_unreachable_peer_is_reported_and_reconnected(sender: Sender) -> None:
+    receiver = FakeReceiver()
+    async with serve(receiver) as port:
         pass
     sender.peers.set_address(2, f"127.0.0.1:{port}")
     sender.send(1)
-    await until(lambda: 2 in sender.events.unreachable, "the loss to be told")
+    await wait_for(lambda: 2 in sender.events.unreachable, "the unreachable report")
 
-    async with served(receiver, port):
+    async with serve(receiver, port):
 
         def arrives() -> bool:
             sender.send(2)
-            return bool(receiver.got)
+            return bool(receiver.received)
 
-        await until(arrives, "a message")
-    assert 2 == receiver.got[0].index, "what was lost is not sent late"
+        await wait_for(arrives, "a message")
+    assert 2 == receiver.received[0].index, "lost messages are not resent"
 
 
-async def test_message_to_nobody_known_is_told(sender: Sender) -> None:
+async def test_unknown_peer_is_reported_unreachable(sender: Sender) -> None:
     sender.send(1)
 
     assert [2] == sender.events.unreachable
 
 
-async def test_full_queue_is_told_and_nobody_waits(sender: Sender) -> None:
-    """A member that does not read holds up nothing but itself."""
+async def test_full_queue_reports_unreachable_without_blocking(sender: Sender) -> None:
+    """A member that does not read delays only its own messages."""
     silent = await asyncio.start_server(lambda *_: asyncio.sleep(3600), "127.0.0.1", 0)
     port = silent.sockets[0].getsockname()[1]
     sender.peers.set_address(2, f"127.0.0.1:{port}")
@@ -192,67 +192,67 @@ async def test_full_queue_is_told_and_nobody_waits(sender: Sender) -> None:
 
     assert sender.events.unreachable
     sender.events.unreachable.clear()
-    await until(lambda: bool(sender.events.unreachable), "the stalled stream to be given up")
+    await wait_for(lambda: bool(sender.events.unreachable), "the stalled stream to be given up")
     silent.close()
 
 
-async def test_member_that_moved_is_followed(sender: Sender) -> None:
-    old, new = Receiver(), Receiver()
-    async with served(old) as old_port, served(new) as new_port:
+async def test_messages_go_to_peers_new_address(sender: Sender) -> None:
+    old, new = FakeReceiver(), FakeReceiver()
+    async with serve(old) as old_port, serve(new) as new_port:
         sender.peers.set_address(2, f"127.0.0.1:{old_port}")
         sender.send(1)
-        await until(lambda: bool(old.got), "the first message")
+        await wait_for(lambda: bool(old.received), "the first message")
         sender.peers.set_address(2, f"127.0.0.1:{new_port}")
 
         def arrives() -> bool:
             sender.send(2)
-            return bool(new.got)
+            return bool(new.received)
 
-        await until(arrives, "a message at the new place")
-    assert [1] == [message.index for message in old.got]
+        await wait_for(arrives, "a message at the new address")
+    assert [1] == [message.index for message in old.received]
 
 
-async def test_member_that_is_none_any_more_is_forgotten(sender: Sender) -> None:
-    receiver = Receiver()
-    async with served(receiver) as port:
+async def test_removed_peer_gets_no_messages(sender: Sender) -> None:
+    receiver = FakeReceiver()
+    async with serve(receiver) as port:
         sender.peers.set_addresses({2: f"127.0.0.1:{port}"})
         sender.send(1)
-        await until(lambda: bool(receiver.got), "a message")
+        await wait_for(lambda: bool(receiver.received), "a message")
         sender.peers.set_addresses({})
         sender.send(2)
 
     assert [2] == sender.events.unreachable
-    assert [1] == [message.index for message in receiver.got]
+    assert [1] == [message.index for message in receiver.received]
 
 
-async def test_removed_sender_is_told(sender: Sender) -> None:
-    receiver = Receiver()
-    receiver.refuses = MemberRemoved(1)
-    async with served(receiver) as port:
+async def test_sender_learns_of_its_removal(sender: Sender) -> None:
+    receiver = FakeReceiver()
+    receiver.refusal = MemberRemoved(1)
+    async with serve(receiver) as port:
         sender.peers.set_address(2, f"127.0.0.1:{port}")
         sender.send(1)
-        await until(lambda: sender.events.is_removed, "the word of it")
+        await wait_for(lambda: sender.events.is_removed, "the removal report")
 
 
-async def test_who_refuses_is_not_called_all_the_time(sender: Sender) -> None:
-    receiver = Receiver()
-    receiver.refuses = InvalidArgument("go away")
-    async with served(receiver) as port:
+async def test_reconnects_to_refusing_peer_back_off(sender: Sender) -> None:
+    receiver = FakeReceiver()
+    receiver.refusal = InvalidArgument("go away")
+    async with serve(receiver) as port:
         sender.peers.set_address(2, f"127.0.0.1:{port}")
         end = time.monotonic() + 2
         while time.monotonic() < end:
             sender.send(1)
             await asyncio.sleep(0.002)
 
-    assert len(receiver.greetings) < 12
+    assert len(receiver.handshakes) < 12
 
 
-async def pieces(*given: bytes) -> AsyncIterator[bytes]:
-    for piece in given:
+async def iter_pieces(*chunks: bytes) -> AsyncIterator[bytes]:
+    for piece in chunks:
         yield piece
 
 
-def snapshot() -> Message:
+def snapshot_message() -> Message:
     meta = SnapshotMeta(index=9, term=3)
     return Message(
         kind=MessageKind.SNAPSHOT, to=2, sender=1, term=3, snapshot=Snapshot(meta=meta, data=b"who")
@@ -260,33 +260,35 @@ def snapshot() -> Message:
 
 
 async def test_snapshot_arrives_piece_by_piece(sender: Sender) -> None:
-    receiver = Receiver()
-    async with served(receiver) as port:
+    receiver = FakeReceiver()
+    async with serve(receiver) as port:
         sender.peers.set_address(2, f"127.0.0.1:{port}")
-        await sender.peers.send_snapshot(snapshot(), pieces(b"one", bytes(1 << 20), b"three"))
+        await sender.peers.send_snapshot(
+            snapshot_message(), iter_pieces(b"one", bytes(1 << 20), b"three")
+        )
 
     assert [b"one", bytes(1 << 20), b"three"] == receiver.pieces
-    assert [snapshot()] == receiver.got
+    assert [snapshot_message()] == receiver.received
 
 
 async def test_snapshot_of_no_pieces_arrives(sender: Sender) -> None:
-    receiver = Receiver()
-    async with served(receiver) as port:
+    receiver = FakeReceiver()
+    async with serve(receiver) as port:
         sender.peers.set_address(2, f"127.0.0.1:{port}")
-        await sender.peers.send_snapshot(snapshot(), pieces())
+        await sender.peers.send_snapshot(snapshot_message(), iter_pieces())
 
-    assert [snapshot()] == receiver.got
+    assert [snapshot_message()] == receiver.received
 
 
-async def test_snapshot_that_does_not_arrive_is_told(sender: Sender) -> None:
-    receiver = Receiver()
+async def test_failed_snapshot_raises_snapshot_not_sent(sender: Sender) -> None:
+    receiver = FakeReceiver()
     with pytest.raises(SnapshotNotSent, match="has no address"):
-        await sender.peers.send_snapshot(snapshot(), pieces(b"one"))
-    receiver.refuses = InvalidArgument("go away")
-    async with served(receiver) as port:
+        await sender.peers.send_snapshot(snapshot_message(), iter_pieces(b"one"))
+    receiver.refusal = InvalidArgument("go away")
+    async with serve(receiver) as port:
         sender.peers.set_address(2, f"127.0.0.1:{port}")
         with pytest.raises(SnapshotNotSent, match="go away"):
-            await sender.peers.send_snapshot(snapshot(), pieces(b"one"))
+            await sender.peers.send_snapshot(snapshot_message(), iter_pieces(b"one"))
 
 
 def test_outbox_is_bounded_in_bytes_and_in_messages() -> None:

@@ -1,4 +1,4 @@
-"""What every `Records` promises, run on the fake and on SQLite."""
+"""The contract of `Records`, run on the fake and on SQLite."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ async def records(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterat
     await database.close()
 
 
-async def test_what_was_written_is_read(records: Records) -> None:
+async def test_records_are_loaded_by_kind(records: Records) -> None:
     await records.apply(
         [RecordChange("volume", "data", b"{}"), RecordChange("image", "data", b"[]")]
     )
@@ -66,18 +66,18 @@ async def test_concurrent_calls_are_kept_in_order(records: Records) -> None:
         *(records.apply([RecordChange("container", f"c{turn}", b"x")]) for turn in range(200)),
     )
 
-    found = await records.load("container")
-    assert b"199" == found["one"]
-    assert 201 == len(found)
+    documents = await records.load("container")
+    assert b"199" == documents["one"]
+    assert 201 == len(documents)
 
 
-async def test_deleting_what_is_not_there_is_fine(records: Records) -> None:
+async def test_deleting_missing_record_succeeds(records: Records) -> None:
     await records.apply([RecordChange("volume", "none", None)])
 
     assert {} == await records.load("volume")
 
 
-async def test_any_bytes_come_back_as_they_were(records: Records) -> None:
+async def test_arbitrary_bytes_round_trip(records: Records) -> None:
     document = bytes(range(256)) * 1000
 
     await records.apply([RecordChange("blob", 'na"me \u00e4', document)])

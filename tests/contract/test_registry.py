@@ -1,4 +1,4 @@
-"""The registry client against servers on the loopback: tokens, redirects, hostile answers."""
+"""The registry client against loopback servers: tokens, redirects, retries, hostile responses."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def digest_of(content: bytes) -> str:
 
 @pytest_asyncio.fixture
 async def client() -> AsyncIterator[Registry]:
-    """Lend a client that gives up early."""
+    """Yield a client that makes at most two attempts."""
     registry = LazyRegistry(LiveSettings(Settings(max_download_attempts=2)))
     yield registry
     await registry.close()
@@ -42,19 +42,19 @@ async def client() -> AsyncIterator[Registry]:
 
 @pytest_asyncio.fixture
 async def server() -> AsyncIterator[TokenRegistry]:
-    """Lend a registry that wants tokens of ann."""
+    """Yield a registry that issues tokens to the user ann."""
     async with serve_tokens("ann", "pw") as registry:
         registry.answers = {"/v2/x/manifests/latest": MANIFEST, "/v2/": b"{}"}
         yield registry
 
 
 def image(server: TokenRegistry) -> Reference:
-    """Return the name of the image x there."""
+    """Return the reference of the image x in this registry."""
     return parse_normalized(f"{server.host}/x:latest")
 
 
-async def test_a_token_is_fetched_once_and_kept(client: Registry, server: TokenRegistry) -> None:
-    """Four requests for the first manifest's round, one for the next."""
+async def test_token_is_cached(client: Registry, server: TokenRegistry) -> None:
+    """The first manifest takes three requests, the second only one."""
     first = await client.manifest(image(server), ANN)
     await client.manifest(image(server), ANN)
 
@@ -65,7 +65,7 @@ async def test_a_token_is_fetched_once_and_kept(client: Registry, server: TokenR
     assert 4 == len(server.seen)
 
 
-async def test_what_strangers_do_not_see_is_pulled_by_its_user(
+async def test_private_image_hidden_from_anonymous_is_pulled_with_credentials(
     client: Registry, server: TokenRegistry
 ) -> None:
     """Registries with anonymous access say that private images do not exist."""
@@ -73,15 +73,15 @@ async def test_what_strangers_do_not_see_is_pulled_by_its_user(
     with pytest.raises(NotFound):
         await client.manifest(image(server), None)
 
-    found = await client.manifest(image(server), ANN)
+    manifest = await client.manifest(image(server), ANN)
 
-    assert MANIFEST == found.document
+    assert MANIFEST == manifest.document
 
 
 async def test_a_users_token_is_not_used_for_another(
     client: Registry, server: TokenRegistry
 ) -> None:
-    """Nor for nobody."""
+    """It is not used for anonymous requests either."""
     await client.manifest(image(server), ANN)
 
     for auth in (None, AuthConfig(username="bob", password="pw")):
@@ -90,17 +90,17 @@ async def test_a_users_token_is_not_used_for_another(
 
 
 async def test_an_identity_token_is_exchanged(client: Registry, server: TokenRegistry) -> None:
-    """What login gave is enough later, by the OAuth2 form."""
+    """The token from a login is enough for later pulls, through OAuth2."""
     identity = await client.login(AuthConfig("ann", "pw", serveraddress=server.host))
 
-    found = await client.manifest(image(server), AuthConfig(identitytoken=identity))
+    manifest = await client.manifest(image(server), AuthConfig(identitytoken=identity))
 
     assert "kept" == identity
-    assert MANIFEST == found.document
+    assert MANIFEST == manifest.document
 
 
 async def test_a_login_that_fails_is_401(client: Registry, server: TokenRegistry) -> None:
-    """The docker command shows the text."""
+    """The Docker CLI prints the message."""
     with pytest.raises(
         LoginFailed, match=r"login attempt to http://.*/v2/ failed with status: 401"
     ):
@@ -125,8 +125,8 @@ async def test_a_redirect_gets_no_credentials(
     assert content == (tmp_path / "blob").read_bytes()
 
 
-async def test_a_blob_behind_a_redirect_is_there(client: Registry, server: TokenRegistry) -> None:
-    """Registries on S3 and the like redirect HEAD too, to where no credentials go."""
+async def test_blob_size_follows_redirect(client: Registry, server: TokenRegistry) -> None:
+    """Registries backed by S3 also redirect HEAD, and the target gets no credentials."""
     async with serve_tokens("", "") as storage:
         storage.answers = {"/elsewhere/blob": b"12345"}
         target = f"http://{storage.host}/elsewhere/blob?signed=1"
@@ -138,8 +138,10 @@ async def test_a_blob_behind_a_redirect_is_there(client: Registry, server: Token
     assert 5 == size
 
 
-async def test_a_refused_mount_is_no_mount(client: Registry, server: TokenRegistry) -> None:
-    """The token is asked for both repositories, by a parameter each."""
+async def test_refused_cross_repository_mount_returns_nothing(
+    client: Registry, server: TokenRegistry
+) -> None:
+    """The token request has one scope parameter for each repository."""
     server.answers = {}
 
     assert "" == await client.mount(image(server), digest_of(b""), ["gone", "y"], ANN)
@@ -160,16 +162,15 @@ async def test_a_redirect_out_of_http_is_refused(
         await client.manifest(image(server), ANN)
 
 
-async def test_redirects_end(client: Registry, server: TokenRegistry) -> None:
-    """A circle is no answer."""
+async def test_redirect_loop_is_stopped(client: Registry, server: TokenRegistry) -> None:
     server.answers = {"/v2/x/manifests/latest": "/v2/x/manifests/latest"}
 
     with pytest.raises(RegistryRefused, match="stopped after 5 redirects"):
         await client.manifest(image(server), ANN)
 
 
-async def test_a_strange_realm_is_refused(client: Registry, server: TokenRegistry) -> None:
-    """Credentials go to no file and to no user's URL."""
+async def test_non_http_token_realm_is_refused(client: Registry, server: TokenRegistry) -> None:
+    """Credentials go only to an HTTP or HTTPS token server."""
     server.realm = "ftp://a/token"
 
     with pytest.raises(Forbidden, match="malformed token server"):
@@ -187,18 +188,18 @@ async def test_a_huge_manifest_is_refused(client: Registry, server: TokenRegistr
 async def test_a_manifest_of_another_digest_is_refused(
     client: Registry, server: TokenRegistry
 ) -> None:
-    """A manifest asked for by digest cannot be exchanged (tests/SECURITY.md)."""
-    wanted = digest_of(b"other")
-    server.answers = {f"/v2/x/manifests/{wanted}": MANIFEST}
+    """A registry cannot substitute a manifest requested by digest (tests/SECURITY.md)."""
+    digest = digest_of(b"other")
+    server.answers = {f"/v2/x/manifests/{digest}": MANIFEST}
 
     with pytest.raises(InvalidArgument, match="manifest verification failed for digest"):
-        await client.manifest(image(server).bare().with_digest(wanted), ANN)
+        await client.manifest(image(server).bare().with_digest(digest), ANN)
 
 
 async def test_a_blob_longer_than_promised_is_refused(
     client: Registry, server: TokenRegistry, tmp_path: Path
 ) -> None:
-    """The disk is not filled by a lie about the size."""
+    """A false size must not fill the disk."""
     blob = Descriptor(digest=digest_of(b""), size=10)
     server.answers = {f"/v2/x/blobs/{blob.digest}": b"x" * 1000}
 
@@ -208,10 +209,10 @@ async def test_a_blob_longer_than_promised_is_refused(
     assert (tmp_path / "blob").stat().st_size <= 10
 
 
-async def test_a_range_that_is_ignored_starts_anew(
+async def test_download_restarts_if_range_is_ignored(
     client: Registry, server: TokenRegistry, tmp_path: Path
 ) -> None:
-    """A server without ranges sends the whole."""
+    """A server without range support sends the whole blob."""
     content = b"0123456789"
     blob = Descriptor(digest=digest_of(content), size=10)
     (tmp_path / "blob").write_bytes(b"zzz")
@@ -223,51 +224,51 @@ async def test_a_range_that_is_ignored_starts_anew(
 
 
 async def test_tags_are_listed(client: Registry, server: TokenRegistry) -> None:
-    """For a pull of all of them."""
+    """`docker pull --all-tags` needs the list."""
     server.answers = {"/v2/x/tags/list": json.dumps({"tags": ["a", "b"]}).encode()}
 
     assert ["a", "b"] == await client.tags(image(server), ANN)
 
 
 async def test_tags_are_listed_page_by_page(client: Registry, server: TokenRegistry) -> None:
-    """At the registry itself, wherever its links lead; a circle ends."""
+    """Pages come from the registry, whatever host a link names. A loop ends."""
     path = "/v2/x/tags/list"
     server.answers = {path: b'{"tags":["a","b"]}', f"{path}?last=b": b'{"tags":["c"]}'}
     server.links = {path: "https://inner.invalid/x?last=b", f"{path}?last=b": f"{path}?n=9"}
 
     assert ["a", "b", "c"] == await client.tags(image(server), ANN)
 
-    asked = [seen for seen, _ in server.seen if seen.startswith(path)]
-    assert [path, f"{path}?last=b", f"{path}?n=9"] == asked
+    paths = [target for target, _ in server.seen if target.startswith(path)]
+    assert [path, f"{path}?last=b", f"{path}?n=9"] == paths
 
 
-async def test_a_search_asks_the_registry_of_version_one(
-    client: Registry, server: TokenRegistry
-) -> None:
-    """With the path that Docker Hub has; one without it says so."""
+async def test_search_uses_v1_api(client: Registry, server: TokenRegistry) -> None:
+    """The path is Docker Hub's. A registry without it is reported as unsupported."""
     server.answers = {"/elsewhere": b"", "/v1/search": b'{"results":[{"name":"found"}]}'}
     with pytest.raises(Unsupported, match=r"has no search \(it answered 401 to /v1/search\)"):
         await client.search(server.host, "q=a&n=25", None)
 
     server.is_open = True
-    (found,) = await client.search(server.host, "q=a&n=25", None)
+    (result,) = await client.search(server.host, "q=a&n=25", None)
 
-    assert "found" == found.name
+    assert "found" == result.name
     assert "/v1/search?q=a&n=25" == server.seen[-1][0]
 
 
-async def test_a_manifest_is_proved_by_the_algorithm_that_names_it(
+async def test_manifest_is_verified_with_its_digests_algorithm(
     client: Registry, server: TokenRegistry
 ) -> None:
-    true = f"sha512:{hashlib.sha512(MANIFEST).hexdigest()}"
-    false = f"sha512:{hashlib.sha512(b'other').hexdigest()}"
-    server.answers = {f"/v2/x/manifests/{each}": MANIFEST for each in (true, false)}
+    right_digest = f"sha512:{hashlib.sha512(MANIFEST).hexdigest()}"
+    wrong_digest = f"sha512:{hashlib.sha512(b'other').hexdigest()}"
+    server.answers = {
+        f"/v2/x/manifests/{digest}": MANIFEST for digest in (right_digest, wrong_digest)
+    }
 
-    found = await client.manifest(image(server).bare().with_digest(true), ANN)
+    manifest = await client.manifest(image(server).bare().with_digest(right_digest), ANN)
 
-    assert (true, MANIFEST) == (found.digest, found.document)
+    assert (right_digest, MANIFEST) == (manifest.digest, manifest.document)
     with pytest.raises(InvalidArgument, match="manifest verification failed for digest sha512"):
-        await client.manifest(image(server).bare().with_digest(false), ANN)
+        await client.manifest(image(server).bare().with_digest(wrong_digest), ANN)
 
 
 async def test_signed_redirect_keeps_its_escapes(client: Registry, server: TokenRegistry) -> None:
@@ -288,8 +289,8 @@ def failure(status: int, retry_after: str = "") -> web.Response:
 async def test_temporary_failure_is_retried(
     client: Registry, server: TokenRegistry, tmp_path: Path, status: int
 ) -> None:
-    config, layer = (Descriptor(digest=digest_of(each), size=1) for each in (b"c", b"l"))
-    paths = [f"/v2/x/blobs/{each.digest}" for each in (config, layer)]
+    config, layer = (Descriptor(digest=digest_of(content), size=1) for content in (b"c", b"l"))
+    paths = [f"/v2/x/blobs/{blob.digest}" for blob in (config, layer)]
     server.answers = {**server.answers, paths[0]: b"c", paths[1]: b"l"}
     server.failures = {path: [failure(status, "0")] for path in [*paths, "/v2/x/manifests/latest"]}
 
@@ -306,7 +307,7 @@ async def test_token_server_failure_is_retried(client: Registry, server: TokenRe
 
 
 @pytest.mark.parametrize(("status", "retry_after"), [(429, ""), (429, "3600"), (503, "61")])
-async def test_pull_quota_and_long_retry_after_fail_at_once(
+async def test_pull_quota_and_long_retry_after_are_not_retried(
     client: Registry, server: TokenRegistry, status: int, retry_after: str
 ) -> None:
     server.failures = {"/v2/x/manifests/latest": [failure(status, retry_after)]}

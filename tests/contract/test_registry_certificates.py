@@ -1,4 +1,4 @@
-"""Registries with certificates of their own, on the loopback."""
+"""Registries with private CAs and client certificates in certs.d."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ MANIFEST = b'{"schemaVersion":2}'
 
 @pytest.fixture(scope="module")
 def keys(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Lend an authority, and keys of a server and a client."""
+    """Return a directory with a CA, and keys for a server and a client."""
     return make_certificates(tmp_path_factory.mktemp("keys"))
 
 
 @pytest.fixture
 def certs_d(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Lend an empty certs.d, and let the client read it."""
+    """Return an empty certs.d that the client reads."""
     monkeypatch.setattr("engine.adapters.registry.registry_session.ROOTS", (tmp_path,))
     return tmp_path
 
@@ -55,83 +55,78 @@ async def serve(context: ssl.SSLContext) -> AsyncIterator[str]:
 
 @pytest_asyncio.fixture
 async def host(keys: Path) -> AsyncIterator[str]:
-    """Lend a registry that takes clients of the authority alone."""
+    """Yield a registry that requires a client certificate from the CA."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=keys / "ca.pem")
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_cert_chain(keys / "server.pem", keys / "server-key.pem")
-    async with serve(context) as served:
-        yield served
+    async with serve(context) as address:
+        yield address
 
 
-def put(directory: Path, keys: Path, *names: tuple[str, str]) -> None:
+def install_keys(directory: Path, keys: Path, *names: tuple[str, str]) -> None:
     """Copy keys into a host's directory, under other names."""
     directory.mkdir(exist_ok=True)
     for source, target in names:
         (directory / target).write_bytes((keys / source).read_bytes())
 
 
-async def test_a_client_certificate_is_shown_where_there_is_one(
+async def test_client_certificate_is_presented_once_installed(
     host: str, keys: Path, certs_d: Path
 ) -> None:
-    """And from the moment on that it is there, without a restart."""
+    """A new certificate is used without a restart."""
     client = LazyRegistry(LiveSettings(Settings()))
     name = parse_normalized(f"{host}/x:latest")
     with pytest.raises(RegistryUnreachable):
         await client.manifest(name, None)
 
-    put(certs_d / host, keys, ("client.pem", "me.cert"), ("client-key.pem", "me.key"))
-    found = await client.manifest(name, None)
+    install_keys(certs_d / host, keys, ("client.pem", "me.cert"), ("client-key.pem", "me.key"))
+    manifest = await client.manifest(name, None)
     await client.close()
 
-    assert MANIFEST == found.document
+    assert MANIFEST == manifest.document
 
 
-async def test_an_authority_is_trusted_for_its_host_alone(
-    host: str, keys: Path, tmp_path: Path
-) -> None:
-    """Besides those of the system; another host is none of its business."""
-    put(tmp_path / host, keys, ("ca.pem", "ca.crt"))
+async def test_ca_is_trusted_only_for_its_host(host: str, keys: Path, tmp_path: Path) -> None:
+    """The CA is added to the system's CAs, and only for that host."""
+    install_keys(tmp_path / host, keys, ("ca.pem", "ca.crt"))
     certificates = RegistryCertificates([tmp_path])
 
     context = await certificates.context_for(host, verify=True)
 
     assert isinstance(context, ssl.SSLContext)
     assert ssl.CERT_REQUIRED == context.verify_mode
-    subjects = [each["subject"] for each in context.get_ca_certs()]
+    subjects = [certificate["subject"] for certificate in context.get_ca_certs()]
     assert ((("commonName", "ca"),),) in subjects
     assert await certificates.context_for(host, verify=True) is context
     other = await certificates.context_for("other:5000", verify=True)
-    assert subjects != [each["subject"] for each in other.get_ca_certs()]
+    assert subjects != [certificate["subject"] for certificate in other.get_ca_certs()]
     assert await certificates.context_for("another", verify=True) is other
     assert ssl.CERT_NONE == (await certificates.context_for("..", verify=False)).verify_mode
 
 
 @pytest.mark.parametrize("trusted", ["issuing.pem", "below.pem"])
-async def test_what_is_named_is_trusted_as_it_is(keys: Path, tmp_path: Path, trusted: str) -> None:
-    """The issuing authority without its root, or the registry's own certificate.
+async def test_partial_chain_is_trusted(keys: Path, tmp_path: Path, trusted: str) -> None:
+    """An intermediate CA without its root suffices, as does the registry's own certificate.
 
-    Files without a certificate beside it are passed over.
+    Other files without a certificate are ignored.
     """
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(keys / "below.pem", keys / "below-key.pem")
-    async with serve(context) as served:
-        put(tmp_path / served, keys, (trusted, "ca.crt"), ("ext", "a.crt"))
-        (tmp_path / served / "empty.crt").touch()
-        tls = await RegistryCertificates([tmp_path]).context_for(served, verify=True)
-        stranger = await RegistryCertificates([]).context_for(served, verify=True)
-        url = f"https://{served}/v2/x/manifests/latest"
+    async with serve(context) as address:
+        install_keys(tmp_path / address, keys, (trusted, "ca.crt"), ("ext", "a.crt"))
+        (tmp_path / address / "empty.crt").touch()
+        tls = await RegistryCertificates([tmp_path]).context_for(address, verify=True)
+        default_tls = await RegistryCertificates([]).context_for(address, verify=True)
+        url = f"https://{address}/v2/x/manifests/latest"
 
         async with ClientSession() as session:
             async with session.get(url, ssl=tls) as response:
                 assert MANIFEST == await response.read()
             with pytest.raises(ClientConnectorCertificateError):
-                await session.get(url, ssl=stranger)
+                await session.get(url, ssl=default_tls)
 
 
-async def test_a_broken_certificate_among_good_ones_is_passed_over(
-    keys: Path, tmp_path: Path
-) -> None:
-    """A bundle is worth what is good in it."""
+async def test_broken_certificate_in_bundle_is_skipped(keys: Path, tmp_path: Path) -> None:
     (tmp_path / "host").mkdir()
     broken = b"-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n"
     bundle = broken + b"words\n" + (keys / "ca.pem").read_bytes()
@@ -139,21 +134,23 @@ async def test_a_broken_certificate_among_good_ones_is_passed_over(
 
     context = await RegistryCertificates([tmp_path]).context_for("host", verify=True)
 
-    assert ((("commonName", "ca"),),) in [each["subject"] for each in context.get_ca_certs()]
+    assert ((("commonName", "ca"),),) in [
+        certificate["subject"] for certificate in context.get_ca_certs()
+    ]
 
 
 @pytest.mark.parametrize(
-    ("names", "words"),
+    ("names", "message"),
     [
         ([("client.pem", "me.cert")], "missing key me.key for client certificate me.cert. CA"),
         ([("client-key.pem", "me.key")], "missing client certificate me.cert for key me.key"),
     ],
 )
-async def test_files_that_cannot_be_used_are_named(
-    keys: Path, tmp_path: Path, names: list[tuple[str, str]], words: str
+async def test_incomplete_key_pair_is_reported(
+    keys: Path, tmp_path: Path, names: list[tuple[str, str]], message: str
 ) -> None:
-    """In Docker's words where it has some."""
-    put(tmp_path / "host", keys, *names)
+    """The messages are Docker's."""
+    install_keys(tmp_path / "host", keys, *names)
 
-    with pytest.raises(UnusableCertificate, match=words):
+    with pytest.raises(UnusableCertificate, match=message):
         await RegistryCertificates([tmp_path]).context_for("host", verify=True)

@@ -1,4 +1,4 @@
-"""Registries behind a proxy, which is asked for what Go's programs would ask it for."""
+"""Registry requests use HTTP_PROXY and HTTPS_PROXY as Go programs do."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ MANIFEST = b'{"schemaVersion":2}'
 
 @pytest.fixture(autouse=True)
 def environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[pytest.MonkeyPatch]:
-    """Lend the environment, with a .netrc for every host."""
+    """Clear the proxy variables, and set a .netrc that matches every host."""
     for name in ("HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"):
         monkeypatch.delenv(name, raising=False)
         monkeypatch.delenv(name.lower(), raising=False)
@@ -37,15 +37,15 @@ def environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[pyt
 
 @pytest_asyncio.fixture
 async def proxy() -> AsyncIterator[TokenRegistry]:
-    """Lend a proxy that answers for every host."""
+    """Yield a proxy that responds for every host itself."""
     async with serve_tokens("ann", "pw") as server:
         server.is_open = True
         server.answers = {"/v2/x/manifests/latest": MANIFEST}
         yield server
 
 
-async def manifest(host: str, auth: AuthConfig | None = None) -> bytes:
-    """Return the manifest of the image x at a host that is insecure, by a client made now."""
+async def fetch_manifest(host: str, auth: AuthConfig | None = None) -> bytes:
+    """Fetch the manifest of the image x from an insecure registry, with a new client."""
     client = LazyRegistry(LiveSettings(Settings(insecure_registries=(host,))))
     try:
         return (await client.manifest(parse_normalized(f"{host}/x:latest"), auth)).document
@@ -53,10 +53,10 @@ async def manifest(host: str, auth: AuthConfig | None = None) -> bytes:
         await client.close()
 
 
-async def test_a_local_registry_is_asked_directly(
+async def test_loopback_registry_bypasses_proxy(
     proxy: TokenRegistry, environment: pytest.MonkeyPatch
 ) -> None:
-    """By name and by address, though nothing says so."""
+    """Loopback names and addresses bypass the proxy even without NO_PROXY."""
     for name in ("HTTP_PROXY", "HTTPS_PROXY"):
         environment.setenv(name, f"http://{proxy.host}")
     async with serve_tokens("ann", "pw") as server:
@@ -64,19 +64,19 @@ async def test_a_local_registry_is_asked_directly(
         port = server.host.partition(":")[2]
 
         for host in (server.host, f"localhost:{port}"):
-            assert MANIFEST == await manifest(host, AuthConfig(username="ann", password="pw"))
+            assert MANIFEST == await fetch_manifest(host, AuthConfig(username="ann", password="pw"))
 
     assert not proxy.seen
 
 
-async def test_other_registries_are_asked_through_the_proxy(
+async def test_remote_registry_uses_proxy(
     proxy: TokenRegistry, environment: pytest.MonkeyPatch
 ) -> None:
-    """Which gets the password that its URL has, and nothing of a .netrc."""
+    """The proxy gets the credentials from its URL, and none from .netrc."""
     environment.setenv("HTTPS_PROXY", "http://127.0.0.1:1")
     environment.setenv("HTTP_PROXY", f"http://me:secret@{proxy.host}")
 
-    assert MANIFEST == await manifest("registry.invalid:5000")
+    assert MANIFEST == await fetch_manifest("registry.invalid:5000")
 
     assert ["/v2/x/manifests/latest"] == [path for path, _ in proxy.seen]
     assert "Basic " + base64.b64encode(b"me:secret").decode() == proxy.proxy_authorization
@@ -84,7 +84,7 @@ async def test_other_registries_are_asked_through_the_proxy(
 
 
 async def test_tls_goes_through_a_tunnel(environment: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """That the proxy opens for its user; the registry does not see the proxy's password."""
+    """The proxy gets its credentials with CONNECT; the registry does not see them."""
     keys = make_certificates(tmp_path)
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(keys / "server.pem", keys / "server-key.pem")
@@ -93,7 +93,7 @@ async def test_tls_goes_through_a_tunnel(environment: pytest.MonkeyPatch, tmp_pa
         server.is_open = True
         environment.setenv("HTTPS_PROXY", f"http://me:secret@{proxy.host}")
 
-        assert MANIFEST == await manifest("registry.invalid:5000")
+        assert MANIFEST == await fetch_manifest("registry.invalid:5000")
 
     assert b"CONNECT registry.invalid:5000 HTTP/1.1" in proxy.heads[0]
     assert base64.b64encode(b"me:secret") in proxy.heads[0]
@@ -102,7 +102,7 @@ async def test_tls_goes_through_a_tunnel(environment: pytest.MonkeyPatch, tmp_pa
 
 @dataclass
 class Tunnel:
-    """A proxy that leads to one server whatever it is asked for."""
+    """A CONNECT proxy that tunnels every request to one server."""
 
     target: str
     host: str = ""
@@ -137,20 +137,20 @@ async def tunnel(target: str) -> AsyncIterator[Tunnel]:
 
 
 @pytest.mark.parametrize(
-    ("address", "words"),
+    ("address", "message"),
     [
         ("http://me:secret@127.0.0.1:1", "proxyconnect tcp: dial tcp 127.0.0.1:1: connect: "),
         ("socks5://me:secret@127.0.0.1:1", "socks5 proxies are not supported"),
     ],
 )
 async def test_a_proxy_that_fails_is_named_without_its_password(
-    environment: pytest.MonkeyPatch, address: str, words: str
+    environment: pytest.MonkeyPatch, address: str, message: str
 ) -> None:
     environment.setenv("HTTP_PROXY", address)
     environment.setenv("HTTPS_PROXY", address)
 
-    with pytest.raises(SkepError, match=words) as caught:
-        await manifest("registry.invalid:5000")
+    with pytest.raises(SkepError, match=message) as caught:
+        await fetch_manifest("registry.invalid:5000")
 
     assert "secret" not in str(caught.value)
 
@@ -158,7 +158,7 @@ async def test_a_proxy_that_fails_is_named_without_its_password(
 async def test_a_proxy_that_refuses_is_named_without_its_password(
     proxy: TokenRegistry, environment: pytest.MonkeyPatch
 ) -> None:
-    """Asked for a tunnel, which it does not know."""
+    """The fake proxy does not support CONNECT."""
     environment.setenv("HTTPS_PROXY", f"http://me:secret@{proxy.host}")
     client = LazyRegistry(LiveSettings(Settings()))
 
