@@ -14,7 +14,7 @@ from aiohttp import web
 from api.errors import InvalidArgument, SkepError, Unavailable
 from manager.adapters.http_metrics_provider import HttpMetricsProvider
 from manager.core.credentials import NO_CREDENTIALS, parse_credentials
-from tests.contract.test_measurements import server, vector
+from tests.contract.test_metrics_provider import server, vector
 from tests.integration.cluster.webhook_receiver import server_context, write_certificate
 
 TOKEN = parse_credentials(b"s3cret\nX-Scope-OrgID: shop\n")
