@@ -285,7 +285,7 @@ class HijackProtocol(HttpToolsProtocol):
         return data[cut:]
 
     def _limit_drain(self, size: int) -> None:
-        """Close the connection if the client keeps sending the body of an answered request."""
+        """Close the connection if the client keeps sending the body after the response."""
         if self.cycle.response_complete:
             self._drained += size
             if self._drained > DRAIN_LIMIT_BYTES:

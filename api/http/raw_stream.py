@@ -134,7 +134,7 @@ class RawStream(asyncio.Protocol):
     def close(self, drop_bytes: float = math.inf) -> None:
         """Half-close once all data is sent, and close when the client closes its side.
 
-        Data that the client still sends is discarded. Otherwise, the kernel would answer with a
+        Data that the client still sends is discarded. Otherwise, the kernel would respond with a
         reset, and the client would lose unread output. A slow client has unlimited time for the
         output, and LINGER_S after it.
         drop_bytes: how much is discarded; a client that sends more is paused, then disconnected.

@@ -21,7 +21,7 @@ class LocalNodeState(StrEnum):
 
 
 class OrchestrationConfig(Struct, frozen=True, omit_defaults=True):
-    """How many ended tasks are kept per slot; negative keeps all, None is the default."""
+    """The number of finished tasks to keep per slot; negative keeps all, None is the default."""
 
     TaskHistoryRetentionLimit: int | None = None
 

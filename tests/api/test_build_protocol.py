@@ -22,7 +22,7 @@ from protos.buildkit.files_pb2 import Packet, Stat
 from tests.api import served
 from tests.fakes.builder import DIGEST, FakeBuilder
 from tests.fakes.buildkit_client import FILES, connect_grpc, create_sync_handler, serve_session
-from tests.fakes.carrier import SocketCarrier, exchanged
+from tests.fakes.carrier import SocketTransport, exchange_messages
 
 SOLVE = "/moby.buildkit.v1.Control/Solve"
 
@@ -41,7 +41,7 @@ class ProtocolHarness:
         request = SolveRequest(
             **{"Ref": ref, "Session": "s", "Frontend": "dockerfile.v0", **fields}
         )
-        (response,) = await exchanged(self.calls, SOLVE, [request.SerializeToString()])
+        (response,) = await exchange_messages(self.calls, SOLVE, [request.SerializeToString()])
         return dict(SolveResponse.FromString(response).ExporterResponse)
 
 
@@ -83,7 +83,7 @@ async def test_paths_accept_an_api_version_prefix(harness: ProtocolHarness) -> N
 
 async def test_http2_needs_no_upgrade(harness: ProtocolHarness) -> None:
     """Clients of API 1.53 and later use HTTP/2 with prior knowledge."""
-    carrier = SocketCarrier(*await asyncio.open_unix_connection(harness.socket))
+    carrier = SocketTransport(*await asyncio.open_unix_connection(harness.socket))
     harness.calls = GrpcClient(carrier)
     serving = asyncio.create_task(harness.calls.serve())
     async with serve_session(harness.socket, "s", {FILES: create_sync_handler(harness.context)}):

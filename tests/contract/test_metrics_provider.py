@@ -39,7 +39,7 @@ def vector(*values: str) -> dict[str, object]:
     return {"status": "success", "data": {"resultType": "vector", "result": samples}}
 
 
-@pytest.marker.parametrize(
+@pytest.mark.parametrize(
     ("response", "expected"),
     [
         (vector("0.5"), 0.5),
@@ -69,7 +69,7 @@ async def test_non_prometheus_server_is_unavailable() -> None:
         await HttpMetricsProvider().query(address, "a")
 
 
-@pytest.marker.parametrize(
+@pytest.mark.parametrize(
     ("status", "refusal"), [(202, ""), (200, ""), (403, "status 403"), (500, "status 500")]
 )
 async def test_a_webhook_approves_by_its_status(status: int, refusal: str) -> None:
@@ -77,7 +77,7 @@ async def test_a_webhook_approves_by_its_status(status: int, refusal: str) -> No
         assert await HttpMetricsProvider().call_webhook(address, {"Share": 10}) == refusal
 
 
-@pytest.marker.parametrize("status", [408, 429, 502, 503, 504])
+@pytest.mark.parametrize("status", [408, 429, 502, 503, 504])
 async def test_overloaded_webhook_gives_no_verdict(status: int) -> None:
     async with server(status, {}) as (address, _):
         with pytest.raises(Unavailable, match=f"status {status}"):
@@ -93,7 +93,7 @@ async def test_webhook_gets_its_address_as_written_and_its_credentials() -> None
     assert b"Authorization: Basic " + base64.b64encode(b"ci:p@ss") in requests[0]
 
 
-@pytest.marker.parametrize(
+@pytest.mark.parametrize(
     "form",
     [
         "http://ci:SECRET@{}/SECRET?key=SECRET",
@@ -118,7 +118,7 @@ async def test_errors_contain_neither_password_nor_path(form: str) -> None:
     assert [error for error in errors if "secret" in error.lower()] == []
 
 
-@pytest.marker.parametrize("marker", [{"warnings": ["no StoreAPIs matched"]}, {"isPartial": True}])
+@pytest.mark.parametrize("marker", [{"warnings": ["no StoreAPIs matched"]}, {"isPartial": True}])
 async def test_partial_data_is_rejected(marker: dict[str, object]) -> None:
     async with server(200, vector("0") | marker) as (address, _):
         with pytest.raises(Unavailable, match="the data is incomplete"):
@@ -131,7 +131,7 @@ async def test_promql_info_warning_is_ignored() -> None:
         assert await HttpMetricsProvider().query(address, "a") == 2
 
 
-@pytest.marker.parametrize(
+@pytest.mark.parametrize(
     ("kind", "result", "message"),
     [
         ("vector", [{"histogram": [1, {"count": "1"}]}], "histogram_quantile"),

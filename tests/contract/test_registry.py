@@ -44,7 +44,7 @@ async def client() -> AsyncIterator[Registry]:
 async def server() -> AsyncIterator[TokenRegistry]:
     """Yield a registry that issues tokens to the user ann."""
     async with serve_tokens("ann", "pw") as registry:
-        registry.answers = {"/v2/x/manifests/latest": MANIFEST, "/v2/": b"{}"}
+        registry.responses = {"/v2/x/manifests/latest": MANIFEST, "/v2/": b"{}"}
         yield registry
 
 
@@ -60,16 +60,16 @@ async def test_token_is_cached(client: Registry, server: TokenRegistry) -> None:
 
     assert MANIFEST == first.document
     assert digest_of(MANIFEST) == first.digest
-    tokens = [path for path, _ in server.seen if path.startswith("/token")]
+    tokens = [path for path, _ in server.requests if path.startswith("/token")]
     assert ["/token?account=ann&scope=repository%3Ax%3Apull&service=test"] == tokens
-    assert 4 == len(server.seen)
+    assert 4 == len(server.requests)
 
 
 async def test_private_image_hidden_from_anonymous_is_pulled_with_credentials(
     client: Registry, server: TokenRegistry
 ) -> None:
     """Registries with anonymous access say that private images do not exist."""
-    server.hides = True
+    server.hides_private = True
     with pytest.raises(NotFound):
         await client.manifest(image(server), None)
 
@@ -114,27 +114,27 @@ async def test_a_redirect_gets_no_credentials(
     content = b"blob" * 1000
     blob = Descriptor(digest=digest_of(content), size=len(content))
     async with serve_tokens("", "") as storage:
-        storage.answers = {"/elsewhere/blob": content}
-        server.answers = {
+        storage.responses = {"/elsewhere/blob": content}
+        server.responses = {
             f"/v2/x/blobs/{blob.digest}": f"http://{storage.host}/elsewhere/blob?signed=1"
         }
 
         await client.download(image(server), blob, ANN, tmp_path / "blob", lambda _: None)
 
-        assert [("/elsewhere/blob?signed=1", "")] == storage.seen
+        assert [("/elsewhere/blob?signed=1", "")] == storage.requests
     assert content == (tmp_path / "blob").read_bytes()
 
 
 async def test_blob_size_follows_redirect(client: Registry, server: TokenRegistry) -> None:
     """Registries backed by S3 also redirect HEAD, and the target gets no credentials."""
     async with serve_tokens("", "") as storage:
-        storage.answers = {"/elsewhere/blob": b"12345"}
+        storage.responses = {"/elsewhere/blob": b"12345"}
         target = f"http://{storage.host}/elsewhere/blob?signed=1"
-        server.answers = {f"/v2/x/blobs/{digest_of(b'12345')}": target}
+        server.responses = {f"/v2/x/blobs/{digest_of(b'12345')}": target}
 
         size = await client.blob_size(image(server), digest_of(b"12345"), ANN)
 
-        assert [("/elsewhere/blob?signed=1", "")] == storage.seen
+        assert [("/elsewhere/blob?signed=1", "")] == storage.requests
     assert 5 == size
 
 
@@ -142,11 +142,11 @@ async def test_refused_cross_repository_mount_returns_nothing(
     client: Registry, server: TokenRegistry
 ) -> None:
     """The token request has one scope parameter for each repository."""
-    server.answers = {}
+    server.responses = {}
 
     assert "" == await client.mount(image(server), digest_of(b""), ["gone", "y"], ANN)
 
-    tokens = [unquote(path) for path, _ in server.seen if path.startswith("/token")]
+    tokens = [unquote(path) for path, _ in server.requests if path.startswith("/token")]
     assert "&scope=repository:x:pull,push&scope=repository:gone:pull&" in tokens[0]
     assert "&scope=repository:x:pull,push&scope=repository:y:pull&" in tokens[1]
 
@@ -156,14 +156,14 @@ async def test_a_redirect_out_of_http_is_refused(
     client: Registry, server: TokenRegistry, target: str
 ) -> None:
     """A registry chooses the target of its redirects (tests/SECURITY.md)."""
-    server.answers = {"/v2/x/manifests/latest": target}
+    server.responses = {"/v2/x/manifests/latest": target}
 
     with pytest.raises(SkepError, match="refusing the registry's redirect"):
         await client.manifest(image(server), ANN)
 
 
 async def test_redirect_loop_is_stopped(client: Registry, server: TokenRegistry) -> None:
-    server.answers = {"/v2/x/manifests/latest": "/v2/x/manifests/latest"}
+    server.responses = {"/v2/x/manifests/latest": "/v2/x/manifests/latest"}
 
     with pytest.raises(RegistryRefused, match="stopped after 5 redirects"):
         await client.manifest(image(server), ANN)
@@ -179,7 +179,7 @@ async def test_non_http_token_realm_is_refused(client: Registry, server: TokenRe
 
 async def test_a_huge_manifest_is_refused(client: Registry, server: TokenRegistry) -> None:
     """At most 4 MiB are read."""
-    server.answers = {"/v2/x/manifests/latest": b" " * ((4 << 20) + 1)}
+    server.responses = {"/v2/x/manifests/latest": b" " * ((4 << 20) + 1)}
 
     with pytest.raises(RegistryRefused, match="image manifest of more than 4194304 bytes"):
         await client.manifest(image(server), ANN)
@@ -190,7 +190,7 @@ async def test_a_manifest_of_another_digest_is_refused(
 ) -> None:
     """A registry cannot substitute a manifest requested by digest (tests/SECURITY.md)."""
     digest = digest_of(b"other")
-    server.answers = {f"/v2/x/manifests/{digest}": MANIFEST}
+    server.responses = {f"/v2/x/manifests/{digest}": MANIFEST}
 
     with pytest.raises(InvalidArgument, match="manifest verification failed for digest"):
         await client.manifest(image(server).bare().with_digest(digest), ANN)
@@ -201,7 +201,7 @@ async def test_a_blob_longer_than_promised_is_refused(
 ) -> None:
     """A false size must not fill the disk."""
     blob = Descriptor(digest=digest_of(b""), size=10)
-    server.answers = {f"/v2/x/blobs/{blob.digest}": b"x" * 1000}
+    server.responses = {f"/v2/x/blobs/{blob.digest}": b"x" * 1000}
 
     with pytest.raises(InvalidArgument, match="size mismatch"):
         await client.download(image(server), blob, ANN, tmp_path / "blob", lambda _: None)
@@ -216,7 +216,7 @@ async def test_download_restarts_if_range_is_ignored(
     content = b"0123456789"
     blob = Descriptor(digest=digest_of(content), size=10)
     (tmp_path / "blob").write_bytes(b"zzz")
-    server.answers = {f"/v2/x/blobs/{blob.digest}": content}
+    server.responses = {f"/v2/x/blobs/{blob.digest}": content}
 
     await client.download(image(server), blob, ANN, tmp_path / "blob", lambda _: None)
 
@@ -225,7 +225,7 @@ async def test_download_restarts_if_range_is_ignored(
 
 async def test_tags_are_listed(client: Registry, server: TokenRegistry) -> None:
     """`docker pull --all-tags` needs the list."""
-    server.answers = {"/v2/x/tags/list": json.dumps({"tags": ["a", "b"]}).encode()}
+    server.responses = {"/v2/x/tags/list": json.dumps({"tags": ["a", "b"]}).encode()}
 
     assert ["a", "b"] == await client.tags(image(server), ANN)
 
@@ -233,26 +233,26 @@ async def test_tags_are_listed(client: Registry, server: TokenRegistry) -> None:
 async def test_tags_are_listed_page_by_page(client: Registry, server: TokenRegistry) -> None:
     """Pages come from the registry, whatever host a link names. A loop ends."""
     path = "/v2/x/tags/list"
-    server.answers = {path: b'{"tags":["a","b"]}', f"{path}?last=b": b'{"tags":["c"]}'}
+    server.responses = {path: b'{"tags":["a","b"]}', f"{path}?last=b": b'{"tags":["c"]}'}
     server.links = {path: "https://inner.invalid/x?last=b", f"{path}?last=b": f"{path}?n=9"}
 
     assert ["a", "b", "c"] == await client.tags(image(server), ANN)
 
-    paths = [target for target, _ in server.seen if target.startswith(path)]
+    paths = [target for target, _ in server.requests if target.startswith(path)]
     assert [path, f"{path}?last=b", f"{path}?n=9"] == paths
 
 
 async def test_search_uses_v1_api(client: Registry, server: TokenRegistry) -> None:
     """The path is Docker Hub's. A registry without it is reported as unsupported."""
-    server.answers = {"/elsewhere": b"", "/v1/search": b'{"results":[{"name":"found"}]}'}
+    server.responses = {"/elsewhere": b"", "/v1/search": b'{"results":[{"name":"found"}]}'}
     with pytest.raises(Unsupported, match=r"has no search \(it answered 401 to /v1/search\)"):
         await client.search(server.host, "q=a&n=25", None)
 
-    server.is_open = True
+    server.allows_anonymous = True
     (result,) = await client.search(server.host, "q=a&n=25", None)
 
     assert "found" == result.name
-    assert "/v1/search?q=a&n=25" == server.seen[-1][0]
+    assert "/v1/search?q=a&n=25" == server.requests[-1][0]
 
 
 async def test_manifest_is_verified_with_its_digests_algorithm(
@@ -260,7 +260,7 @@ async def test_manifest_is_verified_with_its_digests_algorithm(
 ) -> None:
     right_digest = f"sha512:{hashlib.sha512(MANIFEST).hexdigest()}"
     wrong_digest = f"sha512:{hashlib.sha512(b'other').hexdigest()}"
-    server.answers = {
+    server.responses = {
         f"/v2/x/manifests/{digest}": MANIFEST for digest in (right_digest, wrong_digest)
     }
 
@@ -274,7 +274,7 @@ async def test_manifest_is_verified_with_its_digests_algorithm(
 async def test_signed_redirect_keeps_its_escapes(client: Registry, server: TokenRegistry) -> None:
     signed = "/elsewhere/a%2Fb?X-Amz-Credential=KEY%2F2026%3A1%2C~%7e&name=a+b%20c"
     blob = Descriptor(digest=digest_of(b"blob"), size=4)
-    server.answers = {f"/v2/x/blobs/{blob.digest}": signed, signed: b"blob"}
+    server.responses = {f"/v2/x/blobs/{blob.digest}": signed, signed: b"blob"}
 
     assert await client.read_blob(image(server), blob, ANN) == b"blob"
 
@@ -291,7 +291,7 @@ async def test_temporary_failure_is_retried(
 ) -> None:
     config, layer = (Descriptor(digest=digest_of(content), size=1) for content in (b"c", b"l"))
     paths = [f"/v2/x/blobs/{blob.digest}" for blob in (config, layer)]
-    server.answers = {**server.answers, paths[0]: b"c", paths[1]: b"l"}
+    server.responses = {**server.responses, paths[0]: b"c", paths[1]: b"l"}
     server.failures = {path: [failure(status, "0")] for path in [*paths, "/v2/x/manifests/latest"]}
 
     assert (await client.manifest(image(server), ANN)).document == MANIFEST
@@ -321,7 +321,7 @@ async def test_mirror_404_is_reported_when_docker_hub_is_unreachable(
 ) -> None:
     for name in ("HTTPS_PROXY", "https_proxy"):
         monkeypatch.setenv(name, f"http://127.0.0.1:{free_port()}")  # nothing listens there
-    server.is_open = True
+    server.allows_anonymous = True
     client = LazyRegistry(LiveSettings(Settings(registry_mirrors=(f"http://{server.host}",))))
 
     with pytest.raises(NotFound, match=r"manifest for busybox:nosuch not found.*proxyconnect"):

@@ -39,8 +39,8 @@ def environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[pyt
 async def proxy() -> AsyncIterator[TokenRegistry]:
     """Yield a proxy that responds for every host itself."""
     async with serve_tokens("ann", "pw") as server:
-        server.is_open = True
-        server.answers = {"/v2/x/manifests/latest": MANIFEST}
+        server.allows_anonymous = True
+        server.responses = {"/v2/x/manifests/latest": MANIFEST}
         yield server
 
 
@@ -60,13 +60,13 @@ async def test_loopback_registry_bypasses_proxy(
     for name in ("HTTP_PROXY", "HTTPS_PROXY"):
         environment.setenv(name, f"http://{proxy.host}")
     async with serve_tokens("ann", "pw") as server:
-        server.answers = {"/v2/x/manifests/latest": MANIFEST}
+        server.responses = {"/v2/x/manifests/latest": MANIFEST}
         port = server.host.partition(":")[2]
 
         for host in (server.host, f"localhost:{port}"):
             assert MANIFEST == await fetch_manifest(host, AuthConfig(username="ann", password="pw"))
 
-    assert not proxy.seen
+    assert not proxy.requests
 
 
 async def test_remote_registry_uses_proxy(
@@ -78,9 +78,9 @@ async def test_remote_registry_uses_proxy(
 
     assert MANIFEST == await fetch_manifest("registry.invalid:5000")
 
-    assert ["/v2/x/manifests/latest"] == [path for path, _ in proxy.seen]
+    assert ["/v2/x/manifests/latest"] == [path for path, _ in proxy.requests]
     assert "Basic " + base64.b64encode(b"me:secret").decode() == proxy.proxy_authorization
-    assert [""] == [authorization for _, authorization in proxy.seen]
+    assert [""] == [authorization for _, authorization in proxy.requests]
 
 
 async def test_tls_goes_through_a_tunnel(environment: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -89,8 +89,8 @@ async def test_tls_goes_through_a_tunnel(environment: pytest.MonkeyPatch, tmp_pa
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(keys / "server.pem", keys / "server-key.pem")
     async with serve_tokens("ann", "pw", context) as server, tunnel(server.host) as proxy:
-        server.answers = {"/v2/x/manifests/latest": MANIFEST}
-        server.is_open = True
+        server.responses = {"/v2/x/manifests/latest": MANIFEST}
+        server.allows_anonymous = True
         environment.setenv("HTTPS_PROXY", f"http://me:secret@{proxy.host}")
 
         assert MANIFEST == await fetch_manifest("registry.invalid:5000")

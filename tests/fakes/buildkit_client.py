@@ -14,7 +14,7 @@ from engine.builder.buildkit.http2.server import GrpcServer, Handler
 from engine.builder.buildkit.http2.status import code_of
 from engine.builder.buildkit.send_directory import send_directory
 from process.tasks import cancel
-from tests.fakes.carrier import SocketCarrier
+from tests.fakes.carrier import SocketTransport
 
 FILES = "/moby.filesync.v1.FileSync/DiffCopy"
 
@@ -29,7 +29,9 @@ def create_sync_handler(root: Path) -> Handler:
 
 
 @asynccontextmanager
-async def open_upgraded(path: Path, target: str, headers: str = "") -> AsyncIterator[SocketCarrier]:
+async def open_upgraded(
+    path: Path, target: str, headers: str = ""
+) -> AsyncIterator[SocketTransport]:
     """Yield a connection to the daemon's unix socket, upgraded to HTTP/2."""
     reader, writer = await asyncio.open_unix_connection(path)
     head = f"POST {target} HTTP/1.1\r\nHost: \r\nConnection: Upgrade\r\nUpgrade: h2c\r\n"
@@ -38,7 +40,7 @@ async def open_upgraded(path: Path, target: str, headers: str = "") -> AsyncIter
     assert response.startswith(b"HTTP/1.1 101 "), response
     assert b"\r\nupgrade: h2c\r\n" in response.lower()
     try:
-        yield SocketCarrier(reader, writer)
+        yield SocketTransport(reader, writer)
     finally:
         writer.close()
 
@@ -46,8 +48,8 @@ async def open_upgraded(path: Path, target: str, headers: str = "") -> AsyncIter
 @asynccontextmanager
 async def connect_grpc(path: Path, target: str = "/grpc") -> AsyncIterator[GrpcClient]:
     """Yield a gRPC client that is connected to the daemon."""
-    async with open_upgraded(path, target) as carrier:
-        client = GrpcClient(carrier)
+    async with open_upgraded(path, target) as transport:
+        client = GrpcClient(transport)
         serving = asyncio.create_task(client.serve())
         try:
             yield client
@@ -63,15 +65,15 @@ async def serve_session(
     target: str = "/session",
     *,
     lists_methods: bool = True,
-) -> AsyncIterator[SocketCarrier]:
+) -> AsyncIterator[SocketTransport]:
     """Serve `handlers` in a session. Yield its connection, which a test may close."""
     name = "X-Docker-Expose-Session"
     headers = f"{name}-Uuid: {session_id}\r\n{name}-Sharedkey: folder:machine\r\n"
     headers += "".join(f"{name}-Grpc-Method: {method}\r\n" for method in handlers if lists_methods)
-    async with open_upgraded(path, target, headers) as carrier:
-        serving = asyncio.create_task(GrpcServer(carrier, handlers, _describe).serve())
+    async with open_upgraded(path, target, headers) as transport:
+        serving = asyncio.create_task(GrpcServer(transport, handlers, _describe).serve())
         try:
-            yield carrier
+            yield transport
         finally:
             await cancel(serving)
 

@@ -1,4 +1,4 @@
-"""A socket as HTTP/2 connections use it, and calls over them."""
+"""A socket transport for HTTP/2 connections, and helpers for gRPC calls."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from engine.builder.buildkit.http2.call import Call, Headers
 from engine.builder.buildkit.http2.client import GrpcClient
 
 
-class SocketCarrier:
-    """Fulfils `ByteTransport` and, as far as servers need it, `Duplex`."""
+class SocketTransport:
+    """Implements `ByteTransport`, and the part of `Duplex` that servers use."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
 
     async def read(self, limit: int = 65536) -> bytes:
-        """Fulfil `ByteTransport.read`."""
+        """Implement `ByteTransport.read`."""
         return await self._reader.read(limit)
 
     async def write(self, data: bytes) -> None:
-        """Fulfil `ByteTransport.write`."""
+        """Implement `ByteTransport.write`."""
         self._writer.write(data)
         await self._writer.drain()
 
@@ -30,19 +30,19 @@ class SocketCarrier:
         self._writer.close()
 
 
-async def received(call: Call) -> list[bytes]:
-    """Return all messages that a call still gets."""
-    found: list[bytes] = []
+async def receive_all(call: Call) -> list[bytes]:
+    """Return the remaining messages of a call."""
+    all_messages: list[bytes] = []
     while messages := await call.receive():
-        found += messages
-    return found
+        all_messages += messages
+    return all_messages
 
 
-async def exchanged(
+async def exchange_messages(
     client: GrpcClient, path: str, messages: Sequence[bytes], metadata: Headers = ()
 ) -> list[bytes]:
-    """Make a call with these messages; return those that it is answered with."""
+    """Make a call with these messages, and return the response messages."""
     async with client.call(path, metadata) as call:
         call.send_nowait(*messages)
         call.finish()
-        return await received(call)
+        return await receive_all(call)

@@ -1,4 +1,4 @@
-"""A client of a hijacked connection, in memory: both directions, half-close, slowness, absence."""
+"""A fake client of a hijacked connection, which can half-close, stall and disconnect."""
 
 from __future__ import annotations
 
@@ -6,35 +6,35 @@ import asyncio
 
 
 class FakeClient:
-    """Fulfils `Duplex`; the test types with `send` and `end_input`, and sees `received`."""
+    """Implements `Duplex`. `send` and `end_input` provide input; `received` has the output."""
 
     def __init__(self, *, reads_output: bool = True) -> None:
         self.received = bytearray()
         self.is_closed = False
         self._input: asyncio.Queue[bytes] = asyncio.Queue()
         self._input_ended = False
-        self._gone = asyncio.Event()
+        self._disconnected = asyncio.Event()
         self._reading = asyncio.Event()
         self._arrived = asyncio.Event()
         if reads_output:
             self._reading.set()
 
     def send(self, data: bytes) -> None:
-        """Type."""
+        """Send input."""
         self._input.put_nowait(data)
 
     def end_input(self) -> None:
         """Half-close."""
         self._input.put_nowait(b"")
 
-    def vanish(self) -> None:
-        """Close the connection, or lose it."""
-        self._gone.set()
+    def disconnect(self) -> None:
+        """Drop the connection."""
+        self._disconnected.set()
         self._reading.set()
         self._input.put_nowait(b"")
 
     def resume(self) -> None:
-        """Begin to read output again."""
+        """Resume reading output."""
         self._reading.set()
 
     async def until_received(self, data: bytes) -> None:
@@ -45,7 +45,7 @@ class FakeClient:
                 await self._arrived.wait()
 
     async def read(self, limit: int = 65536) -> bytes:
-        """Give what was typed; b"" at the end of input."""
+        """Return the next input; b"" at its end."""
         if self._input_ended:
             return b""
         data = await self._input.get()
@@ -53,23 +53,23 @@ class FakeClient:
         return data[:limit]
 
     async def write(self, data: bytes) -> None:
-        """Take output, once the client reads."""
+        """Record output; block while the client does not read."""
         await self._reading.wait()
-        if self._gone.is_set():
+        if self._disconnected.is_set():
             raise ConnectionError
         self.received += data
         self._arrived.set()
 
     async def flush(self) -> None:
-        """Have nothing in between."""
+        """Do nothing: there is no buffer."""
 
     def write_eof(self) -> None:
         """End the output."""
         self.is_closed = True
 
     async def closed(self) -> None:
-        """Return when the client has vanished."""
-        await self._gone.wait()
+        """Wait until the client has disconnected."""
+        await self._disconnected.wait()
 
     def close(self) -> None:
         """Close from this side."""

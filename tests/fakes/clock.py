@@ -1,4 +1,4 @@
-"""A clock that goes only when told."""
+"""A fake clock that moves only when a test advances it."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 
 
 class FakeClock:
-    """Fulfils `Clock`; `advance` lets time pass and wakes who slept until then."""
+    """Implements `Clock`; `advance` moves the time, and wakes the sleepers that are due."""
 
     def __init__(self, now_ns: int = 1_700_000_000_000_000_000) -> None:
         self._now_ns = now_ns
@@ -21,15 +21,15 @@ class FakeClock:
         return self._now_ns / 1e9
 
     async def sleep(self, seconds: float) -> None:
-        """Return once `advance` has passed the moment."""
-        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._sleepers.append((self._now_ns + int(seconds * 1e9), done))
-        await done
+        """Return once `advance` has reached the deadline."""
+        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._sleepers.append((self._now_ns + int(seconds * 1e9), future))
+        await future
 
     def advance(self, seconds: float) -> None:
-        """Let time pass."""
+        """Advance the time."""
         self._now_ns += int(seconds * 1e9)
-        for moment, done in self._sleepers:
-            if moment <= self._now_ns and not done.done():
-                done.set_result(None)
-        self._sleepers = [each for each in self._sleepers if not each[1].done()]
+        for deadline_ns, future in self._sleepers:
+            if deadline_ns <= self._now_ns and not future.done():
+                future.set_result(None)
+        self._sleepers = [sleeper for sleeper in self._sleepers if not sleeper[1].done()]

@@ -1,4 +1,4 @@
-"""A cluster as the engine sees it: one overlay network, and places on it for containers."""
+"""A fake cluster for the engine, with one overlay network that containers can attach to."""
 
 from __future__ import annotations
 
@@ -14,31 +14,31 @@ from tests.fakes.overlay import overlay_network
 SHOP = overlay_network("shop", "shop_net", ("10.0.7.0/24", 4097), internal=True)
 
 
-class Cluster:
-    """Gives a place, with the network, to whoever asks; counts how often it is to look again."""
+class FakeAttachments:
+    """Grants every request for an address on the network, and counts detachments."""
 
     def __init__(self, daemon: Daemon) -> None:
         self.daemon = daemon
-        self.looks = 0
-        self.wishes: list[str] = []
+        self.detach_count = 0
+        self.requested_addresses: list[str] = []
         self.failing = False
-        self.asked = asyncio.Event()
-        self.answer = asyncio.Event()
-        self.answer.set()
+        self.attach_requested = asyncio.Event()
+        self.may_respond = asyncio.Event()
+        self.may_respond.set()
 
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str]
     ) -> AddressGrant | None:
-        """Return a place on the only network."""
+        """Create the network on the node, and return an address on it."""
         del container_id, names
-        self.wishes += addresses
-        self.asked.set()
-        await self.answer.wait()
+        self.requested_addresses += addresses
+        self.attach_requested.set()
+        await self.may_respond.wait()
         await put_overlay(self.daemon.overlay, SHOP)
         if self.failing:
             raise Internal("cut off")
         return AddressGrant("shop", ("10.0.7.2",)) if network in {"shop", "shop_net"} else None
 
     def detached(self) -> None:
-        """Count."""
-        self.looks += 1
+        """Count the call."""
+        self.detach_count += 1

@@ -24,8 +24,6 @@ from api.types.overlay import AttachmentAddresses, OverlayUpdate, Settled
 from api.types.tasks import TaskStatus
 from pki.channels import Credentials
 
-End = None
-
 
 def session_message(
     session_id: str = "s1",
@@ -88,7 +86,7 @@ class FakeManager:
     ) -> AsyncIterator[SessionMessage | LeaderRedirect]:
         """Yield the queued messages."""
         self.registrations.append(registration)
-        while (message := await self.messages.get()) is not End:
+        while (message := await self.messages.get()) is not None:
             if isinstance(message, SkepError):
                 raise message
             yield message

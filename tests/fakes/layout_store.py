@@ -1,4 +1,4 @@
-"""A client's folder of blobs, as an image layout has them."""
+"""A client's content store: a directory in the OCI image layout."""
 
 from __future__ import annotations
 
@@ -26,26 +26,26 @@ from tests.integration.node.images import ImageSpec, image_config
 
 @dataclass
 class LayoutStore:
-    """Fulfils what of `Registry` a folder can do."""
+    """Implements the part of `Registry` that a directory can support."""
 
     root: Path
 
     def add_image(self, *layers: bytes) -> str:
-        """Write an image of tars, packed with gzip; return the digest of its manifest."""
-        blobs = [gzip.compress(each, 1, mtime=0) for each in layers]
-        kinds = [OCI_CONFIG, *[f"{OCI_LAYER}+gzip"] * len(blobs)]
+        """Write an image with these tars as gzipped layers; return its manifest's digest."""
+        blobs = [gzip.compress(layer, 1, mtime=0) for layer in layers]
+        media_types = [OCI_CONFIG, *[f"{OCI_LAYER}+gzip"] * len(blobs)]
         contents = [image_config(ImageSpec([], layers)), *blobs]
-        found = [
-            Descriptor(mediaType=kind, digest=self._write(content), size=len(content))
-            for kind, content in zip(kinds, contents, strict=True)
+        descriptors = [
+            Descriptor(mediaType=media_type, digest=self._write(content), size=len(content))
+            for media_type, content in zip(media_types, contents, strict=True)
         ]
         manifest = Manifest(
-            schemaVersion=2, mediaType=OCI_MANIFEST, config=found[0], layers=found[1:]
+            schemaVersion=2, mediaType=OCI_MANIFEST, config=descriptors[0], layers=descriptors[1:]
         )
         return self._write(encode_manifest(manifest))
 
     async def manifest(self, reference: Reference, auth: AuthConfig | None) -> FetchedManifest:
-        """Return a document."""
+        """Return a manifest."""
         return FetchedManifest("", reference.digest, self.read(reference.digest))
 
     async def read_blob(
@@ -75,13 +75,13 @@ class LayoutStore:
     async def mount(
         self, reference: Reference, digest: str, origins: Sequence[str], auth: AuthConfig | None
     ) -> str:
-        """Find nothing."""
+        """Mount no blob from another repository."""
         return ""
 
     async def upload(
         self, reference: Reference, content: BlobSource, auth: AuthConfig | None
     ) -> None:
-        """Take a blob."""
+        """Store a blob."""
         data = b"".join([piece async for piece in content.chunks()])
         self._write(data)
 
@@ -95,7 +95,7 @@ class LayoutStore:
     async def put_manifest(
         self, reference: Reference, media_type: str, document: bytes, auth: AuthConfig | None
     ) -> None:
-        """Take a manifest."""
+        """Store a manifest."""
         self._write(document)
 
     def read(self, digest: str) -> bytes:

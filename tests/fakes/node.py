@@ -149,7 +149,7 @@ class _Runtime:
         self._machine = machine
         self._monitor = monitor
         self.signals: list[int] = []
-        self.obeys = {9, 15}
+        self.fatal_signals = {9, 15}
         self.resources: dict[str, Any] = {}
 
     async def start(self, runtime: RuntimeBinary, container_id: str) -> None:
@@ -172,7 +172,7 @@ class _Runtime:
 
     def signal(self, pid: int, number: int) -> None:
         self.signals.append(number)
-        if number in self.obeys:
+        if number in self.fatal_signals:
             self._monitor.end_pid(pid, 128 + number)
 
     def kill_group(self, pid: int) -> None:
@@ -462,15 +462,19 @@ class _Reservations:
 
 class _NameServers:
     def __init__(self) -> None:
-        self.asks: dict[str, QueryHandler] = {}
+        self.handlers: dict[str, QueryHandler] = {}
 
     async def open(
-        self, key: str, namespace_path: str, ask: QueryHandler, outside: Callable[[], Sequence[str]]
+        self,
+        key: str,
+        namespace_path: str,
+        handler: QueryHandler,
+        outside: Callable[[], Sequence[str]],
     ) -> None:
-        self.asks[key] = ask
+        self.handlers[key] = handler
 
     def close(self, key: str) -> None:
-        self.asks.pop(key, None)
+        self.handlers.pop(key, None)
 
     async def probe(self, namespace_path: str) -> list[str]:
         del namespace_path

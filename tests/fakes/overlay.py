@@ -92,13 +92,17 @@ class FakeOverlayNamespaces:
         self.tables_by_key[key] = KernelTables(
             {
                 **{
-                    k: v for k, v in before.neighbours.items() if k not in change.removed_neighbours
+                    address: entry
+                    for address, entry in before.neighbours.items()
+                    if address not in change.removed_neighbours
                 },
                 **change.neighbours,
             },
             {
                 **{
-                    k: v for k, v in before.forwarding.items() if k not in change.removed_forwarding
+                    address: entry
+                    for address, entry in before.forwarding.items()
+                    if address not in change.removed_forwarding
                 },
                 **change.forwarding,
             },
@@ -146,11 +150,19 @@ class FakeEncryption:
         before = self.associations
         self.associations = esp.Associations(
             {
-                **{key: v for key, v in before.states.items() if key not in change.removed_states},
+                **{
+                    key: value
+                    for key, value in before.states.items()
+                    if key not in change.removed_states
+                },
                 **change.states,
             },
             {
-                **{p: v for p, v in before.policies.items() if p not in change.removed_policies},
+                **{
+                    selector: value
+                    for selector, value in before.policies.items()
+                    if selector not in change.removed_policies
+                },
                 **change.policies,
             },
         )

@@ -1,4 +1,4 @@
-"""Consensus members in one place, whose driver does at once what is due."""
+"""Raft members without I/O, driven synchronously by a test."""
 
 from __future__ import annotations
 
@@ -30,18 +30,18 @@ def make_member(
 ) -> Raft:
     """Return a member that starts from a log, or from a snapshot of one entry in term 1."""
     settings: dict[str, Any] = {"random_below": lambda _limit: 0, "has_pre_vote": False}
-    return Raft(MemberConfig(id=id_, **(settings | options)), log or first_log(voters))
+    return Raft(MemberConfig(id=id_, **(settings | options)), log or initial_log(voters))
 
 
-def first_log(voters: tuple[int, ...], learners: tuple[int, ...] = ()) -> MemoryLog:
-    """Return a log that begins after entry 1 of term 1, so that the first election is for 2."""
+def initial_log(voters: tuple[int, ...], learners: tuple[int, ...] = ()) -> MemoryLog:
+    """Return a log that starts after entry 1 of term 1, so the first election is for term 2."""
     conf = ConfState(voters=voters, learners=learners)
     meta = SnapshotMeta(index=1, term=1, conf=conf)
     return MemoryLog(HardState(term=1, commit=1), Snapshot(meta=meta))
 
 
 def message(kind: MessageKind, **fields: Any) -> Message:
-    """Return a message from member 2 to member 1 in term 2, unless told otherwise."""
+    """Return a message; by default from member 2 to member 1 in term 2."""
     defaults: dict[str, Any] = {"to": 1, "sender": 2, "term": 2}
     return Message(kind=kind, **(defaults | fields))
 
@@ -49,19 +49,22 @@ def message(kind: MessageKind, **fields: Any) -> Message:
 def append(prev: tuple[int, int], *terms: int, **fields: Any) -> Message:
     """Return an append of entries of these terms after (term, index)."""
     term, index = prev
-    entries = tuple(Entry(term=each, index=index + at) for at, each in enumerate(terms, start=1))
+    entries = tuple(
+        Entry(term=entry_term, index=index + offset)
+        for offset, entry_term in enumerate(terms, start=1)
+    )
     return message(MessageKind.APPEND, log_term=term, index=index, entries=entries, **fields)
 
 
-class Lone:
-    """One member whose peers are the test."""
+class SingleMember:
+    """One Raft member; the test acts as its peers."""
 
     def __init__(self, log: MemoryLog | None = None, **options: Any) -> None:
-        self.log = log or first_log((1, 2, 3))
+        self.log = log or initial_log((1, 2, 3))
         self.raft = make_member(log=self.log, **options)
 
     def drain(self) -> list[Message]:
-        """Do what is due until nothing is left to do; return the messages to peers."""
+        """Process all pending `Ready` batches; return the messages to peers."""
         sent: list[Message] = []
         while self.raft.has_ready():
             ready = self.raft.ready()
@@ -71,19 +74,19 @@ class Lone:
         return sent
 
     def step(self, *messages: Message) -> list[Message]:
-        """Take in messages; return what is sent."""
-        for each in messages:
-            self.raft.step(each)
+        """Deliver messages to the member; return the messages that it sends."""
+        for incoming in messages:
+            self.raft.step(incoming)
         return self.drain()
 
-    def lead(self) -> list[Message]:
-        """Win an election by the vote of member 2; return what is sent."""
+    def become_leader(self) -> list[Message]:
+        """Win an election with the vote of member 2; return the messages sent."""
         self.raft.campaign()
         self.drain()
         return self.step(message(MessageKind.VOTE_REPLY, term=self.status().hard_state.term))
 
     def status(self) -> MemberStatus:
-        """Return the member's view."""
+        """Return the member's status."""
         return self.raft.status()
 
 
@@ -95,44 +98,44 @@ def _store(log: MemoryLog, ready: Ready) -> None:
     log.append(ready.entries)
 
 
-class Members:
-    """A cluster; messages are delivered in order unless `is_lost` says otherwise.
+class RaftGroup:
+    """A Raft cluster. Messages are delivered in order, unless `is_lost` drops them.
 
-    After a change of membership a snapshot is made, unless the log reaches back to its beginning.
+    A member creates a snapshot after each membership change, unless its log still has entry 1.
     """
 
     def __init__(self, *, voters: int = 3, learners: tuple[int, ...] = (), **options: Any) -> None:
         ids = tuple(range(1, voters + 1))
         self.options = options
-        self.logs = {id_: first_log(ids, learners) for id_ in ids + learners}
+        self.logs = {id_: initial_log(ids, learners) for id_ in ids + learners}
         self.members = {id_: make_member(id_, log=log, **options) for id_, log in self.logs.items()}
         self.applied: dict[int, list[Entry]] = {id_: [] for id_ in self.members}
         self.reads: dict[int, list[tuple[int, bytes]]] = {id_: [] for id_ in self.members}
         self.sent: list[Message] = []
-        self.makes_snapshots = True
+        self.creates_snapshots = True
         self.is_lost: Callable[[Message], bool] = lambda _message: False
 
     def __getitem__(self, id_: int) -> Raft:
         return self.members[id_]
 
     def add(self, id_: int, log: MemoryLog | None = None) -> None:
-        """Add a member that knows nothing, or what is in the log given."""
+        """Add a member with the given log, or with an empty log."""
         self.logs[id_] = log or MemoryLog()
         self.members[id_] = make_member(id_, log=self.logs[id_], **self.options)
         self.applied[id_] = []
         self.reads[id_] = []
 
     def restart(self, id_: int) -> None:
-        """Start a member again from what it stored."""
+        """Restart a member from its log."""
         self.members[id_] = make_member(id_, log=self.logs[id_], **self.options)
         self.applied[id_] = []
 
-    def cut_off(self, *ids: int) -> None:
-        """Lose what goes from and to these members."""
-        self.is_lost = lambda each: each.sender in ids or each.to in ids
+    def isolate(self, *ids: int) -> None:
+        """Drop all messages from and to these members."""
+        self.is_lost = lambda sent: sent.sender in ids or sent.to in ids
 
     def heal(self) -> None:
-        """Lose nothing any more."""
+        """Stop dropping messages."""
         self.is_lost = lambda _message: False
 
     def elect(self, id_: int) -> None:
@@ -142,18 +145,18 @@ class Members:
         assert self[id_].status().soft_state.role is RaftRole.LEADER
 
     def tick(self, id_: int, count: int = 1) -> None:
-        """Let time pass for one member, and everything that follows happen."""
+        """Tick one member, and deliver all resulting messages."""
         for _ in range(count):
             self[id_].tick()
             self.settle()
 
     def settle(self) -> None:
-        """Do what is due until nothing is left to do."""
-        while sum(self._work(id_) for id_ in list(self.members)):
+        """Process `Ready` batches until no member has any."""
+        while sum(self._process_ready(id_) for id_ in list(self.members)):
             pass
 
     def leaders(self) -> list[int]:
-        """Return who believes to lead."""
+        """Return the members that consider themselves leader."""
         return [
             id_
             for id_, member in self.members.items()
@@ -168,7 +171,7 @@ class Members:
             if entry.data and entry.kind is EntryKind.NORMAL
         ]
 
-    def _work(self, id_: int) -> bool:
+    def _process_ready(self, id_: int) -> bool:
         member = self.members[id_]
         if not member.has_ready():
             return False
@@ -178,13 +181,13 @@ class Members:
             self.applied[id_].append(entry)
             if entry.kind is EntryKind.CHANGE:
                 conf = member.apply_conf_change(decode_change(entry.data))
-                if self.makes_snapshots and self.logs[id_].first_index() > 1:
+                if self.creates_snapshots and self.logs[id_].first_index() > 1:
                     self.logs[id_].create_snapshot(entry.index, conf, b"")
         self.reads[id_] += [(read.index, read.context) for read in ready.read_states]
         member.advance()
-        for each in ready.messages:
-            self.sent.append(each)
-            if not self.is_lost(each) and each.to in self.members:
+        for outgoing in ready.messages:
+            self.sent.append(outgoing)
+            if not self.is_lost(outgoing) and outgoing.to in self.members:
                 with contextlib.suppress(MessageRefused):
-                    self.members[each.to].step(each)
+                    self.members[outgoing.to].step(outgoing)
         return True

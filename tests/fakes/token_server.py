@@ -13,20 +13,20 @@ from aiohttp import web
 
 @dataclass
 class TokenRegistry:
-    """Serves `answers` by path, and records requests in `seen` as (path and query, Authorization).
+    """Serves `responses` by path, and records `requests` as (path and query, Authorization).
 
     `failures` are sent first, once each.
     """
 
     user: str
     password: str
-    answers: Mapping[str, web.Response | str | bytes] = field(default_factory=dict)
+    responses: Mapping[str, web.Response | str | bytes] = field(default_factory=dict)
     content_types: Mapping[str, str] = field(default_factory=dict)
     links: Mapping[str, str] = field(default_factory=dict)
-    seen: list[tuple[str, str]] = field(default_factory=list)
+    requests: list[tuple[str, str]] = field(default_factory=list)
     failures: dict[str, list[web.Response]] = field(default_factory=dict)
-    is_open: bool = False
-    hides: bool = False
+    allows_anonymous: bool = False
+    hides_private: bool = False
     realm: str = ""
     host: str = ""
     proxy_authorization: str = ""
@@ -34,23 +34,23 @@ class TokenRegistry:
     async def handle(self, request: web.Request) -> web.StreamResponse:
         """Handle one request."""
         authorization = request.headers.get("Authorization", "")
-        self.seen.append((request.path_qs, authorization))
+        self.requests.append((request.path_qs, authorization))
         self.proxy_authorization = request.headers.get("Proxy-Authorization", "")
         if self.failures.get(request.path):
             return self.failures[request.path].pop(0)
-        return await self._answer(request, authorization)
+        return await self._respond(request, authorization)
 
-    async def _answer(self, request: web.Request, authorization: str) -> web.StreamResponse:
+    async def _respond(self, request: web.Request, authorization: str) -> web.StreamResponse:
         if request.path == "/token":
             return await self._token(request, authorization)
-        is_open = self.is_open or request.path.startswith("/elsewhere")
+        is_open = self.allows_anonymous or request.path.startswith("/elsewhere")
         if not is_open and authorization != "Bearer good":
-            if self.hides and request.path != "/v2/":
+            if self.hides_private and request.path != "/v2/":
                 return web.Response(status=404)
             realm = self.realm or f"http://{self.host}/token"
             challenge = f'Bearer realm="{realm}",service="test",scope="repository:x:pull"'
             return web.Response(status=401, headers={"WWW-Authenticate": challenge})
-        content = self.answers.get(request.path_qs, self.answers.get(request.path))
+        content = self.responses.get(request.path_qs, self.responses.get(request.path))
         if isinstance(content, str):
             return web.Response(status=307, headers={"Location": content})
         if isinstance(content, bytes):
@@ -65,10 +65,10 @@ class TokenRegistry:
         by_refresh = request.method == "POST" and (await request.post())["refresh_token"] == "kept"
         if not by_refresh and authorization != f"Basic {pair}":
             return web.json_response({"details": "no"}, status=401)
-        answer = {"token": "good", "expires_in": 300}
+        body = {"token": "good", "expires_in": 300}
         if "offline_token" in request.query:
-            answer["refresh_token"] = "kept"
-        return web.json_response(answer)
+            body["refresh_token"] = "kept"
+        return web.json_response(body)
 
 
 @asynccontextmanager

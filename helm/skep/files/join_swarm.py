@@ -76,7 +76,7 @@ def _request(path: str, method: str, target: str, body: Mapping[str, object] | N
         response = connection.getresponse()
         result = json.loads(response.read() or b"{}")
         if response.status != http.HTTPStatus.OK:
-            raise OSError(f"the daemon answers {response.status}: {result.get('message', '')}")
+            raise OSError(f"the daemon returned {response.status}: {result.get('message', '')}")
         return result
     finally:
         connection.close()

@@ -67,7 +67,7 @@ def _get(path: str, target: str) -> Any:
         connection.sock.settimeout(_TIMEOUT_S)
         connection.sock.connect(path)
         connection.request("GET", target)
-        return _read_json(connection.getresponse(), f"the manager, asked for {target},")
+        return _read_json(connection.getresponse(), f"GET {target} on the manager")
     finally:
         connection.close()
 
@@ -90,15 +90,15 @@ def _patch(secret: str, values: Mapping[str, str], account: Path) -> None:
                 "Content-Type": "application/merge-patch+json",
             },
         )
-        _read_json(connection.getresponse(), f"Kubernetes, told to patch the Secret {secret},")
+        _read_json(connection.getresponse(), f"PATCH of the Secret {secret}")
     finally:
         connection.close()
 
 
-def _read_json(response: http.client.HTTPResponse, server: str) -> Any:
+def _read_json(response: http.client.HTTPResponse, request_name: str) -> Any:
     content = json.loads(response.read() or b"{}")
     if response.status != http.HTTPStatus.OK:
-        raise OSError(f"{server} answers {response.status}: {content.get('message', '')}")
+        raise OSError(f"{request_name} returned {response.status}: {content.get('message', '')}")
     return content
 
 

@@ -336,7 +336,7 @@ async def test_a_hostile_manifest_is_refused(
     raw = document if isinstance(document, bytes) else json.dumps(document).encode()
     async with serve_tokens("", "") as server:
         path = "/v2/x/manifests/latest"
-        server.answers = {path: raw}
+        server.responses = {path: raw}
         server.content_types = {path: content_type or "application/json"}
 
         lines = await run_pull(env, f"{server.host}/x", auth=AuthConfig(registrytoken="good"))

@@ -53,7 +53,7 @@ def test_flag_ignores_values_marked_false() -> None:
 
 
 @pytest.mark.parametrize(
-    ("wanted", "passes"),
+    ("filters", "passes"),
     [
         ({"label": ["a", "b="]}, True),
         ({"label": ["a=2"]}, False),

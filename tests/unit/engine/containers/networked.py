@@ -9,7 +9,7 @@ from engine.containers.create import create
 from engine.containers.start import start
 from engine.networks.create import create as create_network
 from engine.overlay.networks import put_overlay
-from tests.fakes.cluster import SHOP, Cluster
+from tests.fakes.cluster import SHOP, FakeAttachments
 from tests.fakes.node import Daemon, Machine, settled
 
 # Crash after this many effects. The highest values fall after connect and disconnect complete.
@@ -56,5 +56,5 @@ def networks_of(daemon: Daemon, container_id: str) -> set[str]:
 
 async def join_cluster(daemon: Daemon) -> None:
     """Give a daemon an overlay network, and managers that allocate addresses on it."""
-    daemon.overlay.state.attachments = Cluster(daemon)
+    daemon.overlay.state.attachments = FakeAttachments(daemon)
     await put_overlay(daemon.overlay, SHOP)

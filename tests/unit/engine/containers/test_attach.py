@@ -126,7 +126,7 @@ async def test_waiting_attach_ends_on_disconnect_or_removal(
     serving = await start_attach(harness, ALL, client)
 
     if how == "client":
-        client.vanish()
+        client.disconnect()
     else:
         harness.live.of(CONTAINER_ID).removed.notify(0)
     await asyncio.wait_for(serving, 5)

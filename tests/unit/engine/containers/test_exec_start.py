@@ -107,7 +107,7 @@ async def test_client_disconnect_leaves_the_exec_running(harness: ContainerHarne
     client = FakeClient()
     serving = await start_attached(harness, exec_id, client, tty=True)
 
-    client.vanish()
+    client.disconnect()
     await serving
 
     assert (await inspect(harness, exec_id)).Running

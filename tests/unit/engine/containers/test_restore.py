@@ -13,7 +13,7 @@ from engine.containers.stop import stop
 from engine.core.containers.container_state import LifecycleState, Status
 from engine.overlay.networks import put_overlay
 from engine.settings import Settings
-from tests.fakes.cluster import SHOP, Cluster
+from tests.fakes.cluster import SHOP, FakeAttachments
 from tests.fakes.node import Daemon, Machine, settled
 from tests.unit.engine.containers.lifecycle import exit_container, run_container
 
@@ -199,7 +199,7 @@ async def test_container_on_an_overlay_network_starts_once_managers_are_reachabl
     """The managers assign the address, but the daemon starts before it has a session with them."""
     machine = Machine()
     first = await boot_daemon(machine)
-    first.overlay.state.attachments = Cluster(first)
+    first.overlay.state.attachments = FakeAttachments(first)
     await put_overlay(first.overlay, SHOP)
     host_config = HostConfig(NetworkMode="shop_net", RestartPolicy=RestartPolicy("always"))
     container_id = await run_container(first, host_config)
@@ -211,7 +211,7 @@ async def test_container_on_an_overlay_network_starts_once_managers_are_reachabl
     machine.clock.advance(2)
     await settled()
     without = second.store.get(container_id).state.status
-    second.overlay.state.attachments = Cluster(second)
+    second.overlay.state.attachments = FakeAttachments(second)
     machine.clock.advance(2)
     await settled()
 

@@ -88,7 +88,7 @@ async def test_client_disconnect_stops_copying() -> None:
     process.output(1, b"x")
     await asyncio.sleep(0)
 
-    client.vanish()
+    client.disconnect()
 
     assert await copying is StreamEnd.CLIENT_GONE
 

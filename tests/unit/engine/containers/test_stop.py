@@ -15,7 +15,7 @@ from tests.unit.engine.containers.lifecycle import create_container, exit_contai
 async def test_stop_sends_sigterm_then_sigkill(daemon: Daemon) -> None:
     """A process that ignores TERM gets KILL after the timeout."""
     container_id = await run_container(daemon)
-    daemon.runtime.obeys = {9}
+    daemon.runtime.fatal_signals = {9}
     await settled()
 
     await stop(daemon.env, container_id, timeout_s=0)

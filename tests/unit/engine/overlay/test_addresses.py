@@ -18,16 +18,16 @@ from engine.networks.open_sandbox import open_sandbox
 from engine.networks.sandbox import SandboxRequest
 from engine.overlay.addresses import StaticMacUnsupported
 from engine.overlay.networks import put_overlay
-from tests.fakes.cluster import SHOP, Cluster
+from tests.fakes.cluster import SHOP, FakeAttachments
 from tests.fakes.node import Daemon, Machine, settled
 
 
 @pytest.fixture
-async def cluster() -> AsyncIterator[Cluster]:
+async def cluster() -> AsyncIterator[FakeAttachments]:
     """Yield a fake cluster with a booted daemon."""
     daemon = Daemon(Machine())
     await daemon.boot()
-    cluster = Cluster(daemon)
+    cluster = FakeAttachments(daemon)
     daemon.overlay.state.attachments = cluster
     yield cluster
     await daemon.kill()
@@ -43,7 +43,9 @@ def request(*networks: str, mac: str = "") -> SandboxRequest:
     )
 
 
-async def test_address_stays_granted_until_the_sandbox_is_registered(cluster: Cluster) -> None:
+async def test_address_stays_granted_until_the_sandbox_is_registered(
+    cluster: FakeAttachments,
+) -> None:
     """The node reports its attachments to the managers, so there must be no gap."""
     env = cluster.daemon.env.networks
     state = cluster.daemon.overlay.state
@@ -57,10 +59,10 @@ async def test_address_stays_granted_until_the_sandbox_is_registered(cluster: Cl
     sandbox = env.store.sandbox("box")
     assert sandbox is not None
     assert ["bridge", "shop_net"] == [endpoint.network_name for endpoint in sandbox.endpoints]
-    assert 0 == cluster.looks
+    assert 0 == cluster.detach_count
 
 
-async def test_failed_start_releases_the_address(cluster: Cluster) -> None:
+async def test_failed_start_releases_the_address(cluster: FakeAttachments) -> None:
     """Otherwise it would stay taken until another container leaves the network."""
     cluster.daemon.machine.failing = {"netns.acquire"}
 
@@ -68,20 +70,20 @@ async def test_failed_start_releases_the_address(cluster: Cluster) -> None:
         await open_sandbox(cluster.daemon.env.networks, request("shop_net"))
 
     assert set() == cluster.daemon.overlay.state.granted
-    assert 1 == cluster.looks
+    assert 1 == cluster.detach_count
 
 
-async def test_lost_attach_response_releases_the_address(cluster: Cluster) -> None:
+async def test_lost_attach_response_releases_the_address(cluster: FakeAttachments) -> None:
     """The managers may have assigned it."""
     cluster.failing = True
 
     with pytest.raises(Internal):
         await open_sandbox(cluster.daemon.env.networks, request("shop_net"))
 
-    assert 1 == cluster.looks
+    assert 1 == cluster.detach_count
 
 
-async def test_failed_connect_releases_the_address(cluster: Cluster) -> None:
+async def test_failed_connect_releases_the_address(cluster: FakeAttachments) -> None:
     env = cluster.daemon.env.networks
     await open_sandbox(env, request("bridge"))
     cluster.daemon.machine.failing = {"link.acquire"}
@@ -90,20 +92,20 @@ async def test_failed_connect_releases_the_address(cluster: Cluster) -> None:
         await connect(env, "box", "shop_net", EndpointSettings())
 
     assert set() == cluster.daemon.overlay.state.granted
-    assert 1 == cluster.looks
+    assert 1 == cluster.detach_count
 
 
-async def test_ensure_network_known_keeps_no_address(cluster: Cluster) -> None:
+async def test_ensure_network_known_keeps_no_address(cluster: FakeAttachments) -> None:
     """A stopped container gets its address when it starts."""
     env = cluster.daemon.env.networks
 
     await ensure_network_known(env, "box", "box", "shop_net")
 
     assert env.store.find("shop_net") is not None
-    assert 1 == cluster.looks
+    assert 1 == cluster.detach_count
 
 
-async def test_recreated_network_is_found_by_name(cluster: Cluster) -> None:
+async def test_recreated_network_is_found_by_name(cluster: FakeAttachments) -> None:
     """For a moment the node knows only the old network, which the managers have removed."""
     env = cluster.daemon.env.networks
     await put_overlay(cluster.daemon.overlay, replace(SHOP, id="past"))
@@ -115,33 +117,33 @@ async def test_recreated_network_is_found_by_name(cluster: Cluster) -> None:
     assert ["shop"] == [endpoint.network_id for endpoint in sandbox.endpoints]
 
 
-async def test_static_mac_address_is_rejected_on_overlay_network(cluster: Cluster) -> None:
+async def test_static_mac_address_is_rejected_on_overlay_network(cluster: FakeAttachments) -> None:
     """Other nodes derive the MAC address from the IP address."""
     env = cluster.daemon.env.networks
 
     with pytest.raises(StaticMacUnsupported):
         await open_sandbox(env, request("shop_net", mac="02:42:aa:bb:cc:dd"))
 
-    assert 1 == cluster.looks
+    assert 1 == cluster.detach_count
 
 
 async def test_start_cancelled_during_attach_leaves_nothing(
-    cluster: Cluster,
+    cluster: FakeAttachments,
 ) -> None:
     """The response arrives after the caller has stopped waiting."""
     daemon = cluster.daemon
-    cluster.answer.clear()
+    cluster.may_respond.clear()
     create_request = ContainerCreateRequest(
         Image="busybox", HostConfig=HostConfig(NetworkMode="shop_net")
     )
     container_id = (await create(daemon.env, create_request, "box")).Id
     before = set(daemon.machine.held)
     starting = asyncio.ensure_future(start(daemon.env, container_id))
-    await cluster.asked.wait()
+    await cluster.attach_requested.wait()
 
     starting.cancel()
     await asyncio.gather(starting, return_exceptions=True)
-    cluster.answer.set()
+    cluster.may_respond.set()
     await settled()
 
     assert before == daemon.machine.held - {("files", container_id)}

@@ -6,13 +6,13 @@ from manager.core.raft.bootstrap import first_entries
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import ChangeKind, ConfChange, ConfChangeSingle, decode_change
 from manager.core.raft.status import RaftRole
-from tests.fakes.raft_members import Lone, Members
+from tests.fakes.raft_members import RaftGroup, SingleMember
 
 
 def test_first_voters_learn_the_configuration_by_applying_their_entries() -> None:
     """No member campaigns before that."""
     hard_state, entries = first_entries({2: b"b", 1: b"a"})
-    lone = Lone(MemoryLog(hard_state, entries=entries))
+    lone = SingleMember(MemoryLog(hard_state, entries=entries))
 
     lone.raft.campaign()
     role_before = lone.status().soft_state.role
@@ -30,7 +30,7 @@ def test_first_voters_learn_the_configuration_by_applying_their_entries() -> Non
 
 def test_member_that_joins_later_gets_the_first_entries() -> None:
     """It learns the configuration from the log, without a snapshot."""
-    cluster = Members(voters=0)
+    cluster = RaftGroup(voters=0)
     hard_state, entries = first_entries({1: b""})
     cluster.add(1, MemoryLog(hard_state, entries=entries))
     cluster.settle()

@@ -18,7 +18,7 @@ from manager.core.raft.messages import (
     Snapshot,
     SnapshotMeta,
 )
-from tests.fakes.raft_members import Lone, append, make_member, message
+from tests.fakes.raft_members import SingleMember, append, make_member, message
 
 _VOTERS = ConfState(voters=(1, 2, 3))
 
@@ -59,7 +59,7 @@ def test_invalid_message_is_rejected_and_changes_nothing(
     kind: MessageKind, fields: dict[str, Any]
 ) -> None:
     """Even the term is unchanged, although some messages carry a newer one."""
-    lone = Lone()
+    lone = SingleMember()
     before = lone.status()
 
     with pytest.raises(MessageRefused):
@@ -71,7 +71,7 @@ def test_invalid_message_is_rejected_and_changes_nothing(
 
 def test_second_leader_of_a_term_is_refused() -> None:
     """A term has at most one leader; a second one is a bug that must not spread."""
-    lone = Lone()
+    lone = SingleMember()
     lone.step(append((1, 1), 2))
 
     with pytest.raises(MessageRefused, match="3 claims to lead term 2, which 2 leads"):

@@ -4,12 +4,12 @@ import pytest
 
 from manager.core.raft.config import ReadMode
 from manager.core.raft.messages import MessageKind
-from tests.fakes.raft_members import Members
+from tests.fakes.raft_members import RaftGroup
 
 
 def cluster_led_by_first(**options):
     """Return a cluster whose members all have the same timeout, the worst case for an election."""
-    members = Members(election_ticks=14, heartbeat_ticks=2, **{"has_pre_vote": True, **options})
+    members = RaftGroup(election_ticks=14, heartbeat_ticks=2, **{"has_pre_vote": True, **options})
     members.elect(1)
     members.sent.clear()
     return members
@@ -32,7 +32,7 @@ def candidates(members):
 @pytest.mark.parametrize("voters", [3, 5, 7])
 def test_one_candidate_replaces_a_dead_leader_in_half_an_election_time(voters):
     members = cluster_led_by_first(voters=voters)
-    members.cut_off(1)
+    members.isolate(1)
 
     pass_ticks(members, 7, reporting=range(2, voters + 1))
 
@@ -41,7 +41,7 @@ def test_one_candidate_replaces_a_dead_leader_in_half_an_election_time(voters):
 
 def test_the_next_follower_wins_if_the_first_is_dead_too():
     members = cluster_led_by_first(voters=5)
-    members.cut_off(1, 2)
+    members.isolate(1, 2)
 
     pass_ticks(members, 11, reporting=[3, 4, 5])
 
@@ -70,7 +70,7 @@ def test_a_single_follower_deposes_no_leader():
 )
 def test_the_full_timeout_holds_for_other_peers_with_leases_and_without_pre_votes(peer, options):
     members = cluster_led_by_first(**options)
-    members.cut_off(1)
+    members.isolate(1)
 
     pass_ticks(members, 13, reporting=[2], peer=peer)
 

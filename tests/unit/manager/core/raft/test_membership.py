@@ -16,7 +16,7 @@ from manager.core.raft.messages import (
     encode_change,
 )
 from manager.core.raft.status import RaftRole
-from tests.fakes.raft_members import Lone, Members, message
+from tests.fakes.raft_members import RaftGroup, SingleMember, message
 
 
 def _change(*steps: tuple[ChangeKind, int], transition: Transition = Transition.AUTO) -> ConfChange:
@@ -29,7 +29,7 @@ _REMOVE_3 = _change((ChangeKind.REMOVE, 3))
 
 def test_new_member_joins_as_learner_and_becomes_voter() -> None:
     """It catches up before its vote counts."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
     cluster.add(4)
 
@@ -46,7 +46,7 @@ def test_new_member_joins_as_learner_and_becomes_voter() -> None:
 
 def test_second_change_waits_until_the_first_is_applied() -> None:
     """Two concurrent changes could create two majorities that do not overlap."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
     cluster[1].propose_conf_change(_ADD_4)
 
@@ -61,9 +61,9 @@ def test_second_change_waits_until_the_first_is_applied() -> None:
 
 def test_new_leader_rejects_changes_until_its_log_is_applied() -> None:
     """Any unapplied entry may be a change."""
-    lone = Lone()
+    lone = SingleMember()
     lone.step(message(MessageKind.APPEND, log_term=1, index=1, entries=(Entry(term=2, index=2),)))
-    lone.lead()
+    lone.become_leader()
 
     with pytest.raises(ChangeRefused, match="in progress"):
         lone.raft.propose_conf_change(_ADD_4)
@@ -72,7 +72,7 @@ def test_new_leader_rejects_changes_until_its_log_is_applied() -> None:
 
 
 def test_second_change_in_one_message_becomes_an_empty_entry() -> None:
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
     entries = tuple(
         Entry(kind=EntryKind.CHANGE, data=encode_change(change), key=bytes([position]))
@@ -105,7 +105,7 @@ def test_second_change_in_one_message_becomes_an_empty_entry() -> None:
 )
 def test_invalid_forwarded_change_becomes_an_empty_entry(data: bytes) -> None:
     """The remote proposer learns by the key that it was rejected."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
     entry = Entry(kind=EntryKind.CHANGE, data=data, key=b"k")
 
@@ -117,7 +117,7 @@ def test_invalid_forwarded_change_becomes_an_empty_entry(data: bytes) -> None:
 
 
 def test_leader_rejects_an_invalid_change_before_appending_it() -> None:
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
     before = cluster[1].status().last_index
 
@@ -130,7 +130,7 @@ def test_leader_rejects_an_invalid_change_before_appending_it() -> None:
 
 
 def test_joint_configuration_is_left_automatically() -> None:
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
     cluster.add(4)
     cluster.add(5)
@@ -150,14 +150,14 @@ def test_joint_configuration_is_left_automatically() -> None:
 
 def test_explicit_joint_configuration_needs_both_majorities_until_it_is_left() -> None:
     """Other changes are rejected meanwhile."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
     cluster.add(4)
     cluster[1].propose_conf_change(
         _change((ChangeKind.ADD_VOTER, 4), (ChangeKind.REMOVE, 2), transition=Transition.EXPLICIT)
     )
     cluster.settle()
-    cluster.cut_off(2, 3)
+    cluster.isolate(2, 3)
     cluster[1].propose(b"a")
     cluster.settle()
     with_one_majority = cluster.data(1)
@@ -175,7 +175,7 @@ def test_explicit_joint_configuration_needs_both_majorities_until_it_is_left() -
 
 
 def test_new_leader_leaves_the_joint_configuration_that_the_old_one_entered() -> None:
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
     cluster.add(4)
     cluster[1].propose_conf_change(
@@ -187,7 +187,7 @@ def test_new_leader_leaves_the_joint_configuration_that_the_old_one_entered() ->
     )
     cluster.settle()
     is_joint = bool(cluster[2].status().conf.voters_outgoing)
-    cluster.cut_off(1)
+    cluster.isolate(1)
     for id_ in (3, 4):
         cluster[id_].forget_leader()
     cluster.elect(2)
@@ -204,7 +204,7 @@ def test_new_leader_leaves_the_joint_configuration_that_the_old_one_entered() ->
 
 def test_removed_leader_steps_down_and_proposes_nothing() -> None:
     """It commits its own removal first."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
 
     cluster[1].propose_conf_change(_change((ChangeKind.REMOVE, 1)))
@@ -220,7 +220,7 @@ def test_removed_leader_steps_down_and_proposes_nothing() -> None:
 
 def test_removed_leader_that_stays_takes_no_proposals() -> None:
     """If it does not step down, it only replicates its log."""
-    cluster = Members(steps_down_on_removal=False)
+    cluster = RaftGroup(steps_down_on_removal=False)
     cluster.elect(1)
     cluster[1].propose_conf_change(_change((ChangeKind.REMOVE, 1)))
     cluster.settle()
@@ -231,7 +231,7 @@ def test_removed_leader_that_stays_takes_no_proposals() -> None:
 
 def test_removing_a_member_commits_entries_with_the_smaller_quorum() -> None:
     """Removing unreachable members lets the rest make progress immediately."""
-    cluster = Members(voters=2)
+    cluster = RaftGroup(voters=2)
     cluster.elect(1)
     cluster.is_lost = lambda sent: sent.sender == 2 and sent.index > 3
     cluster[1].propose_conf_change(_change((ChangeKind.REMOVE, 2)))
@@ -244,7 +244,7 @@ def test_removing_a_member_commits_entries_with_the_smaller_quorum() -> None:
 
 def test_new_member_counts_as_active_at_first() -> None:
     """Otherwise a quorum check could end the term before the member responds."""
-    cluster = Members(voters=1)
+    cluster = RaftGroup(voters=1)
     cluster.elect(1)
     cluster.tick(1, 9)
 
@@ -257,7 +257,7 @@ def test_new_member_counts_as_active_at_first() -> None:
 
 def test_applying_an_invalid_change_keeps_the_configuration() -> None:
     """Every member rejects it in the same way."""
-    lone = Lone()
+    lone = SingleMember()
 
     with pytest.raises(ChangeRefused):
         lone.raft.apply_conf_change(ConfChange())
@@ -267,7 +267,7 @@ def test_applying_an_invalid_change_keeps_the_configuration() -> None:
 
 def test_update_change_keeps_the_configuration() -> None:
     """It only carries a context, such as an address."""
-    lone = Lone()
+    lone = SingleMember()
 
     conf = lone.raft.apply_conf_change(_change((ChangeKind.UPDATE, 2), (ChangeKind.UPDATE, 0)))
 
@@ -276,7 +276,7 @@ def test_update_change_keeps_the_configuration() -> None:
 
 def test_joint_configuration_is_left_once_and_not_before_the_log_is_applied() -> None:
     """Otherwise a new leader would fill the log with invalid changes."""
-    cluster = Members(max_apply_bytes=1)
+    cluster = RaftGroup(max_apply_bytes=1)
     cluster.elect(1)
     cluster.add(4)
     leave = encode_change(ConfChange())
@@ -288,7 +288,7 @@ def test_joint_configuration_is_left_once_and_not_before_the_log_is_applied() ->
     )
     cluster.settle()
     cluster.heal()
-    cluster.cut_off(1)
+    cluster.isolate(1)
     for id_ in (3, 4):
         cluster[id_].forget_leader()
     cluster[2].campaign()
@@ -299,7 +299,7 @@ def test_joint_configuration_is_left_once_and_not_before_the_log_is_applied() ->
     for data in (b"a", b"b", b"c"):
         cluster[2].propose(data)
     cluster.settle()
-    cluster.cut_off(1)
+    cluster.isolate(1)
     cluster.tick(2, 3)
 
     log = cluster.logs[2]

@@ -20,14 +20,14 @@ from manager.core.raft.messages import (
     encode_change,
 )
 from manager.core.raft.status import RaftRole
-from tests.fakes.raft_members import Lone, Members, append, first_log, message
+from tests.fakes.raft_members import RaftGroup, SingleMember, append, initial_log, message
 
 _VOTE = {"log_term": 1, "index": 1}
 
 
 def test_vote_is_stored_before_it_is_sent() -> None:
     """A member that forgot its vote in a crash could vote twice (raft §5.2)."""
-    lone = Lone()
+    lone = SingleMember()
     lone.raft.step(message(MessageKind.VOTE, **_VOTE))
 
     ready = lone.raft.ready()
@@ -41,9 +41,9 @@ def test_vote_is_stored_before_it_is_sent() -> None:
 
 def test_one_vote_for_each_term_even_after_a_restart() -> None:
     """A repeated request from the same candidate is granted again."""
-    log = first_log((1, 2, 3))
-    Lone(log).step(message(MessageKind.VOTE, **_VOTE))
-    lone = Lone(log)
+    log = initial_log((1, 2, 3))
+    SingleMember(log).step(message(MessageKind.VOTE, **_VOTE))
+    lone = SingleMember(log)
 
     other = lone.step(message(MessageKind.VOTE, sender=3, **_VOTE))
     same = lone.step(message(MessageKind.VOTE, **_VOTE))
@@ -54,7 +54,7 @@ def test_one_vote_for_each_term_even_after_a_restart() -> None:
 
 def test_no_vote_is_granted_once_the_term_has_a_leader() -> None:
     """The member refuses even if it has not voted in the term."""
-    lone = Lone(has_check_quorum=False)
+    lone = SingleMember(has_check_quorum=False)
     lone.step(append((1, 1), 2))
 
     sent = lone.step(message(MessageKind.VOTE, sender=3, log_term=2, index=9))
@@ -65,7 +65,7 @@ def test_no_vote_is_granted_once_the_term_has_a_leader() -> None:
 @pytest.mark.parametrize(("log_term", "index"), [(1, 2), (1, 9), (2, 1)])
 def test_no_vote_for_a_candidate_whose_log_is_behind(log_term: int, index: int) -> None:
     """A leader must have all committed entries (raft §5.4.1)."""
-    lone = Lone()
+    lone = SingleMember()
     lone.step(append((1, 1), 2, 2))
 
     sent = lone.step(
@@ -79,7 +79,7 @@ def test_no_vote_for_a_candidate_whose_log_is_behind(log_term: int, index: int) 
 
 def test_vote_requests_are_ignored_within_the_leader_lease() -> None:
     """A member that cannot hear the leader must not depose it (thesis §4.2.3)."""
-    lone = Lone(election_ticks=3)
+    lone = SingleMember(election_ticks=3)
     lone.step(append((1, 1), 2))
     vote = message(MessageKind.VOTE, sender=3, term=5, log_term=2, index=9)
 
@@ -96,7 +96,7 @@ def test_vote_requests_are_ignored_within_the_leader_lease() -> None:
 
 def test_leadership_transfer_bypasses_the_lease() -> None:
     """The leader itself requested the election."""
-    lone = Lone()
+    lone = SingleMember()
     lone.step(append((1, 1), 2))
 
     sent = lone.step(
@@ -108,7 +108,7 @@ def test_leadership_transfer_bypasses_the_lease() -> None:
 
 def test_election_starts_after_the_randomized_timeout() -> None:
     """It starts between one and two election timeouts after the leader's last message."""
-    lone = Lone(election_ticks=4, random_below=lambda limit: limit - 1)
+    lone = SingleMember(election_ticks=4, random_below=lambda limit: limit - 1)
 
     for _ in range(6):
         lone.raft.tick()
@@ -119,7 +119,7 @@ def test_election_starts_after_the_randomized_timeout() -> None:
 
 
 def test_heartbeat_resets_the_election_timer() -> None:
-    lone = Lone(election_ticks=3)
+    lone = SingleMember(election_ticks=3)
     for _ in range(5):
         lone.raft.tick()
         lone.raft.tick()
@@ -130,7 +130,7 @@ def test_heartbeat_resets_the_election_timer() -> None:
 
 def test_own_vote_counts_once_it_is_stored() -> None:
     """A single voter leads only after its vote is on disk."""
-    lone = Lone(first_log((1,)))
+    lone = SingleMember(initial_log((1,)))
     lone.raft.campaign()
 
     ready = lone.raft.ready()
@@ -143,7 +143,7 @@ def test_own_vote_counts_once_it_is_stored() -> None:
 
 def test_lost_election_ends_candidacy() -> None:
     """A majority has rejected the candidate, so waiting is pointless."""
-    lone = Lone()
+    lone = SingleMember()
     lone.raft.campaign()
     lone.drain()
 
@@ -157,8 +157,8 @@ def test_lost_election_ends_candidacy() -> None:
 
 def test_vote_counts_once() -> None:
     """Duplicate replies of one member are not a majority."""
-    cluster = Members(voters=5)
-    cluster.cut_off(2, 3, 4, 5)
+    cluster = RaftGroup(voters=5)
+    cluster.isolate(2, 3, 4, 5)
     cluster[1].campaign()
     cluster.settle()
 
@@ -170,7 +170,7 @@ def test_vote_counts_once() -> None:
 
 def test_vote_of_an_older_term_is_ignored() -> None:
     """It was granted for another candidacy."""
-    lone = Lone()
+    lone = SingleMember()
     lone.raft.campaign()
     lone.drain()
     lone.raft.campaign()
@@ -183,9 +183,9 @@ def test_vote_of_an_older_term_is_ignored() -> None:
 
 def test_pre_vote_raises_no_term() -> None:
     """A member that returns from a partition must not disrupt the cluster (thesis §9.6)."""
-    cluster = Members(has_pre_vote=True)
+    cluster = RaftGroup(has_pre_vote=True)
     cluster.elect(1)
-    cluster.cut_off(3)
+    cluster.isolate(3)
     cluster.tick(3, 50)
 
     term_in_partition = cluster[3].status().hard_state.term
@@ -199,9 +199,9 @@ def test_pre_vote_raises_no_term() -> None:
 
 def test_member_with_a_newer_term_rejoins() -> None:
     """It replies to the old leader, which then steps down; otherwise it would wait forever."""
-    cluster = Members(has_pre_vote=False)
+    cluster = RaftGroup(has_pre_vote=False)
     cluster.elect(1)
-    cluster.cut_off(3)
+    cluster.isolate(3)
     cluster[3].campaign()
     cluster.settle()
     cluster.heal()
@@ -215,7 +215,7 @@ def test_member_with_a_newer_term_rejoins() -> None:
 
 def test_learner_votes_but_does_not_campaign() -> None:
     """It may already be a voter without knowing it."""
-    cluster = Members(voters=2, learners=(3,))
+    cluster = RaftGroup(voters=2, learners=(3,))
 
     cluster[3].campaign()
     cluster.settle()
@@ -232,7 +232,7 @@ def test_no_campaign_before_a_committed_change_is_applied() -> None:
     entry = Entry(term=1, index=2, kind=EntryKind.CHANGE, data=encode_change(change))
     meta = SnapshotMeta(index=1, term=1, conf=ConfState(voters=(1, 2, 3)))
     log = MemoryLog(HardState(term=1, commit=2), Snapshot(meta=meta), [entry])
-    lone = Lone(log)
+    lone = SingleMember(log)
 
     lone.raft.campaign()
     role_before = lone.status().soft_state.role
@@ -246,9 +246,9 @@ def test_no_campaign_before_a_committed_change_is_applied() -> None:
 
 def test_leader_without_a_quorum_steps_down() -> None:
     """Otherwise its clients would wait in vain (thesis §6.2)."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
-    cluster.cut_off(1)
+    cluster.isolate(1)
 
     cluster.tick(1, 10)
     is_still_leader = cluster.leaders() == [1]
@@ -259,9 +259,9 @@ def test_leader_without_a_quorum_steps_down() -> None:
 
 
 def test_leader_with_a_quorum_stays() -> None:
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
-    cluster.cut_off(3)
+    cluster.isolate(3)
 
     cluster.tick(1, 50)
 
@@ -270,9 +270,9 @@ def test_leader_with_a_quorum_stays() -> None:
 
 def test_forget_leader_allows_an_immediate_election() -> None:
     """A transport can use this when it knows that the leader has died."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
-    cluster.cut_off(1)
+    cluster.isolate(1)
 
     cluster[3].forget_leader()
     cluster[2].campaign()
@@ -284,9 +284,9 @@ def test_forget_leader_allows_an_immediate_election() -> None:
 
 def test_granting_a_vote_resets_the_election_timer() -> None:
     """The candidate gets time to win and to send a heartbeat."""
-    log = first_log((1, 2, 3))
+    log = initial_log((1, 2, 3))
     log.set_hard_state(HardState(term=2, commit=1))
-    lone = Lone(log, election_ticks=3)
+    lone = SingleMember(log, election_ticks=3)
     lone.raft.tick()
     lone.raft.tick()
 
@@ -297,7 +297,7 @@ def test_granting_a_vote_resets_the_election_timer() -> None:
 
 
 def test_pre_candidate_requests_votes_once_per_election_timeout() -> None:
-    lone = Lone(has_pre_vote=True, election_ticks=3)
+    lone = SingleMember(has_pre_vote=True, election_ticks=3)
 
     for _ in range(5):
         lone.raft.tick()
@@ -308,7 +308,7 @@ def test_pre_candidate_requests_votes_once_per_election_timeout() -> None:
 
 def test_vote_does_not_count_as_a_pre_vote() -> None:
     """A vote from an earlier candidacy in the same term says nothing about the next one."""
-    lone = Lone(has_pre_vote=True)
+    lone = SingleMember(has_pre_vote=True)
     lone.raft.campaign()
     lone.drain()
     lone.step(message(MessageKind.PRE_VOTE_REPLY, term=2))
@@ -323,7 +323,7 @@ def test_vote_does_not_count_as_a_pre_vote() -> None:
 
 
 def test_rejected_pre_vote_with_a_newer_term_updates_the_term() -> None:
-    lone = Lone(has_pre_vote=True)
+    lone = SingleMember(has_pre_vote=True)
     lone.raft.campaign()
     lone.drain()
 
@@ -335,7 +335,7 @@ def test_rejected_pre_vote_with_a_newer_term_updates_the_term() -> None:
 
 def test_stale_pre_vote_is_rejected_with_the_current_term() -> None:
     """Otherwise the stale sender would keep requesting forever."""
-    lone = Lone(has_pre_vote=True)
+    lone = SingleMember(has_pre_vote=True)
     lone.step(message(MessageKind.HEARTBEAT, term=5))
 
     sent = lone.step(message(MessageKind.PRE_VOTE, term=3, sender=3, **_VOTE))
@@ -344,8 +344,8 @@ def test_stale_pre_vote_is_rejected_with_the_current_term() -> None:
 
 
 def test_only_the_first_vote_of_a_member_counts() -> None:
-    cluster = Members(voters=5)
-    cluster.cut_off(2, 3, 4, 5)
+    cluster = RaftGroup(voters=5)
+    cluster.isolate(2, 3, 4, 5)
     cluster[1].campaign()
     cluster.settle()
 

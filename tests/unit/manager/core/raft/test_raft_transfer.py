@@ -11,12 +11,12 @@ from manager.core.raft.messages import (
     ConfChangeSingle,
     MessageKind,
 )
-from tests.fakes.raft_members import Members
+from tests.fakes.raft_members import RaftGroup
 
 
 def test_leadership_is_transferred_to_the_named_member() -> None:
     """The transfer skips the pre-vote, and works within the old leader's lease."""
-    cluster = Members(has_pre_vote=True)
+    cluster = RaftGroup(has_pre_vote=True)
     cluster.elect(1)
 
     cluster[1].transfer_leader(3)
@@ -26,7 +26,7 @@ def test_leadership_is_transferred_to_the_named_member() -> None:
 
 
 def test_follower_forwards_a_transfer_request() -> None:
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
 
     cluster[2].transfer_leader(3)
@@ -37,9 +37,9 @@ def test_follower_forwards_a_transfer_request() -> None:
 
 def test_lagging_transferee_catches_up_first() -> None:
     """It could not win otherwise."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
-    cluster.cut_off(3)
+    cluster.isolate(3)
     cluster[1].propose(b"a")
     cluster.settle()
 
@@ -56,7 +56,7 @@ def test_lagging_transferee_catches_up_first() -> None:
 
 def test_transfer_drops_proposals_and_times_out() -> None:
     """Clients wait at most one election timeout."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
     cluster.is_lost = lambda message: message.kind is MessageKind.TIMEOUT_NOW
     cluster[1].transfer_leader(3)
@@ -73,7 +73,7 @@ def test_transfer_drops_proposals_and_times_out() -> None:
 
 @pytest.mark.parametrize("to", [1, 4, 9])
 def test_transfer_to_self_learner_or_non_member_is_ignored(to: int) -> None:
-    cluster = Members(learners=(4,))
+    cluster = RaftGroup(learners=(4,))
     cluster.elect(1)
 
     cluster[1].transfer_leader(to)
@@ -85,7 +85,7 @@ def test_transfer_to_self_learner_or_non_member_is_ignored(to: int) -> None:
 
 def test_transfer_to_another_replaces_the_first() -> None:
     """The last request wins; repeating a request changes nothing."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
     cluster.is_lost = lambda message: message.kind is MessageKind.TIMEOUT_NOW
 
@@ -99,9 +99,9 @@ def test_transfer_to_another_replaces_the_first() -> None:
 
 
 def test_transfer_to_a_removed_member_is_aborted() -> None:
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
-    cluster.cut_off(3)
+    cluster.isolate(3)
     cluster[1].propose_conf_change(ConfChange((ConfChangeSingle(ChangeKind.REMOVE, 3),)))
     cluster[1].transfer_leader(3)
 
@@ -111,7 +111,7 @@ def test_transfer_to_a_removed_member_is_aborted() -> None:
 
 
 def test_transfer_without_a_leader_is_dropped() -> None:
-    cluster = Members()
+    cluster = RaftGroup()
 
     cluster[2].transfer_leader(3)
     cluster.settle()

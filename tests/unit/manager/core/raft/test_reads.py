@@ -15,14 +15,14 @@ from manager.core.raft.messages import (
     Snapshot,
     SnapshotMeta,
 )
-from tests.fakes.raft_members import Lone, Members, first_log, message
+from tests.fakes.raft_members import RaftGroup, SingleMember, initial_log, message
 
 
 def test_read_waits_until_a_quorum_confirms_the_leader() -> None:
     """A leader that was deposed without knowing it must not serve reads (thesis §6.4)."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
-    cluster.cut_off(1)
+    cluster.isolate(1)
 
     cluster[1].read_index(b"r")
     cluster.settle()
@@ -36,7 +36,7 @@ def test_read_waits_until_a_quorum_confirms_the_leader() -> None:
 
 def test_follower_forwards_read_index_to_the_leader() -> None:
     """So any member can serve reads."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
     cluster[1].propose(b"a")
     cluster.settle()
@@ -49,7 +49,7 @@ def test_follower_forwards_read_index_to_the_leader() -> None:
 
 
 def test_two_members_may_use_the_same_read_context() -> None:
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
 
     cluster[2].read_index(b"r")
@@ -61,8 +61,8 @@ def test_two_members_may_use_the_same_read_context() -> None:
 
 def test_confirmation_releases_all_earlier_reads() -> None:
     """One round of heartbeats serves many reads."""
-    lone = Lone()
-    lone.lead()
+    lone = SingleMember()
+    lone.become_leader()
     lone.step(message(MessageKind.APPEND_REPLY, term=2, index=2))
     for context in (b"a", b"b", b"c"):
         lone.raft.read_index(context)
@@ -76,7 +76,7 @@ def test_confirmation_releases_all_earlier_reads() -> None:
 
 def test_heartbeat_reply_of_one_member_counts_once() -> None:
     """Three replies of one member are not a quorum of five."""
-    cluster = Members(voters=5)
+    cluster = RaftGroup(voters=5)
     cluster.elect(1)
     cluster.is_lost = lambda sent: sent.kind is MessageKind.HEARTBEAT and sent.to != 2
     for _ in range(3):
@@ -88,7 +88,7 @@ def test_heartbeat_reply_of_one_member_counts_once() -> None:
 
 def test_read_waits_for_the_first_commit_of_the_term() -> None:
     """Before that, the leader may not know a former leader's commit index."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.is_lost = lambda sent: sent.kind is MessageKind.APPEND
     cluster.elect(1)
 
@@ -106,7 +106,7 @@ def test_single_voter_too_waits_for_its_first_commit() -> None:
     """Its commit index may have been lost in a crash, after it was acknowledged."""
     meta = SnapshotMeta(index=1, term=1, conf=ConfState(voters=(1,)))
     log = MemoryLog(HardState(term=1, commit=1), Snapshot(meta=meta), [Entry(term=1, index=2)])
-    lone = Lone(log)
+    lone = SingleMember(log)
     lone.raft.campaign()
     lone.raft.ready()
     lone.raft.advance()
@@ -122,9 +122,9 @@ def test_single_voter_too_waits_for_its_first_commit() -> None:
 
 def test_pending_reads_are_dropped_when_leadership_is_lost() -> None:
     """The caller retries with the new leader."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
-    cluster.cut_off(1)
+    cluster.isolate(1)
     cluster[1].read_index(b"r")
     cluster.tick(1, 30)
     cluster.heal()
@@ -136,13 +136,13 @@ def test_pending_reads_are_dropped_when_leadership_is_lost() -> None:
 
 def test_read_without_a_leader_is_refused() -> None:
     with pytest.raises(ProposalDropped, match="no leader"):
-        Lone().raft.read_index(b"r")
+        SingleMember().raft.read_index(b"r")
 
 
 def test_lease_read_needs_no_heartbeat_round() -> None:
-    cluster = Members(read_mode=ReadMode.LEASE)
+    cluster = RaftGroup(read_mode=ReadMode.LEASE)
     cluster.elect(1)
-    cluster.cut_off(1)
+    cluster.isolate(1)
 
     cluster[1].read_index(b"r")
     cluster.settle()
@@ -152,12 +152,12 @@ def test_lease_read_needs_no_heartbeat_round() -> None:
 
 def test_lease_ends_when_leadership_is_transferred() -> None:
     """The next leader is elected within the lease."""
-    cluster = Members(read_mode=ReadMode.LEASE)
+    cluster = RaftGroup(read_mode=ReadMode.LEASE)
     cluster.elect(1)
     cluster.is_lost = lambda sent: sent.kind is MessageKind.TIMEOUT_NOW
     cluster[1].transfer_leader(2)
     cluster.settle()
-    cluster.cut_off(1)
+    cluster.isolate(1)
 
     cluster[1].read_index(b"r")
     cluster.settle()
@@ -167,7 +167,7 @@ def test_lease_ends_when_leadership_is_transferred() -> None:
 
 def test_follower_keeps_the_lease_that_it_granted() -> None:
     """Forgetting the leader would let it vote within the lease."""
-    cluster = Members(read_mode=ReadMode.LEASE)
+    cluster = RaftGroup(read_mode=ReadMode.LEASE)
     cluster.elect(1)
 
     cluster[2].forget_leader()
@@ -177,8 +177,8 @@ def test_follower_keeps_the_lease_that_it_granted() -> None:
 
 def test_removed_leader_does_not_serve_reads_for_a_single_voter() -> None:
     """The remaining voter decides; the leader is no longer a voter."""
-    lone = Lone(first_log((1, 2)), steps_down_on_removal=False)
-    lone.lead()
+    lone = SingleMember(initial_log((1, 2)), steps_down_on_removal=False)
+    lone.become_leader()
     lone.step(message(MessageKind.APPEND_REPLY, term=2, index=2))
     members = lone.raft._state.tracker.members
     lone.raft._state.switch_members(type(members)(voters=frozenset({2})))
@@ -190,9 +190,9 @@ def test_removed_leader_does_not_serve_reads_for_a_single_voter() -> None:
 
 def test_read_sent_to_a_deposed_leader_is_not_served_in_its_next_term() -> None:
     """Its commit index at that time may be below entries that others had acknowledged."""
-    cluster = Members(has_check_quorum=False)
+    cluster = RaftGroup(has_check_quorum=False)
     cluster.elect(1)
-    cluster.cut_off(1)
+    cluster.isolate(1)
     cluster.elect(2)
     cluster[2].propose(b"a")
     cluster.settle()

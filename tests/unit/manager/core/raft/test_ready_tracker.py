@@ -15,7 +15,7 @@ from manager.core.raft.messages import (
 )
 from manager.core.raft.raft import Raft
 from manager.core.raft.ready import Ready
-from tests.fakes.raft_members import Lone, append, first_log, make_member, message
+from tests.fakes.raft_members import SingleMember, append, initial_log, make_member, message
 
 
 def _kinds(ready: Ready) -> list[MessageKind]:
@@ -30,18 +30,18 @@ def _finish_write(member: Raft, log_message: Message) -> None:
 
 
 def _follower() -> Raft:
-    return make_member(log=first_log((1, 2, 3)), is_async_storage=True)
+    return make_member(log=initial_log((1, 2, 3)), is_async_storage=True)
 
 
 def test_new_member_has_no_ready() -> None:
-    lone = Lone()
+    lone = SingleMember()
 
     assert not lone.raft.has_ready()
     assert Ready() == lone.raft.ready()
 
 
 def test_work_is_returned_only_once() -> None:
-    lone = Lone()
+    lone = SingleMember()
     lone.raft.step(append((1, 1), 2))
 
     ready = lone.raft.ready()
@@ -51,7 +51,7 @@ def test_work_is_returned_only_once() -> None:
 
 
 def test_ready_before_advance_is_an_assertion_error() -> None:
-    lone = Lone()
+    lone = SingleMember()
     lone.raft.step(append((1, 1), 2))
     lone.raft.ready()
 
@@ -70,9 +70,9 @@ def test_ready_before_advance_is_an_assertion_error() -> None:
 )
 def test_entries_votes_and_terms_set_must_sync(raft_message: Message, must_sync: bool) -> None:
     """A commit index does not: it can be recovered."""
-    lone = Lone()
+    lone = SingleMember()
     lone.log.set_hard_state(HardState(term=1))
-    lone = Lone(lone.log)
+    lone = SingleMember(lone.log)
 
     lone.raft.step(raft_message)
 
@@ -95,7 +95,7 @@ def test_acknowledgements_are_responses_of_the_storage_append() -> None:
 
 def test_entries_are_applied_only_once_they_are_stored() -> None:
     """The worker that applies may be faster than the one that stores."""
-    log = first_log((1, 2, 3))
+    log = initial_log((1, 2, 3))
     member = make_member(log=log, is_async_storage=True)
     member.step(append((1, 1), 2, commit=2))
     first = member.ready()
@@ -131,7 +131,7 @@ def test_write_of_an_older_term_still_confirms_a_snapshot() -> None:
     """A snapshot holds only committed entries, whatever the term."""
     member = _follower()
     snapshot = Snapshot(
-        meta=SnapshotMeta(index=9, term=2, conf=first_log((1, 2, 3)).initial_state()[1])
+        meta=SnapshotMeta(index=9, term=2, conf=initial_log((1, 2, 3)).initial_state()[1])
     )
     member.step(message(MessageKind.SNAPSHOT, snapshot=snapshot))
     write = member.ready().messages[-1]
@@ -146,7 +146,7 @@ def test_write_of_an_older_term_still_confirms_a_snapshot() -> None:
 
 def test_leader_sends_before_it_has_written() -> None:
     """Its followers write at the same time as it does (thesis §10.2.1)."""
-    member = make_member(log=first_log((1, 2, 3)), is_async_storage=True)
+    member = make_member(log=initial_log((1, 2, 3)), is_async_storage=True)
     member.campaign()
     _finish_write(member, member.ready().messages[-1])
     member.step(message(MessageKind.VOTE_REPLY, term=2))

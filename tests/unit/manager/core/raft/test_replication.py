@@ -17,20 +17,20 @@ from manager.core.raft.messages import (
     SnapshotMeta,
 )
 from manager.core.raft.status import ProgressKind, RaftRole
-from tests.fakes.raft_members import Lone, Members, append, first_log, message
+from tests.fakes.raft_members import RaftGroup, SingleMember, append, initial_log, message
 
 
-def _leader_of_old_entries() -> Lone:
+def _leader_of_old_entries() -> SingleMember:
     """Return a member with entries 2 and 3 of term 2 that are not committed, which leads term 5."""
     meta = SnapshotMeta(index=1, term=1, conf=ConfState(voters=(1, 2, 3)))
     entries = [Entry(term=2, index=2), Entry(term=2, index=3)]
-    lone = Lone(MemoryLog(HardState(term=4, commit=1), Snapshot(meta=meta), entries))
-    lone.lead()
+    lone = SingleMember(MemoryLog(HardState(term=4, commit=1), Snapshot(meta=meta), entries))
+    lone.become_leader()
     return lone
 
 
 def test_proposals_reach_all_members_in_order() -> None:
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
 
     for data in (b"a", b"b", b"c"):
@@ -42,8 +42,8 @@ def test_proposals_reach_all_members_in_order() -> None:
 
 def test_propose_returns_the_entry_id() -> None:
     """The proposer needs it to track the outcome."""
-    lone = Lone()
-    lone.lead()
+    lone = SingleMember()
+    lone.become_leader()
 
     entry_id = lone.raft.propose(b"a", key=b"k")
 
@@ -53,7 +53,7 @@ def test_propose_returns_the_entry_id() -> None:
 
 def test_follower_forwards_proposals() -> None:
     """The key is kept, so that the proposer can recognize the entry."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
 
     entry_id = cluster[2].propose(b"a", key=b"k")
@@ -64,7 +64,7 @@ def test_follower_forwards_proposals() -> None:
 
 
 def test_proposal_without_a_leader_is_dropped() -> None:
-    lone = Lone()
+    lone = SingleMember()
     with pytest.raises(ProposalDropped, match="no leader"):
         lone.raft.propose(b"a")
     lone.raft.campaign()
@@ -74,7 +74,7 @@ def test_proposal_without_a_leader_is_dropped() -> None:
 
 def test_forwarding_can_be_turned_off() -> None:
     """For a driver that forwards requests itself."""
-    cluster = Members(forwards_proposals=False)
+    cluster = RaftGroup(forwards_proposals=False)
     cluster.elect(1)
 
     with pytest.raises(ProposalDropped, match="does not lead"):
@@ -83,7 +83,7 @@ def test_forwarding_can_be_turned_off() -> None:
 
 def test_oversized_proposal_is_rejected_on_any_member() -> None:
     """The log is unchanged."""
-    cluster = Members(max_entry_bytes=10)
+    cluster = RaftGroup(max_entry_bytes=10)
     cluster.elect(1)
     cluster.settle()
 
@@ -97,7 +97,7 @@ def test_oversized_proposal_is_rejected_on_any_member() -> None:
 
 def test_uncommitted_data_is_bounded() -> None:
     """A leader that cannot commit must not fill its memory; the first proposal always passes."""
-    cluster = Members(max_uncommitted_bytes=10)
+    cluster = RaftGroup(max_uncommitted_bytes=10)
     cluster.elect(1)
     cluster[1].propose(b"x" * 20)
 
@@ -123,8 +123,8 @@ def test_entries_of_former_terms_are_not_committed_by_counting() -> None:
 
 def test_own_copy_counts_once_it_is_stored() -> None:
     """With one follower's acknowledgement, the leader's own write completes the majority."""
-    lone = Lone()
-    lone.lead()
+    lone = SingleMember()
+    lone.become_leader()
     lone.raft.propose(b"a")
 
     lone.raft.step(message(MessageKind.APPEND_REPLY, term=2, index=3))
@@ -146,9 +146,9 @@ def test_acknowledgement_of_an_older_term_is_ignored() -> None:
 
 def test_heartbeat_commit_is_limited_to_the_match_index() -> None:
     """The receiver's log may differ after that index."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
-    cluster.cut_off(3)
+    cluster.isolate(3)
     cluster[1].propose(b"a")
     cluster.settle()
     cluster.sent.clear()
@@ -160,7 +160,7 @@ def test_heartbeat_commit_is_limited_to_the_match_index() -> None:
 
 
 def test_acknowledgement_waits_for_the_disk() -> None:
-    lone = Lone()
+    lone = SingleMember()
     lone.raft.step(append((1, 1), 2, 2, commit=9))
 
     ready = lone.raft.ready()
@@ -174,7 +174,7 @@ def test_acknowledgement_waits_for_the_disk() -> None:
 
 def test_append_before_the_commit_index_is_acknowledged_up_to_it() -> None:
     """The logs always match up to the commit index."""
-    lone = Lone()
+    lone = SingleMember()
     lone.step(append((1, 1), 2, 2, commit=3))
 
     sent = lone.step(append((1, 1), 2, commit=2))
@@ -185,7 +185,7 @@ def test_append_before_the_commit_index_is_acknowledged_up_to_it() -> None:
 
 def test_rejection_skips_back_over_terms_that_cannot_agree() -> None:
     """Backtracking takes one round per term, not per entry (raft §5.3)."""
-    lone = Lone()
+    lone = SingleMember()
     lone.step(append((1, 1), 2, 2, 2, 2))
 
     sent = lone.step(append((1, 5), 3, sender=3, term=3))
@@ -198,9 +198,9 @@ def test_rejection_skips_back_over_terms_that_cannot_agree() -> None:
 
 def test_diverged_log_is_overwritten() -> None:
     """A former leader's uncommitted entries are replaced."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
-    cluster.cut_off(1)
+    cluster.isolate(1)
     for data in (b"lost", b"lost too"):
         cluster[1].propose(data)
     cluster.settle()
@@ -218,9 +218,9 @@ def test_diverged_log_is_overwritten() -> None:
 
 def test_lost_appends_are_sent_again_after_a_heartbeat() -> None:
     """A full window of lost messages must not stop replication forever."""
-    cluster = Members(max_inflight_messages=2)
+    cluster = RaftGroup(max_inflight_messages=2)
     cluster.elect(1)
-    cluster.cut_off(3)
+    cluster.isolate(3)
     for _ in range(5):
         cluster[1].propose(b"x")
         cluster.settle()
@@ -235,8 +235,8 @@ def test_lost_appends_are_sent_again_after_a_heartbeat() -> None:
 
 def test_inflight_window_limits_appends() -> None:
     """Each append respects the message size, and their number respects the window."""
-    lone = Lone(max_inflight_messages=3, max_message_bytes=60)
-    lone.lead()
+    lone = SingleMember(max_inflight_messages=3, max_message_bytes=60)
+    lone.become_leader()
     lone.step(message(MessageKind.APPEND_REPLY, term=2, index=2))
     for _ in range(5):
         lone.raft.propose(b"x" * 30)
@@ -252,7 +252,7 @@ def test_inflight_window_limits_appends() -> None:
 
 def test_unreachable_member_is_probed() -> None:
     """The appends in flight are probably lost."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
 
     cluster[1].report_unreachable(2)
@@ -265,8 +265,8 @@ def test_unreachable_member_is_probed() -> None:
 
 def test_leader_of_a_former_term_follows_the_new_one() -> None:
     """Its uncommitted entries are no obstacle."""
-    lone = Lone()
-    lone.lead()
+    lone = SingleMember()
+    lone.become_leader()
 
     lone.step(append((1, 1), 3, term=3))
 
@@ -276,7 +276,7 @@ def test_leader_of_a_former_term_follows_the_new_one() -> None:
 
 def test_stale_leader_gets_a_reply_with_the_newer_term() -> None:
     """Its followers ignore vote requests within the lease, so it has no other way to learn it."""
-    lone = Lone(has_check_quorum=True)
+    lone = SingleMember(has_check_quorum=True)
     lone.step(append((1, 1), 3, term=3, sender=3))
 
     sent = lone.step(append((1, 1), 2, term=2))
@@ -287,7 +287,7 @@ def test_stale_leader_gets_a_reply_with_the_newer_term() -> None:
 
 
 def test_single_voter_commits_once_its_write_is_stored() -> None:
-    lone = Lone(first_log((1,)))
+    lone = SingleMember(initial_log((1,)))
     lone.raft.campaign()
     lone.drain()
     lone.raft.propose(b"a")
@@ -300,7 +300,7 @@ def test_single_voter_commits_once_its_write_is_stored() -> None:
 
 def test_restart_returns_unapplied_committed_entries() -> None:
     """They start after the snapshot, or after the state machine's applied index."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
     for data in (b"a", b"b"):
         cluster[1].propose(data)
@@ -318,8 +318,8 @@ def test_restart_returns_unapplied_committed_entries() -> None:
 
 def test_unknown_sender_of_a_reply_changes_nothing_on_a_leader() -> None:
     """A removed member may still reply."""
-    lone = Lone()
-    lone.lead()
+    lone = SingleMember()
+    lone.become_leader()
     before = lone.status()
 
     lone.raft._dispatch(Message(kind=MessageKind.APPEND_REPLY, to=1, sender=9, term=1, index=2))
@@ -330,9 +330,9 @@ def test_unknown_sender_of_a_reply_changes_nothing_on_a_leader() -> None:
 
 def test_uncommitted_bytes_reset_in_a_new_term() -> None:
     """Earlier proposals are committed or lost by then."""
-    cluster = Members(max_uncommitted_bytes=10)
+    cluster = RaftGroup(max_uncommitted_bytes=10)
     cluster.elect(1)
-    cluster.cut_off(1)
+    cluster.isolate(1)
     cluster[1].propose(b"x" * 10)
     cluster.tick(1, 30)
     cluster.heal()

@@ -17,7 +17,7 @@ from manager.core.raft.messages import (
     SnapshotMeta,
 )
 from manager.core.raft.status import ProgressKind, RaftRole
-from tests.fakes.raft_members import Lone, Members, append, message
+from tests.fakes.raft_members import RaftGroup, SingleMember, append, message
 
 _CONF = ConfState(voters=(1, 2, 3))
 
@@ -26,11 +26,11 @@ def _snapshot(index: int, term: int = 2, conf: ConfState = _CONF) -> Snapshot:
     return Snapshot(meta=SnapshotMeta(index=index, term=term, conf=conf), data=b"state")
 
 
-def _cluster_with_lagging_member() -> Members:
+def _cluster_with_lagging_member() -> RaftGroup:
     """Return a cluster whose member 3 lacks entries that the leader compacted."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
-    cluster.cut_off(3)
+    cluster.isolate(3)
     for _ in range(5):
         cluster[1].propose(b"x")
     cluster.settle()
@@ -59,7 +59,7 @@ def test_member_far_behind_gets_the_snapshot_and_then_entries() -> None:
 def test_inactive_member_gets_no_snapshot() -> None:
     """The transfer would be wasted."""
     cluster = _cluster_with_lagging_member()
-    cluster.cut_off(3)
+    cluster.isolate(3)
 
     cluster.tick(1, 30)
     cluster[1].report_unreachable(3)
@@ -120,7 +120,7 @@ def test_replication_pauses_after_a_snapshot_until_the_reply() -> None:
 
 def test_snapshot_is_stored_before_it_is_acknowledged() -> None:
     """Its commit index is stored with it."""
-    lone = Lone()
+    lone = SingleMember()
     lone.raft.step(message(MessageKind.SNAPSHOT, snapshot=_snapshot(9)))
 
     ready = lone.raft.ready()
@@ -134,7 +134,7 @@ def test_snapshot_is_stored_before_it_is_acknowledged() -> None:
 
 
 def test_snapshot_replaces_the_configuration() -> None:
-    lone = Lone()
+    lone = SingleMember()
 
     lone.step(
         message(MessageKind.SNAPSHOT, snapshot=_snapshot(9, conf=ConfState(voters=(1, 2, 4))))
@@ -150,7 +150,7 @@ def test_snapshot_replaces_the_configuration() -> None:
 
 def test_snapshot_below_the_commit_index_is_ignored() -> None:
     """The log and the commit index never move backwards."""
-    lone = Lone()
+    lone = SingleMember()
     lone.step(append((1, 1), 2, 2, 2, commit=4))
 
     sent = lone.step(message(MessageKind.SNAPSHOT, snapshot=_snapshot(3)))
@@ -162,7 +162,7 @@ def test_snapshot_below_the_commit_index_is_ignored() -> None:
 
 def test_snapshot_that_matches_the_log_only_advances_commit() -> None:
     """Later entries stay: they may have been acknowledged."""
-    lone = Lone()
+    lone = SingleMember()
     lone.step(append((1, 1), 2, 2, 2))
 
     sent = lone.step(message(MessageKind.SNAPSHOT, snapshot=_snapshot(3)))
@@ -174,7 +174,7 @@ def test_snapshot_that_matches_the_log_only_advances_commit() -> None:
 
 def test_snapshot_that_conflicts_with_the_log_replaces_it() -> None:
     """A commit index is raised by a snapshot only where the terms agree, or with its state."""
-    lone = Lone()
+    lone = SingleMember()
     lone.step(append((1, 1), 2, 2, 2))
 
     lone.step(message(MessageKind.SNAPSHOT, term=3, snapshot=_snapshot(3, term=3)))
@@ -185,7 +185,7 @@ def test_snapshot_that_conflicts_with_the_log_replaces_it() -> None:
 
 def test_snapshot_without_this_member_is_ignored() -> None:
     """It was meant for another member, or predates this member's join."""
-    lone = Lone()
+    lone = SingleMember()
 
     lone.step(message(MessageKind.SNAPSHOT, snapshot=_snapshot(9, conf=ConfState(voters=(2, 3)))))
 
@@ -194,7 +194,7 @@ def test_snapshot_without_this_member_is_ignored() -> None:
 
 def test_no_campaign_before_the_snapshot_is_restored() -> None:
     """Its configuration and state are not in effect yet."""
-    lone = Lone()
+    lone = SingleMember()
     lone.raft.step(message(MessageKind.SNAPSHOT, snapshot=_snapshot(9)))
 
     lone.raft.campaign()
@@ -207,7 +207,7 @@ def test_no_campaign_before_the_snapshot_is_restored() -> None:
 
 def test_entries_may_follow_a_snapshot_before_it_is_restored() -> None:
     """They are applied after it."""
-    lone = Lone()
+    lone = SingleMember()
     lone.raft.step(message(MessageKind.SNAPSHOT, snapshot=_snapshot(9)))
     ready = lone.raft.ready()
     lone.raft.step(append((2, 9), 2, 2, commit=11))
@@ -222,10 +222,10 @@ def test_entries_may_follow_a_snapshot_before_it_is_restored() -> None:
 
 def test_snapshot_from_before_a_member_was_added_is_not_sent_there() -> None:
     """The member would ignore it, so the leader waits for a newer one."""
-    cluster = Members()
+    cluster = RaftGroup()
     cluster.elect(1)
     cluster.add(4)
-    cluster.makes_snapshots = False
+    cluster.creates_snapshots = False
     change = ConfChange((ConfChangeSingle(ChangeKind.ADD_LEARNER, 4),))
     cluster[1].propose_conf_change(change)
     cluster.tick(1, 3)
@@ -258,7 +258,7 @@ def test_acknowledgement_of_a_compacted_index_keeps_the_snapshot_state() -> None
 
 def test_snapshot_older_than_the_log_changes_nothing() -> None:
     """Its last entry is already compacted here."""
-    lone = Lone()
+    lone = SingleMember()
     lone.step(append((1, 1), 2, 2, 2, commit=4))
     lone.log.create_snapshot(4, _CONF, b"")
     lone.log.compact(4)

@@ -15,7 +15,7 @@ from api.errors import NotFound, Unavailable, Unsupported
 from engine.builder.buildkit.http2.call import MESSAGE_LIMIT_BYTES, WINDOW_BYTES
 from engine.builder.buildkit.http2.client import GrpcClient
 from process.tasks import cancel
-from tests.fakes.carrier import SocketCarrier, exchanged, received
+from tests.fakes.carrier import SocketTransport, exchange_messages, receive_all
 
 LARGE = 3 * WINDOW_BYTES
 
@@ -56,7 +56,7 @@ async def connect(path: Path) -> AsyncIterator[GrpcClient]:
     server.add_generic_rpc_handlers((Peer(),))
     server.add_insecure_port(f"unix:{path}")
     await server.start()
-    socket = SocketCarrier(*await asyncio.open_unix_connection(path))
+    socket = SocketTransport(*await asyncio.open_unix_connection(path))
     client = GrpcClient(socket)
     serving = asyncio.create_task(client.serve())
     try:
@@ -70,13 +70,13 @@ async def connect(path: Path) -> AsyncIterator[GrpcClient]:
 async def test_messages_arrive_in_order(client: GrpcClient) -> None:
     sent = [b"%d" % number for number in range(2000)]
 
-    assert sent == await exchanged(client, "/t/echo", sent)
+    assert sent == await exchange_messages(client, "/t/echo", sent)
 
 
 async def test_message_larger_than_all_windows_passes_both_ways(client: GrpcClient) -> None:
     sent = [bytes(LARGE), b"", b"x" * LARGE]
 
-    assert sent == await exchanged(client, "/t/echo", sent)
+    assert sent == await exchange_messages(client, "/t/echo", sent)
 
 
 async def test_slow_reader_applies_backpressure(client: GrpcClient) -> None:
@@ -85,18 +85,18 @@ async def test_slow_reader_applies_backpressure(client: GrpcClient) -> None:
         call.send_nowait(*([bytes(64 << 10)] * 200))
         call.finish()
         first = await call.receive()
-        await exchanged(client, "/t/echo", [b"meanwhile"])
+        await exchange_messages(client, "/t/echo", [b"meanwhile"])
 
         second = await call.receive()
 
         assert sum(map(len, second)) <= WINDOW_BYTES
-        assert 200 == len(first) + len(second) + len(await received(call))
+        assert 200 == len(first) + len(second) + len(await receive_all(call))
 
 
 async def test_long_metadata_arrives(client: GrpcClient) -> None:
     metadata = [("dir-name", "context"), ("followpaths", "y" * 50_000)]
 
-    responses = await exchanged(client, "/t/headers", [], metadata)
+    responses = await exchange_messages(client, "/t/headers", [], metadata)
 
     assert {f"{name}={value}".encode() for name, value in metadata} <= set(responses)
 
@@ -110,12 +110,12 @@ async def test_peer_status_is_raised_with_its_message(client: GrpcClient) -> Non
 
 async def test_unknown_method_is_unsupported(client: GrpcClient) -> None:
     with pytest.raises(Unsupported):
-        await exchanged(client, "/t/nothing", [])
+        await exchange_messages(client, "/t/nothing", [])
 
 
 async def test_oversized_message_closes_the_connection(client: GrpcClient) -> None:
     with pytest.raises(Unavailable, match="the limit is"):
-        await exchanged(client, "/t/echo", [bytes(MESSAGE_LIMIT_BYTES + 1)])
+        await exchange_messages(client, "/t/echo", [bytes(MESSAGE_LIMIT_BYTES + 1)])
 
 
 async def test_cancelled_call_does_not_affect_other_calls(client: GrpcClient) -> None:
@@ -123,7 +123,7 @@ async def test_cancelled_call_does_not_affect_other_calls(client: GrpcClient) ->
         cancelled.send_nowait(b"a")
         await cancelled.receive()
 
-    assert [b"b"] == await exchanged(client, "/t/echo", [b"b"])
+    assert [b"b"] == await exchange_messages(client, "/t/echo", [b"b"])
     with pytest.raises(Unavailable):
         await cancelled.receive()
 
@@ -139,4 +139,4 @@ async def test_calls_fail_when_the_peer_disconnects(tmp_path: Path) -> None:
             with pytest.raises(Unavailable, match="ended"):
                 await call.receive()
     with pytest.raises(Unavailable, match="ended"):
-        await exchanged(client, "/t/echo", [])
+        await exchange_messages(client, "/t/echo", [])

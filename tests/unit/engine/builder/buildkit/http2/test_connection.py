@@ -31,7 +31,7 @@ from engine.builder.buildkit.http2.connection import MAX_CALLS, Http2Connection
 from engine.builder.buildkit.http2.messages import pack_message
 from engine.builder.buildkit.http2.server import GrpcServer
 from process.tasks import cancel
-from tests.fakes.carrier import SocketCarrier
+from tests.fakes.carrier import SocketTransport
 
 Frame = tuple[int, int, int, bytes]  # type, flags, stream ID, payload
 PING = pack(FrameType.PING, 0, 0, bytes(8))
@@ -44,7 +44,7 @@ def request_headers(stream: int) -> bytes:
 class Peer:
     """The other end of a connection, which reads and writes raw frames."""
 
-    def __init__(self, carrier: SocketCarrier, preface: bytes) -> None:
+    def __init__(self, carrier: SocketTransport, preface: bytes) -> None:
         self.write = carrier.write
         self._carrier = carrier
         self._preface = preface
@@ -71,10 +71,10 @@ class Peer:
 
 @asynccontextmanager
 async def connect(
-    create: Callable[[SocketCarrier], Http2Connection],
+    create: Callable[[SocketTransport], Http2Connection],
 ) -> AsyncIterator[tuple[Http2Connection, Peer]]:
     ours, theirs = [
-        SocketCarrier(*await asyncio.open_connection(sock=end)) for end in socket.socketpair()
+        SocketTransport(*await asyncio.open_connection(sock=end)) for end in socket.socketpair()
     ]
     connection = create(ours)
     serving = asyncio.create_task(connection.serve())
@@ -86,7 +86,7 @@ async def connect(
         theirs.close()
 
 
-def server(carrier: SocketCarrier) -> GrpcServer:
+def server(carrier: SocketTransport) -> GrpcServer:
     async def receive(call: Call) -> None:
         await call.receive_one()
 

@@ -19,7 +19,7 @@ from engine.builder.buildkit.http2.server import GrpcServer
 from engine.builder.buildkit.http2.status import code_of
 from process.tasks import cancel
 from protos.buildkit.control_pb2 import BytesMessage
-from tests.fakes.carrier import SocketCarrier, exchanged
+from tests.fakes.carrier import SocketTransport, exchange_messages
 
 LARGE = 3 * WINDOW_BYTES
 
@@ -77,7 +77,7 @@ async def service(tmp_path: Path) -> AsyncIterator[Service]:
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         serving.add(asyncio.current_task())
-        await GrpcServer(SocketCarrier(reader, writer), service.handlers, to_status).serve()
+        await GrpcServer(SocketTransport(reader, writer), service.handlers, to_status).serve()
         writer.close()
 
     async with await asyncio.start_unix_server(serve, tmp_path / "s"):
@@ -170,11 +170,11 @@ async def test_closed_connection_cancels_its_handlers(
 
 
 async def test_own_client_and_server_interoperate(service: Service, tmp_path: Path) -> None:
-    carrier = SocketCarrier(*await asyncio.open_unix_connection(tmp_path / "s"))
+    carrier = SocketTransport(*await asyncio.open_unix_connection(tmp_path / "s"))
     client = GrpcClient(carrier)
     serving = asyncio.create_task(client.serve())
 
-    responses = await exchanged(client, "/t/Echo", sent := [b"a", bytes(LARGE), b""])
+    responses = await exchange_messages(client, "/t/Echo", sent := [b"a", bytes(LARGE), b""])
 
     assert sent == responses
     carrier.close()
@@ -202,10 +202,10 @@ async def test_invalid_http2_closes_only_its_own_connection(
 
 
 async def test_calls_on_a_closed_connection_are_rejected(service: Service, tmp_path: Path) -> None:
-    carrier = SocketCarrier(*await asyncio.open_unix_connection(tmp_path / "s"))
+    carrier = SocketTransport(*await asyncio.open_unix_connection(tmp_path / "s"))
     client = GrpcClient(carrier)
     carrier.close()
     await client.serve()
 
     with pytest.raises(Unavailable):
-        await exchanged(client, "/t/Echo", [])
+        await exchange_messages(client, "/t/Echo", [])
