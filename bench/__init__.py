@@ -1,1 +1,1 @@
-"""Side-by-side measurements: the same work on several daemons in one run, printed as ratios."""
+"""Benchmarks. Most run the same workload on Skep and on dockerd, and print the ratio."""

@@ -1,4 +1,4 @@
-"""`python -m bench`: measure ours beside Debian's dockerd and print the ratios."""
+"""`python -m bench`: benchmark Skep against Debian's dockerd and print the ratios."""
 
 from __future__ import annotations
 
@@ -23,19 +23,19 @@ from tests.integration.node.images import busybox_archive
 
 def main() -> int:
     """Start the daemons, run the cases, print the table; 1 when a target is missed."""
-    options = _options()
+    options = _parse_args()
     with ExitStack() as stack:
         servers = _start(stack, alone=options.alone)
-        results = list(_run(_chosen(stack, options.only), servers, options.rounds))
+        results = list(_run(_select_cases(stack, options.only), servers, options.rounds))
     print("\n" + render(results))
-    return int(any(result.meets() is False for result in results))
+    return int(any(result.meets_target() is False for result in results))
 
 
-def _options() -> argparse.Namespace:
+def _parse_args() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench", description=__doc__)
-    parser.add_argument("--only", default="", help="run the cases whose name holds this text")
-    parser.add_argument("--rounds", type=int, help="rounds of every case, instead of its own")
-    parser.add_argument("--alone", action="store_true", help="measure ours only")
+    parser.add_argument("--only", default="", help="run the cases whose name contains this text")
+    parser.add_argument("--rounds", type=int, help="override the number of rounds of every case")
+    parser.add_argument("--alone", action="store_true", help="measure only Skep")
     return parser.parse_args()
 
 
@@ -55,7 +55,7 @@ def _start(stack: ExitStack, *, alone: bool) -> list[Server]:
     return servers
 
 
-def _chosen(stack: ExitStack, only: str) -> Sequence[tuple[str, list[Case]]]:
+def _select_cases(stack: ExitStack, only: str) -> Sequence[tuple[str, list[Case]]]:
     load, registry, networks = LoadCases(), RegistryCases(), NetworkCases()
     files = FileCases()
     stack.callback(load.close)
@@ -83,7 +83,7 @@ def _run(
 ) -> list[Result]:
     results: list[Result] = []
     for name, cases in groups:
-        extra = _hundred(servers) if name == "reads" and cases else {}
+        extra = _start_100_containers(servers) if name == "reads" and cases else {}
         for case in cases:
             results.append(measure(case, servers, rounds))
             print(render(results[-1:]).splitlines()[-1], flush=True)
@@ -93,17 +93,17 @@ def _run(
     return results
 
 
-def _hundred(servers: Sequence[Server]) -> dict[str, list[str]]:
-    """Create a hundred containers on every server: listings are measured with them there."""
-    made: dict[str, list[str]] = {}
+def _start_100_containers(servers: Sequence[Server]) -> dict[str, list[str]]:
+    """Start 100 containers on every server, for the read cases; return their IDs by server."""
+    container_ids: dict[str, list[str]] = {}
     for server in servers:
         api = Connection(server.socket)
-        made[server.name] = [
+        container_ids[server.name] = [
             api.call("POST", "/containers/create", SLEEP)["Id"] for _ in range(100)
         ]
-        for ref in made[server.name]:
+        for ref in container_ids[server.name]:
             api.call("POST", f"/containers/{ref}/start")
-    return made
+    return container_ids
 
 
 sys.exit(main())

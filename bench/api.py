@@ -1,4 +1,4 @@
-"""A small HTTP client on a unix socket: raw enough that it is never the bottleneck."""
+"""A minimal HTTP client for unix sockets, fast enough never to be the bottleneck."""
 
 from __future__ import annotations
 
@@ -22,31 +22,31 @@ class Connection(http.client.HTTPConnection):
         self.sock.connect(self._path)
 
     def call(self, method: str, path: str, body: Any = None) -> Any:
-        """Send a JSON request; return the decoded answer, raise RuntimeError on an error status."""
+        """Send a JSON request; return the decoded body, or raise RuntimeError on an HTTP error."""
         data = None if body is None else json.dumps(body)
         headers = {"Content-Type": "application/json"} if data is not None else {}
         self.request(method, f"/v1.41{path}", body=data, headers=headers)
-        answer = self.getresponse()
-        content = answer.read()
-        if answer.status >= 400:
-            message = f"{method} {path}: {answer.status} {content!r}"
+        response = self.getresponse()
+        content = response.read()
+        if response.status >= 400:
+            message = f"{method} {path}: {response.status} {content!r}"
             raise RuntimeError(message)
         return json.loads(content) if content else None
 
     def read_all(self, path: str) -> int:
-        """GET a stream to its end; return how many bytes came."""
+        """GET a stream to its end; return the number of bytes."""
         self.request("GET", f"/v1.41{path}")
-        answer = self.getresponse()
+        response = self.getresponse()
         total = 0
-        while chunk := answer.read(1 << 20):
+        while chunk := response.read(1 << 20):
             total += len(chunk)
         return total
 
 
 class Getter:
-    """The same GET over and over on one connection, with next to no work on this side.
+    """Repeats one GET on one connection with minimal client overhead.
 
-    A whole HTTP client takes longer per request than a daemon does, and would hide it.
+    A full HTTP client takes longer per request than a daemon does, and would hide its speed.
     """
 
     def __init__(self, path: str, target: str) -> None:
@@ -56,27 +56,27 @@ class Getter:
         self._socket.connect(path)
 
     def get(self) -> None:
-        """Ask, and read the whole answer; RuntimeError when it is not a 200."""
+        """Send the request and read the response; raise RuntimeError unless it is a 200."""
         self._socket.sendall(self._request)
-        answer = self._socket.recv(1 << 20)
-        while (end := answer.find(b"\r\n\r\n")) < 0:
-            answer += self._socket.recv(1 << 20)
-        if not answer.startswith(b"HTTP/1.1 200 "):
-            message = f"{self._request!r}: {answer[:200]!r}"
+        response = self._socket.recv(1 << 20)
+        while (end := response.find(b"\r\n\r\n")) < 0:
+            response += self._socket.recv(1 << 20)
+        if not response.startswith(b"HTTP/1.1 200 "):
+            message = f"{self._request!r}: {response[:200]!r}"
             raise RuntimeError(message)
-        head = answer[:end].lower()
-        _, sized, rest = head.partition(b"\r\ncontent-length: ")
-        if sized:
-            missing = end + 4 + int(rest.split(b"\r\n", 1)[0]) - len(answer)
+        head = response[:end].lower()
+        _, has_length, rest = head.partition(b"\r\ncontent-length: ")
+        if has_length:
+            missing = end + 4 + int(rest.split(b"\r\n", 1)[0]) - len(response)
             while missing > 0:
                 missing -= len(self._socket.recv(1 << 20))
             return
-        while not answer.endswith(b"0\r\n\r\n"):
-            answer = answer[-8:] + self._socket.recv(1 << 20)
+        while not response.endswith(b"0\r\n\r\n"):
+            response = response[-8:] + self._socket.recv(1 << 20)
 
 
 def hijack(path: str, target: str, body: Any = None) -> socket.socket:
-    """POST with an upgrade; return the socket right behind the response's head."""
+    """POST with an Upgrade header; return the socket, positioned after the response headers."""
     stream = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     stream.settimeout(600)
     stream.connect(path)

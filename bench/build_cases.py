@@ -1,4 +1,4 @@
-"""Builds of a Dockerfile with twelve steps, by `POST /build`: all of them made, and all cached."""
+"""Benchmark `POST /build` of a twelve-step Dockerfile, uncached and fully cached."""
 
 from __future__ import annotations
 
@@ -15,28 +15,28 @@ from bench.servers import Server
 
 
 class BuildCases:
-    """With a context of a hundred small files."""
+    """Build cases with a context of 100 small files."""
 
     def __init__(self) -> None:
         self._numbers = itertools.count()
 
     def cases(self) -> list[Case]:
-        """Return all of them."""
+        """Return the cases."""
         return [
-            Case("build, 12 steps", "ms", "lower", 0.5, self._made, 5),
+            Case("build, 12 steps", "ms", "lower", 0.5, self._uncached, 5),
             Case("build, 12 steps cached", "ms", "lower", 0.5, self._cached, 9),
         ]
 
-    def _made(self, server: Server) -> float:
+    def _uncached(self, server: Server) -> float:
         return _build(server, f"{server.name} {next(self._numbers)}")
 
     def _cached(self, server: Server) -> float:
         return _build(server, "cached")
 
 
-def _build(server: Server, word: str) -> float:
-    """Build and tag an image whose commands hold a word; return how long it took."""
-    context = _context(twelve_steps(word))
+def _build(server: Server, cache_buster: str) -> float:
+    """Build and tag an image whose commands contain `cache_buster`; return the time in ms."""
+    context = _context(twelve_steps(cache_buster))
     api = Connection(server.socket)
 
     def work() -> bytes:
@@ -44,11 +44,11 @@ def _build(server: Server, word: str) -> float:
         api.request("POST", "/v1.41/build?t=built&rm=1", body=context, headers=headers)
         return api.getresponse().read()
 
-    answers: list[bytes] = []
-    took = 1000 * seconds(lambda: answers.append(work()))
-    last = json.loads(answers[0].splitlines()[-1])
+    responses: list[bytes] = []
+    elapsed = 1000 * seconds(lambda: responses.append(work()))
+    last = json.loads(responses[0].splitlines()[-1])
     assert "Successfully tagged" in last.get("stream", ""), last
-    return took
+    return elapsed
 
 
 def _context(dockerfile: str) -> bytes:

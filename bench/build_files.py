@@ -1,7 +1,8 @@
-"""Files of a build: `python -m bench.build_files [--files 50000] [--large 1024] [--at DIRECTORY]`.
+"""`python -m bench.build_files [--files 50000] [--large 1024] [--at DIRECTORY]`.
 
-Digests and copies a folder of many small files, then one large file (MiB), beside what `cp -a`
-takes for the same. Wall time and processor time, the best of three rounds; needs root.
+Benchmarks the builder's file operations. Digests and copies a directory of many small files, then
+one large file (MiB), and compares with `cp -a`. Prints wall time and CPU time, the best of three
+rounds. Needs root.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from engine.builder.fileops.files import FileOps
 from engine.builder.plan.steps import CopyFiles, CopyPart, LocalFiles
 
 ROUNDS = 3
-IN_A_DIRECTORY = 25
+FILES_PER_DIRECTORY = 25
 
 Work = Callable[[], Awaitable[object]]
 
@@ -45,69 +46,71 @@ async def _measure(root: Path, count: int, megabytes: int) -> None:
     with (large / "file").open("wb") as file:
         for _ in range(megabytes):
             file.write(os.urandom(1 << 20))
-    bed = _Bed(root)
+    workloads = _Workloads(root)
     print(f"{count} files of 2 KB")
-    await _show("digest, nothing known", bed.digest(small, anew=True))
-    await _show("digest, nothing changed", bed.digest(small))
-    await _show("digest, one file changed", bed.digest(small, change=small / "d0/e0/0"))
-    await _show("copy", bed.copy(small))
-    await _show("copy with --chown", bed.copy(small, owner="1000"))
-    await _show("cp -a", bed.plain(small))
+    await _print_timing("digest, nothing known", workloads.digest(small, cold=True))
+    await _print_timing("digest, nothing changed", workloads.digest(small))
+    await _print_timing(
+        "digest, one file changed", workloads.digest(small, change=small / "d0/e0/0")
+    )
+    await _print_timing("copy", workloads.copy(small))
+    await _print_timing("copy with --chown", workloads.copy(small, owner="1000"))
+    await _print_timing("cp -a", workloads.cp(small))
     print(f"one file of {megabytes} MiB")
-    await _show("digest, nothing known", bed.digest(large, anew=True))
-    await _show("copy", bed.copy(large))
-    await _show("copy with --chown", bed.copy(large, owner="1000"))
-    await _show("cp -a", bed.plain(large))
+    await _print_timing("digest, nothing known", workloads.digest(large, cold=True))
+    await _print_timing("copy", workloads.copy(large))
+    await _print_timing("copy with --chown", workloads.copy(large, owner="1000"))
+    await _print_timing("cp -a", workloads.cp(large))
 
 
 def _fill(root: Path, count: int) -> None:
     for number in range(count):
-        place = number // IN_A_DIRECTORY
-        directory = root / f"d{place // 20}" / f"e{place % 20}"
-        if number % IN_A_DIRECTORY == 0:
+        index = number // FILES_PER_DIRECTORY
+        directory = root / f"d{index // 20}" / f"e{index % 20}"
+        if number % FILES_PER_DIRECTORY == 0:
             directory.mkdir(parents=True)
         (directory / f"{number}").write_bytes(f"{number:08}\n".encode() * 220)
 
 
-class _Bed:
-    """What is measured: each call returns work to be done several times."""
+class _Workloads:
+    """Factories of the repeatable operations to time."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
         self._files = FileOps(root / "memory")
 
-    def digest(self, folder: Path, *, anew: bool = False, change: Path | None = None) -> Work:
-        """Digest a folder of the client."""
+    def digest(self, directory: Path, *, cold: bool = False, change: Path | None = None) -> Work:
+        """Digest a context directory."""
 
         async def work() -> object:
-            if anew:
+            if cold:
                 shutil.rmtree(self._root / "memory")
                 (self._root / "memory").mkdir()
             if change is not None:
                 new = change.with_name("new")
                 new.write_text(str(time.time_ns()))
                 new.replace(change)
-            return await self._files.digest(FileTree(folder, (folder,)), _part())
+            return await self._files.digest(FileTree(directory, (directory,)), _part())
 
         return work
 
-    def copy(self, folder: Path, owner: str = "") -> Work:
-        """Copy a folder of the client into a new layer."""
+    def copy(self, directory: Path, owner: str = "") -> Work:
+        """Copy a context directory into a new layer."""
 
         async def work() -> object:
             layer = self._empty() / "upper"
             layer.mkdir()
             action = CopyFiles(parts=(_part(),), destination="/app/", owner=owner)
-            await self._files.copy([FileTree(folder, (folder,))], action, NewLayer(layer))
+            await self._files.copy([FileTree(directory, (directory,))], action, NewLayer(layer))
             return None
 
         return work
 
-    def plain(self, folder: Path) -> Work:
-        """Copy a folder with the system's own command."""
+    def cp(self, directory: Path) -> Work:
+        """Copy a directory with `cp -a`."""
 
         async def work() -> object:
-            command = ["cp", "-a", "--reflink=auto", str(folder), str(self._empty() / "copy")]
+            command = ["cp", "-a", "--reflink=auto", str(directory), str(self._empty() / "copy")]
             return await asyncio.to_thread(subprocess.run, command, check=True)
 
         return work
@@ -123,21 +126,21 @@ def _part() -> CopyPart:
     return CopyPart(source=LocalFiles("context"), paths=(".",))
 
 
-async def _show(name: str, work: Work) -> None:
-    """Print the best wall time and processor time of some rounds."""
-    walls, processors = [], []
+async def _print_timing(name: str, work: Work) -> None:
+    """Print the best wall time and CPU time of `ROUNDS` rounds."""
+    wall_times, cpu_times = [], []
     for _ in range(ROUNDS):
-        before, start = _processor_s(), time.perf_counter()
+        before, start = _cpu_s(), time.perf_counter()
         await work()
-        walls.append(time.perf_counter() - start)
-        processors.append(_processor_s() - before)
-    print(f"  {name:26} {min(walls) * 1e3:8.0f} ms   processor {min(processors) * 1e3:8.0f} ms")
+        wall_times.append(time.perf_counter() - start)
+        cpu_times.append(_cpu_s() - before)
+    print(f"  {name:26} {min(wall_times) * 1e3:8.0f} ms   CPU {min(cpu_times) * 1e3:8.0f} ms")
 
 
-def _processor_s() -> float:
-    """Return the processor time of this process and those that it waited for."""
-    used = [resource.getrusage(who) for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN)]
-    return sum(each.ru_utime + each.ru_stime for each in used)
+def _cpu_s() -> float:
+    """Return the CPU time of this process and its reaped children."""
+    usages = [resource.getrusage(who) for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN)]
+    return sum(usage.ru_utime + usage.ru_stime for usage in usages)
 
 
 if __name__ == "__main__":

@@ -18,10 +18,10 @@ SLEEP = {"Image": IMAGE, "Cmd": ["sleep", "1000000"], "StopSignal": "SIGKILL"}
 
 
 def seconds(work: Callable[[], object]) -> float:
-    """Return how long a piece of work takes."""
-    begin = time.perf_counter()
+    """Return the duration of a call in seconds."""
+    start_s = time.perf_counter()
     work()
-    return time.perf_counter() - begin
+    return time.perf_counter() - start_s
 
 
 def _run_rm(*flags: str) -> Callable[[Server], float]:
@@ -31,8 +31,8 @@ def _run_rm(*flags: str) -> Callable[[Server], float]:
     return run
 
 
-def _create(api: Connection, **more: object) -> str:
-    created: dict[str, str] = api.call("POST", "/containers/create", {**SLEEP, **more})
+def _create(api: Connection, **overrides: object) -> str:
+    created: dict[str, str] = api.call("POST", "/containers/create", {**SLEEP, **overrides})
     return created["Id"]
 
 
@@ -49,58 +49,58 @@ def _cycle(server: Server) -> float:
 
 
 def _exec_api(server: Server) -> float:
-    ref = _kept(server)
+    ref = _running_container(server)
     api = Connection(server.socket)
 
     def work() -> None:
         body = {"Cmd": ["true"], "AttachStdout": True, "AttachStderr": True}
-        made = api.call("POST", f"/containers/{ref}/exec", body)
-        stream = hijack(server.socket, f"/exec/{made['Id']}/start", {"Detach": False})
+        exec_instance = api.call("POST", f"/containers/{ref}/exec", body)
+        stream = hijack(server.socket, f"/exec/{exec_instance['Id']}/start", {"Detach": False})
         while stream.recv(65536):
             pass
         stream.close()
-        assert api.call("GET", f"/exec/{made['Id']}/json")["ExitCode"] == 0
+        assert api.call("GET", f"/exec/{exec_instance['Id']}/json")["ExitCode"] == 0
 
     return 1000 * seconds(work)
 
 
 def _exec_cli(server: Server) -> float:
-    ref = _kept(server)
+    ref = _running_container(server)
     return 1000 * seconds(lambda: server.docker("exec", ref, "true"))
 
 
-_kept_ids: dict[str, str] = {}
+_running_ids: dict[str, str] = {}
 
 
-def _kept(server: Server) -> str:
-    """Return a running container that stays for several rounds."""
-    if server.name not in _kept_ids:
+def _running_container(server: Server) -> str:
+    """Return the ID of a running container that all rounds share."""
+    if server.name not in _running_ids:
         api = Connection(server.socket)
-        _kept_ids[server.name] = _create(api, HostConfig={"NetworkMode": "none"})
-        api.call("POST", f"/containers/{_kept_ids[server.name]}/start")
-    return _kept_ids[server.name]
+        _running_ids[server.name] = _create(api, HostConfig={"NetworkMode": "none"})
+        api.call("POST", f"/containers/{_running_ids[server.name]}/start")
+    return _running_ids[server.name]
 
 
 def _up_100(server: Server) -> float:
-    def one(_: int) -> str:
+    def start_container(_: int) -> str:
         api = Connection(server.socket)
         ref = _create(api)
         api.call("POST", f"/containers/{ref}/start")
         return ref
 
     with ThreadPoolExecutor(16) as pool:
-        begin = time.perf_counter()
-        refs = list(pool.map(one, range(100)))
-        took = time.perf_counter() - begin
+        start_s = time.perf_counter()
+        refs = list(pool.map(start_container, range(100)))
+        elapsed = time.perf_counter() - start_s
     server.docker("rm", "-f", *refs)
-    return took
+    return elapsed
 
 
-def reads(path: str, count: int = 500) -> Callable[[Server], float]:
-    """Return the measurement of a GET, in requests per second on one connection."""
+def get_rate(path: str, count: int = 500) -> Callable[[Server], float]:
+    """Return a function that measures a GET in requests per second on one connection."""
 
     def run(server: Server) -> float:
-        target = path.replace("{kept}", _kept(server))
+        target = path.replace("{id}", _running_container(server))
         getter = Getter(server.socket, target)
         getter.get()
 
@@ -125,27 +125,27 @@ def _log_write(server: Server) -> float:
         api.call("POST", f"/containers/{ref}/start")
         api.call("POST", f"/containers/{ref}/wait")
 
-    took = seconds(work)
+    elapsed = seconds(work)
     api.call("DELETE", f"/containers/{ref}")
-    return LOG_MB / took
+    return LOG_MB / elapsed
 
 
-_logged: dict[str, str] = {}
+_log_container_ids: dict[str, str] = {}
 
 
 def _log_read(server: Server) -> float:
     api = Connection(server.socket)
-    if server.name not in _logged:
-        _logged[server.name] = _create(
+    if server.name not in _log_container_ids:
+        _log_container_ids[server.name] = _create(
             api, Cmd=["sh", "-c", LOG_LINES], HostConfig={"NetworkMode": "none"}
         )
-        api.call("POST", f"/containers/{_logged[server.name]}/start")
-        api.call("POST", f"/containers/{_logged[server.name]}/wait")
-    target = f"/containers/{_logged[server.name]}/logs?stdout=1&stderr=1"
-    begin = time.perf_counter()
+        api.call("POST", f"/containers/{_log_container_ids[server.name]}/start")
+        api.call("POST", f"/containers/{_log_container_ids[server.name]}/wait")
+    target = f"/containers/{_log_container_ids[server.name]}/logs?stdout=1&stderr=1"
+    start_s = time.perf_counter()
     total = api.read_all(target)
     assert total >= LOG_MB << 20
-    return LOG_MB / (time.perf_counter() - begin)
+    return LOG_MB / (time.perf_counter() - start_s)
 
 
 STDIO_MB = 128
@@ -166,25 +166,25 @@ def _stdio(server: Server) -> float:
             stream.sendall(block)
         stream.shutdown(1)
 
-    begin = time.perf_counter()
+    start_s = time.perf_counter()
     sender = Thread(target=send)
     sender.start()
     total = 0
     while chunk := stream.recv(1 << 20):
         total += len(chunk)
-    took = time.perf_counter() - begin
+    elapsed = time.perf_counter() - start_s
     sender.join()
     assert total >= STDIO_MB << 20, total
     api.call("POST", f"/containers/{ref}/wait")
     api.call("DELETE", f"/containers/{ref}")
-    return STDIO_MB / took
+    return STDIO_MB / elapsed
 
 
 PER_CONTAINER = 20
 
 
 def _pss_mb(server: Server) -> float:
-    """Return the proportional set size of the daemon and its helpers, containers left out."""
+    """Return the proportional set size of the daemon and its helpers, excluding containers."""
     total_kb = 0
     for entry in Path("/proc").iterdir():
         if not entry.name.isdigit():
@@ -206,16 +206,16 @@ def _memory_daemon(server: Server) -> float:
 
 
 def _memory_container(server: Server) -> float:
-    _kept(server)  # the first one maps what all helpers share
+    _running_container(server)  # the first monitor maps the pages that all monitors share
     before = _pss_mb(server)
     api = Connection(server.socket)
     refs = []
     for _ in range(PER_CONTAINER):
         refs.append(_create(api))
         api.call("POST", f"/containers/{refs[-1]}/start")
-    grown = _pss_mb(server) - before
+    growth_mb = _pss_mb(server) - before
     server.docker("rm", "-f", *refs)
-    return grown / PER_CONTAINER
+    return growth_mb / PER_CONTAINER
 
 
 RUN_CASES = [
@@ -233,12 +233,12 @@ MEMORY_CASES = [
     Case("memory per container", "MB", "lower", 0.15, _memory_container, 3),
 ]
 READ_CASES = [
-    Case("list 100", "req/s", "higher", 2.0, reads("/containers/json?all=1", 200), 5),
-    Case("images", "req/s", "higher", 2.0, reads("/images/json", 2000), 7),
-    Case("info", "req/s", "higher", 2.0, reads("/info", 200), 5),
-    Case("version", "req/s", "higher", 2.0, reads("/version", 300), 5),
-    Case("inspect", "req/s", "higher", 0.7, reads("/containers/{kept}/json", 2000), 7),
-    Case("_ping", "req/s", "higher", 0.7, reads("/_ping", 4000), 7),
+    Case("list 100", "req/s", "higher", 2.0, get_rate("/containers/json?all=1", 200), 5),
+    Case("images", "req/s", "higher", 2.0, get_rate("/images/json", 2000), 7),
+    Case("info", "req/s", "higher", 2.0, get_rate("/info", 200), 5),
+    Case("version", "req/s", "higher", 2.0, get_rate("/version", 300), 5),
+    Case("inspect", "req/s", "higher", 0.7, get_rate("/containers/{id}/json", 2000), 7),
+    Case("_ping", "req/s", "higher", 0.7, get_rate("/_ping", 4000), 7),
 ]
 STREAM_CASES = [
     Case("log write", "MB/s", "higher", 1.0, _log_write, 3),

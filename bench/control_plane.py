@@ -1,8 +1,8 @@
-"""The managers' side of services alone: `python -m bench.control_plane`.
+"""`python -m bench.control_plane`: benchmark a manager with simulated agents.
 
-One manager, agents that only pretend (bench/simulated_agents.py), real gRPC over mutual TLS: tasks
-are created, scheduled, dispatched and reported running, while clients read. Prints each figure
-beside its target, and ends with 1 when one is missed.
+One manager talks to the agents of bench/simulated_agents.py over real gRPC with mutual TLS. Tasks
+are created, scheduled, dispatched and reported running, while a client reads. Prints each result
+with its target, and exits with 1 if a target is missed.
 """
 
 from __future__ import annotations
@@ -27,20 +27,20 @@ LIMIT_S = 60.0
 
 
 class Reader(threading.Thread):
-    """A client that reads all the while: one service, one node's tasks, all services."""
+    """A client that continuously reads a service, a node's tasks, a node and all services."""
 
     def __init__(self, manager: ManagerProcess) -> None:
         super().__init__(daemon=True)
         self.times_s: list[float] = []
-        self.is_over = False
+        self.should_stop = False
         self._manager = manager
         self._node = manager.get("/nodes")[-1]["ID"]
 
     def run(self) -> None:
-        """Read, a breath in between."""
+        """Time reads, with a short pause after each."""
         filters = quote(json.dumps({"node": [self._node]}))
         paths = ("/services/web0", f"/tasks?filters={filters}", f"/nodes/{self._node}", "/services")
-        while not self.is_over:
+        while not self.should_stop:
             for path in paths:
                 start = time.perf_counter()
                 self._manager.get(path)
@@ -53,7 +53,7 @@ class Reader(threading.Thread):
 
 
 def spec(name: str, replicas: int) -> dict[str, object]:
-    """Return a service like many."""
+    """Return a typical service spec."""
     return {
         "Name": name,
         "Labels": {"tier": "front"},
@@ -68,9 +68,9 @@ def spec(name: str, replicas: int) -> dict[str, object]:
 
 @contextmanager
 def cluster(agents: int) -> Iterator[tuple[ManagerProcess, IO[bytes]]]:
-    """Lend a manager and what so many agents tell; to admit them is no part of what is measured."""
-    with tempfile.TemporaryDirectory(prefix="skep-bench-") as folder:
-        manager = ManagerProcess(Path(folder) / "m1")
+    """Yield a manager and the agents' progress output, once all agents have registered."""
+    with tempfile.TemporaryDirectory(prefix="skep-bench-") as directory:
+        manager = ManagerProcess(Path(directory) / "m1")
         manager.init()
         token = manager.get("/swarm")["JoinTokens"]["Worker"]
         simulated = subprocess.Popen(
@@ -92,7 +92,7 @@ def cluster(agents: int) -> Iterator[tuple[ManagerProcess, IO[bytes]]]:
 
 
 def memory_mb(pid: int, field: str) -> float:
-    """Return a figure of /proc/PID/status."""
+    """Return a memory field of /proc/PID/status."""
     for line in Path(f"/proc/{pid}/status").read_text().splitlines():
         if line.startswith(f"{field}:"):
             return int(line.split()[1]) / 1024
@@ -100,46 +100,46 @@ def memory_mb(pid: int, field: str) -> float:
 
 
 def cpu_s(pid: int) -> float:
-    """Return the processor time of a process."""
+    """Return the CPU time of a process."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / 100
 
 
 def run(
-    report: Report, manager: ManagerProcess, told: IO[bytes], services: int, tasks: int
+    report: Report, manager: ManagerProcess, progress: IO[bytes], services: int, tasks: int
 ) -> None:
-    """Bring all tasks to running; print what it took."""
+    """Create the services, wait until all tasks run, and report the results."""
     assert manager.process is not None
     pid = manager.process.pid
-    each = tasks // services
+    replicas = tasks // services
     manager.request("POST", "/services/create", spec("web0", 0))
     reader = Reader(manager)
     reader.start()
     report.add("memory with its agents alone", memory_mb(pid, "VmRSS"), "MB", 300, least=False)
     before_s, start = cpu_s(pid), time.perf_counter()
     for number in range(1, services + 1):
-        answer = manager.request("POST", "/services/create", spec(f"web{number}", each))
-        assert answer.status == 201, answer.body
+        response = manager.request("POST", "/services/create", spec(f"web{number}", replicas))
+        assert response.status == 201, response.body
     lost = 0
-    while (line := told.readline()) and int(line.split()[0]) < each * services:
-        assert time.perf_counter() < start + LIMIT_S, f"they never run: {line!r}"
+    while (line := progress.readline()) and int(line.split()[0]) < replicas * services:
+        assert time.perf_counter() < start + LIMIT_S, f"tasks did not start in time: {line!r}"
         lost = int(line.split()[1])
-    took_s = time.perf_counter() - start
-    reader.is_over = True
+    elapsed_s = time.perf_counter() - start
+    reader.should_stop = True
     reader.join()
-    report.add("tasks to running", each * services / took_s, "tasks/s", 3000, least=True)
+    report.add("tasks to running", replicas * services / elapsed_s, "tasks/s", 3000, least=True)
     report.add(
-        "the same by the manager's processor",
-        each * services / (cpu_s(pid) - before_s),
+        "the same, by the manager's CPU time",
+        replicas * services / (cpu_s(pid) - before_s),
         "tasks/s",
         3000,
         least=True,
     )
     report.add("reads meanwhile, p99", reader.p99_ms(), "ms", 100, least=False)
     report.add("sessions lost", lost, "", 0, least=False)
-    shown = manager.get("/services?status=true")
-    counted = sum(service["ServiceStatus"]["RunningTasks"] for service in shown)
-    assert counted == each * services, counted
+    statuses = manager.get("/services?status=true")
+    running_count = sum(service["ServiceStatus"]["RunningTasks"] for service in statuses)
+    assert running_count == replicas * services, running_count
     report.add("the manager's memory", memory_mb(pid, "VmRSS"), "MB", 300, least=False)
 
 
@@ -151,8 +151,8 @@ def main() -> int:
     parser.add_argument("--services", type=int, default=20)
     options = parser.parse_args()
     report = Report()
-    with cluster(options.agents) as (manager, told):
-        run(report, manager, told, options.services, options.tasks)
+    with cluster(options.agents) as (manager, progress):
+        run(report, manager, progress, options.services, options.tasks)
     return int(report.missed > 0)
 
 

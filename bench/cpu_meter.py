@@ -1,6 +1,6 @@
-"""The processor time of a swarm, by the control groups that all of it runs in.
+"""Measure a swarm's CPU time through the cgroups in which it runs.
 
-Unlike the time on the clock it says something on a machine that has other things to do as well.
+Unlike wall time, CPU time is meaningful on a busy machine.
 """
 
 from __future__ import annotations
@@ -14,43 +14,43 @@ from pathlib import Path
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.node.node import wait_until
 
-_TOP = Path("/sys/fs/cgroup")
+_CGROUP_ROOT = Path("/sys/fs/cgroup")
 
 
 @dataclass(frozen=True)
-class Meter:
-    """Counts what runs in the group of the daemons, and in that of the hosts' containers."""
+class CpuMeter:
+    """Sums the CPU time of the daemons' cgroup and the containers' cgroup."""
 
     daemons: Path
 
     def add(self, hosts: Cluster) -> None:
-        """Count these hosts' daemons, and whatever they start, from now on."""
+        """Move the hosts' daemons into the cgroup, which also counts their future children."""
         for host in hosts:
             for pid in host.network.processes(host.number):
                 (self.daemons / "cgroup.procs").write_text(str(pid))
 
     def read_s(self, hosts: Cluster) -> float:
-        """Return how many seconds of one processor they have had."""
+        """Return the CPU seconds used so far."""
         containers = self.daemons.parent / f"skep-{hosts[0].network.name}"
-        return _used_s(self.daemons) + (_used_s(containers) if containers.exists() else 0.0)
+        return _usage_s(self.daemons) + (_usage_s(containers) if containers.exists() else 0.0)
 
 
 @contextmanager
-def meter() -> Iterator[Meter]:
-    """Lend one; who was added has to be gone in the end."""
-    top = _TOP / "cpuacct" if (_TOP / "cpuacct").is_dir() else _TOP
-    group = top / f"bench-{secrets.token_hex(4)}"
-    group.mkdir()
+def cpu_meter() -> Iterator[CpuMeter]:
+    """Yield a meter. All added processes must exit before the block ends."""
+    root = _CGROUP_ROOT / "cpuacct" if (_CGROUP_ROOT / "cpuacct").is_dir() else _CGROUP_ROOT
+    cgroup = root / f"bench-{secrets.token_hex(4)}"
+    cgroup.mkdir()
     try:
-        yield Meter(group)
+        yield CpuMeter(cgroup)
     finally:
-        wait_until(lambda: not (group / "cgroup.procs").read_text(), f"{group} to be empty")
-        group.rmdir()
+        wait_until(lambda: not (cgroup / "cgroup.procs").read_text(), f"{cgroup} to be empty")
+        cgroup.rmdir()
 
 
-def _used_s(group: Path) -> float:
-    """Return what a group's processes used, as version 1 or 2 of the control groups has it."""
-    if (group / "cpuacct.usage").exists():
-        return int((group / "cpuacct.usage").read_text()) / 1e9
-    lines = (group / "cpu.stat").read_text().splitlines()
+def _usage_s(cgroup: Path) -> float:
+    """Return a cgroup's CPU seconds, under cgroup v1 or v2."""
+    if (cgroup / "cpuacct.usage").exists():
+        return int((cgroup / "cpuacct.usage").read_text()) / 1e9
+    lines = (cgroup / "cpu.stat").read_text().splitlines()
     return int(dict(line.split() for line in lines)["usage_usec"]) / 1e6

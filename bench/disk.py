@@ -9,11 +9,11 @@ import time
 from pathlib import Path
 
 
-def copy_s(folder: Path) -> float:
-    """Return how long a copy of a folder takes until it is on the disk."""
-    with tempfile.TemporaryDirectory(dir=folder.parent) as target:
+def copy_s(directory: Path) -> float:
+    """Return the time to copy a directory and sync it to disk."""
+    with tempfile.TemporaryDirectory(dir=directory.parent) as target:
         os.sync()
-        begun = time.perf_counter()
-        subprocess.run(["cp", "-a", folder, target], check=True)
+        start_s = time.perf_counter()
+        subprocess.run(["cp", "-a", directory, target], check=True)
         os.sync()
-        return time.perf_counter() - begun
+        return time.perf_counter() - start_s

@@ -1,7 +1,7 @@
-"""`make bench-durability`: the cost of surviving a power cut, beside a release that syncs nothing.
+"""`make bench-durability`: the cost of fsync, compared with a release that syncs nothing.
 
-Both daemons run at once, and their rounds alternate. The result depends on the disk: set TMPDIR to
-a directory on the disk of your data root.
+Both daemons run concurrently, and their rounds alternate. The result depends on the disk: set
+TMPDIR to a directory on the disk of your data root.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ _ROUNDS = 9
 _STEPS = b"FROM busybox\n" + b"".join(b"RUN echo %d >/%d\n" % (n, n) for n in range(12))
 
 
-def _timed(host: Host, *words: str, stdin: bytes | None = None) -> float:
+def _time_docker(host: Host, *args: str, stdin: bytes | None = None) -> float:
     os.sync()  # neither daemon pays for the writes of the other
-    began_s = time.perf_counter()
-    host.docker(*words, stdin=stdin, environment={"DOCKER_BUILDKIT": "0"})
-    return time.perf_counter() - began_s
+    start_s = time.perf_counter()
+    host.docker(*args, stdin=stdin, environment={"DOCKER_BUILDKIT": "0"})
+    return time.perf_counter() - start_s
 
 
 def _load(host: Host) -> float:
@@ -37,25 +37,25 @@ def _load(host: Host) -> float:
     layer = make_layer([*files, ImageFile("large", os.urandom(108 << 20))])
     archive = host.root / "image.tar"
     archive.write_bytes(docker_archive([ImageSpec(["large:1"], [layer])]))
-    took_s = _timed(host, "load", "-i", str(archive))
+    elapsed_s = _time_docker(host, "load", "-i", str(archive))
     host.docker("rmi", "large:1")
-    return took_s
+    return elapsed_s
 
 
 _CASES: dict[str, Callable[[Host], float]] = {
-    "volume create": lambda host: _timed(host, "volume", "create", secrets.token_hex(4)),
-    "create": lambda host: _timed(host, "create", "busybox"),
-    "run --rm": lambda host: _timed(host, "run", "--rm", "busybox", "true"),
-    "build of 12 steps": lambda host: _timed(host, "build", "--no-cache", "-", stdin=_STEPS),
+    "volume create": lambda host: _time_docker(host, "volume", "create", secrets.token_hex(4)),
+    "create": lambda host: _time_docker(host, "create", "busybox"),
+    "run --rm": lambda host: _time_docker(host, "run", "--rm", "busybox", "true"),
+    "build of 12 steps": lambda host: _time_docker(host, "build", "--no-cache", "-", stdin=_STEPS),
     "load of 120 MB": _load,
 }
 
 
 def main() -> None:
     """Print the median times of both daemons, and their ratio."""
-    with tempfile.TemporaryDirectory() as folder, hosts_on_a_lan(2, UpgradableHost) as hosts:
+    with tempfile.TemporaryDirectory() as directory, hosts_on_a_lan(2, UpgradableHost) as hosts:
         assert isinstance(hosts[1], UpgradableHost)
-        hosts[1].program = unpack_release(*_UNSYNCED, Path(folder))
+        hosts[1].program = unpack_release(*_UNSYNCED, Path(directory))
         start_all(hosts)
         load_busybox(hosts)
         for name, case in _CASES.items():

@@ -1,4 +1,4 @@
-"""Files in and out of a running container: one large, many small, one small."""
+"""Benchmark `docker cp` with one large file, many small files, and one small file."""
 
 from __future__ import annotations
 
@@ -18,28 +18,28 @@ MANY = 3000
 
 
 class FileCases:
-    """Measured with `docker cp`, on files of this machine's temporary directory."""
+    """Copies between a running container and the host's temporary directory."""
 
     def __init__(self) -> None:
         self._root = Path(tempfile.mkdtemp(prefix="skep-bench-files-"))
         self._containers: dict[str, str] = {}
 
     def cases(self) -> list[Case]:
-        """Return all of them."""
+        """Return the cases."""
         return [
-            Case("cp in, 100 MB", "ms", "lower", 1.0, self._into("large"), 5),
-            Case("cp out, 100 MB", "ms", "lower", 1.0, self._out_of("large"), 5),
-            Case("cp in, 3,000 files", "ms", "lower", 1.0, self._into("many"), 3),
-            Case("cp out, 3,000 files", "ms", "lower", 1.0, self._out_of("many"), 3),
-            Case("cp in, one file", "ms", "lower", 1.0, self._into("one"), 7),
-            Case("cp out, one file", "ms", "lower", 1.0, self._out_of("one"), 7),
+            Case("cp in, 100 MB", "ms", "lower", 1.0, self._copy_in("large"), 5),
+            Case("cp out, 100 MB", "ms", "lower", 1.0, self._copy_out("large"), 5),
+            Case("cp in, 3,000 files", "ms", "lower", 1.0, self._copy_in("many"), 3),
+            Case("cp out, 3,000 files", "ms", "lower", 1.0, self._copy_out("many"), 3),
+            Case("cp in, one file", "ms", "lower", 1.0, self._copy_in("one"), 7),
+            Case("cp out, one file", "ms", "lower", 1.0, self._copy_out("one"), 7),
         ]
 
     def close(self) -> None:
         """Delete the files."""
         shutil.rmtree(self._root, ignore_errors=True)
 
-    def _into(self, name: str) -> Callable[[Server], float]:
+    def _copy_in(self, name: str) -> Callable[[Server], float]:
         def run(server: Server) -> float:
             source, ref = self._source(name), self._container(server)
             server.docker("exec", ref, "rm", "-rf", f"/{name}")
@@ -47,18 +47,18 @@ class FileCases:
 
         return run
 
-    def _out_of(self, name: str) -> Callable[[Server], float]:
-        put = self._into(name)
-        there: set[str] = set()
+    def _copy_out(self, name: str) -> Callable[[Server], float]:
+        copy_in = self._copy_in(name)
+        prepared_servers: set[str] = set()
 
         def run(server: Server) -> float:
             ref, target = self._container(server), self._root / f"back-{name}"
-            if server.name not in there:
-                put(server)
-                there.add(server.name)
-            took = 1000 * seconds(lambda: server.docker("cp", f"{ref}:/{name}", str(target)))
+            if server.name not in prepared_servers:
+                copy_in(server)
+                prepared_servers.add(server.name)
+            elapsed = 1000 * seconds(lambda: server.docker("cp", f"{ref}:/{name}", str(target)))
             shutil.rmtree(target) if target.is_dir() else target.unlink()
-            return took
+            return elapsed
 
         return run
 

@@ -21,7 +21,7 @@ from functools import partial
 from pathlib import Path
 
 from agent.adapters.unix_http import send_request
-from bench.network_cluster import Bed
+from bench.network_cluster import BenchCluster
 from bench.store import Report
 from tests.integration.cluster.gateway import (
     Connection,
@@ -59,11 +59,11 @@ http:
 """
 
 
-def share(bed: Bed, report: Report, requests: int) -> None:
-    """Count the canary's answers on connections that are older than the rollout."""
+def measure_share(cluster: BenchCluster, report: Report, requests: int) -> None:
+    """Count the canary's responses on connections that are older than the rollout."""
     with (
-        _service(bed, "strategy=canary", "steps=5:pause,50:pause,100") as (space, address),
-        _proxies(space, address),
+        _service(cluster, "strategy=canary", "steps=5:pause,50:pause,100") as (namespace, address),
+        _proxies(namespace, address),
         ExitStack() as stack,
     ):
         targets = {
@@ -71,201 +71,227 @@ def share(bed: Bed, report: Report, requests: int) -> None:
             "behind nginx": ("127.0.0.1", 8001),
             "behind Traefik": ("127.0.0.1", 8002),
         }
-        kept = {}
+        connections = {}
         for name, target in targets.items():
-            wait_until_routed(space, *target, "1")
-            kept[name] = stack.enter_context(closing(Connection(space, *target)))
-            kept[name].get()
-        for wanted, begin in (5, partial(_update, bed, "2")), (50, partial(_steer, bed)):
-            begin()
-            _until(bed, "paused", wanted)
+            wait_until_routed(namespace, *target, "1")
+            connections[name] = stack.enter_context(closing(Connection(namespace, *target)))
+            connections[name].get()
+        for percent, advance in (
+            (5, partial(_update, cluster, "2")),
+            (50, partial(_control_rollout, cluster)),
+        ):
+            advance()
+            _wait_for_state(cluster, "paused", percent)
             time.sleep(1)
-            counts = {name: each.count(requests).versions for name, each in kept.items()}
-            counts["HTTP/2"] = _count_by_http2(space, address, requests)
+            counts = {
+                name: connection.count(requests).versions
+                for name, connection in connections.items()
+            }
+            counts["HTTP/2"] = _count_by_http2(namespace, address, requests)
             for name, versions in counts.items():
-                error = abs(100 * versions["2"] / requests - wanted)
-                report.add(f"{wanted} %, {name}, off by", error, "points", 0.5, least=False)
+                error = abs(100 * versions["2"] / requests - percent)
+                report.add(f"{percent} %, {name}, off by", error, "points", 0.5, least=False)
 
 
-def judge(bed: Bed, report: Report, rounds: int) -> None:
-    """Time the abort of a version that answers only 500, from the start of its share."""
+def measure_auto_abort(cluster: BenchCluster, report: Report, rounds: int) -> None:
+    """Time the abort of a version that returns only 500, from when it first gets traffic."""
     seconds, failures = [], []
-    with _service(bed, "strategy=canary", "steps=5:10m,100"):
+    with _service(cluster, "strategy=canary", "steps=5:10m,100"):
         for _ in range(rounds):
-            with _paced_requests(bed) as failed:
-                _update(bed, "bad")
-                _until(bed, "holding", 5)
-                began_s = time.monotonic()
-                _until(bed, "aborted", 0)
-                seconds.append(time.monotonic() - began_s)
-                _until_one_side(bed)
+            with _paced_requests(cluster) as failed:
+                _update(cluster, "bad")
+                _wait_for_state(cluster, "holding", 5)
+                start_s = time.monotonic()
+                _wait_for_state(cluster, "aborted", 0)
+                seconds.append(time.monotonic() - start_s)
+                _wait_for_single_version(cluster)
             failures.append(len(failed))
     report.add("bad version aborted after, longest", max(seconds), "s", 5, least=False)
     report.add("requests that it failed, most", max(failures), "", 30, least=False)
 
 
-def force(bed: Bed, report: Report, rounds: int) -> None:
-    """Time a switch and its abort, from the command to the last answer of the former side."""
-    taken_ms: dict[str, list[float]] = {"promote": [], "abort": []}
-    with _service(bed, "strategy=blue-green", "steps=0:pause,100"):
+def measure_propagation(cluster: BenchCluster, report: Report, rounds: int) -> None:
+    """Time a promotion and an abort, from the command to the last outdated response."""
+    times_ms: dict[str, list[float]] = {"promote": [], "abort": []}
+    with _service(cluster, "strategy=blue-green", "steps=0:pause,100"):
         for _ in range(rounds):
-            _update(bed, "2")
-            _until(bed, "paused", 0)
-            for verb, former in ("promote", "1"), ("abort", "2"):
-                taken_ms[verb].append(_longest_ms(bed, partial(_steer, bed, verb), former))
-            _until_one_side(bed)
-    for verb, figures in taken_ms.items():
-        report.add(f"{verb} in force on three nodes, longest", max(figures), "ms", 200, least=False)
-        print(f"  median of {rounds}: {statistics.median(figures):.0f} ms")
+            _update(cluster, "2")
+            _wait_for_state(cluster, "paused", 0)
+            for action, old_version in ("promote", "1"), ("abort", "2"):
+                times_ms[action].append(
+                    _propagation_ms(
+                        cluster, partial(_control_rollout, cluster, action), old_version
+                    )
+                )
+            _wait_for_single_version(cluster)
+    for action, samples in times_ms.items():
+        report.add(
+            f"{action} in force on three nodes, longest", max(samples), "ms", 200, least=False
+        )
+        print(f"  median of {rounds}: {statistics.median(samples):.0f} ms")
 
 
-def steady(bed: Bed, report: Report) -> None:
+def measure_availability(cluster: BenchCluster, report: Report) -> None:
     """Count failed requests in a canary, its abort, its promotion, and a rolling update."""
     with (
-        _service(bed, "strategy=canary", "steps=34:pause,100") as (space, address),
+        _service(cluster, "strategy=canary", "steps=34:pause,100") as (namespace, address),
         ExitStack() as stack,
     ):
-        clients = [Connection(space, address, 80) for _ in range(3)]
-        clients += [Connection(bed.space_outside(), host.address, _PORT) for host in bed.hosts]
+        clients = [Connection(namespace, address, 80) for _ in range(3)]
+        clients += [
+            Connection(cluster.external_namespace(), host.address, _PORT) for host in cluster.hosts
+        ]
         tallies = [
             stack.enter_context(steady_requests(client, f"/?delay_ms={delay_ms}", pause_s=0.002))
             for client, delay_ms in zip(clients, [0, 20, 700] * 2, strict=True)
         ]
-        for verbs in ("abort",), ("promote", "complete"):
-            _update(bed, "2")
-            _until(bed, "paused", 34)
-            for verb in verbs:
+        for actions in ("abort",), ("promote", "complete"):
+            _update(cluster, "2")
+            _wait_for_state(cluster, "paused", 34)
+            for action in actions:
                 time.sleep(1)
-                _steer(bed, verb)
-                if verb == "promote":
-                    _until(bed, "baking", 100)
-            _until_one_side(bed)
+                _control_rollout(cluster, action)
+                if action == "promote":
+                    _wait_for_state(cluster, "baking", 100)
+            _wait_for_single_version(cluster)
         rolling = "--label-add", "skep.rollout.strategy=rolling", "--image", "web:3"
-        bed.manager.docker("service", "update", "-q", "--no-resolve-image", *rolling, "web")
+        cluster.manager.docker("service", "update", "-q", "--no-resolve-image", *rolling, "web")
     failures = [line for tally in tallies for line in tally.failures]
     report.add("requests that failed", len(failures), "", 0, least=False)
     print(f"  of {sum(tally.versions.total() for tally in tallies)}", *failures[:10], sep="\n  ")
 
 
 @contextmanager
-def _service(bed: Bed, *labels: str) -> Iterator[tuple[Path, str]]:
-    """Run the service `web`; lend a client's network namespace, and the virtual address there."""
-    bed.manager.docker("network", "create", "-d", "overlay", "shop")
+def _service(cluster: BenchCluster, *labels: str) -> Iterator[tuple[Path, str]]:
+    """Run the service `web`; yield a client's network namespace and the service's VIP."""
+    cluster.manager.docker("network", "create", "-d", "overlay", "shop")
     flags = [f"--label=skep.rollout.{label}" for label in labels]
-    bed.create("web", f"--replicas={_REPLICAS}", "--network=shop", f"-p={_PORT}:80",
+    cluster.create("web", f"--replicas={_REPLICAS}", "--network=shop", f"-p={_PORT}:80",
                "--label=skep.http.port=80", *flags, "web:1")  # fmt: skip
-    bed.create("client", "--network=shop", "--stop-signal=KILL", "web:1", "sleep", "100000")
-    bed.running("web", _REPLICAS)
-    space = bed.sandbox(bed.running("client", 1)[0])
-    address = virtual_address(bed.manager, "web", "shop")
-    wait_until_routed(space, address, 80, "1")
-    for host in bed.hosts:
-        wait_until_routed(bed.space_outside(), host.address, _PORT, "1")
-    yield space, address
-    bed.remove("web", "client")
-    bed.manager.docker("network", "rm", "shop")
+    cluster.create("client", "--network=shop", "--stop-signal=KILL", "web:1", "sleep", "100000")
+    cluster.running("web", _REPLICAS)
+    namespace = cluster.sandbox(cluster.running("client", 1)[0])
+    address = virtual_address(cluster.manager, "web", "shop")
+    wait_until_routed(namespace, address, 80, "1")
+    for host in cluster.hosts:
+        wait_until_routed(cluster.external_namespace(), host.address, _PORT, "1")
+    yield namespace, address
+    cluster.remove("web", "client")
+    cluster.manager.docker("network", "rm", "shop")
 
 
 @contextmanager
-def _proxies(space: Path, address: str) -> Iterator[None]:
-    """Run nginx on port 8001 and Traefik on 8002, each with kept connections to the address."""
+def _proxies(namespace: Path, address: str) -> Iterator[None]:
+    """Run nginx on port 8001 and Traefik on 8002, with keep-alive connections to `address`."""
     path = f"{os.environ['PATH']}:/usr/sbin"
-    with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
-        Path(folder, "nginx.conf").write_text(_NGINX.format(folder=folder, address=address))
-        Path(folder, "traefik.yml").write_text(_TRAEFIK.format(address=address))
+    with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
+        Path(directory, "nginx.conf").write_text(
+            _NGINX.format(directory=directory, address=address)
+        )
+        Path(directory, "traefik.yml").write_text(_TRAEFIK.format(address=address))
         for command in (
-            [shutil.which("nginx", path=path), "-c", f"{folder}/nginx.conf"],
-            [TRAEFIK, f"--providers.file.filename={folder}/traefik.yml",
+            [shutil.which("nginx", path=path), "-c", f"{directory}/nginx.conf"],
+            [TRAEFIK, f"--providers.file.filename={directory}/traefik.yml",
              "--entrypoints.web.address=127.0.0.1:8002", "--global.checknewversion=false",
              "--global.sendanonymoususage=false", "--log.level=ERROR"],
         ):  # fmt: skip
-            process = stack.enter_context(subprocess.Popen(["nsenter", f"-n{space}", *command]))
+            process = stack.enter_context(subprocess.Popen(["nsenter", f"-n{namespace}", *command]))
             stack.callback(process.terminate)
         yield
 
 
-def _count_by_http2(space: Path, address: str, requests: int) -> Counter[str]:
-    command = ["nsenter", f"-n{space}", "nghttp", f"--multiply={requests}", f"http://{address}/"]
+def _count_by_http2(namespace: Path, address: str, requests: int) -> Counter[str]:
+    command = [
+        "nsenter",
+        f"-n{namespace}",
+        "nghttp",
+        f"--multiply={requests}",
+        f"http://{address}/",
+    ]
     bodies = subprocess.run(command, capture_output=True, check=True).stdout.splitlines()
     return Counter(json.loads(body)["version"] for body in bodies)
 
 
 @contextmanager
-def _paced_requests(bed: Bed) -> Iterator[list[int]]:
-    """Send requests at a fixed rate, spread over the nodes; lend the statuses of failed ones."""
+def _paced_requests(cluster: BenchCluster) -> Iterator[list[int]]:
+    """Send requests to all nodes at a fixed rate; yield the statuses of the failures."""
     failed: list[int] = []
-    is_over = threading.Event()
+    stop = threading.Event()
 
     def send(address: str) -> None:
         due_s = time.monotonic()
-        with closing(Connection(bed.space_outside(), address, _PORT)) as connection:
-            while not is_over.wait(max(due_s - time.monotonic(), 0)):
-                due_s += len(bed.hosts) / _RATE
+        with closing(Connection(cluster.external_namespace(), address, _PORT)) as connection:
+            while not stop.wait(max(due_s - time.monotonic(), 0)):
+                due_s += len(cluster.hosts) / _RATE
                 if (status := connection.get().status) != 200:
                     failed.append(status)
 
-    with _on_each_node(bed, send, is_over):
+    with _on_each_node(cluster, send, stop):
         yield failed
 
 
-def _longest_ms(bed: Bed, change: Callable[[], None], former: str) -> float:
-    """Return how long after a change any node still sent a request to the former version."""
+def _propagation_ms(cluster: BenchCluster, change: Callable[[], None], old_version: str) -> float:
+    """Return how long after a change any node still routed to the old version."""
     last_s: dict[str, float] = {}
-    is_over = threading.Event()
+    stop = threading.Event()
 
     def send(address: str) -> None:
-        with closing(Connection(bed.space_outside(), address, _PORT)) as connection:
-            while not is_over.wait(0.002):
+        with closing(Connection(cluster.external_namespace(), address, _PORT)) as connection:
+            while not stop.wait(0.002):
                 sent_s = time.monotonic()
-                if connection.get().version == former:
+                if connection.get().version == old_version:
                     last_s[address] = sent_s
 
-    with _on_each_node(bed, send, is_over):
-        wait_until(lambda: len(last_s) == len(bed.hosts), "the former version on all nodes")
-        began_s = time.monotonic()
+    with _on_each_node(cluster, send, stop):
+        wait_until(lambda: len(last_s) == len(cluster.hosts), "the former version on all nodes")
+        start_s = time.monotonic()
         change()
         wait_until(lambda: time.monotonic() - max(last_s.values()) > 1, "the change", _TIMEOUT_S)
-    return max(max(last_s.values()) - began_s, 0) * 1e3
+    return max(max(last_s.values()) - start_s, 0) * 1e3
 
 
 @contextmanager
 def _on_each_node(
-    bed: Bed, send: Callable[[str], None], is_over: threading.Event
+    cluster: BenchCluster, send: Callable[[str], None], stop: threading.Event
 ) -> Iterator[None]:
-    with ThreadPoolExecutor(len(bed.hosts)) as pool:
-        senders = [pool.submit(send, host.address) for host in bed.hosts]
+    with ThreadPoolExecutor(len(cluster.hosts)) as pool:
+        senders = [pool.submit(send, host.address) for host in cluster.hosts]
         try:
             yield
         finally:
-            is_over.set()
+            stop.set()
         for sender in senders:
             sender.result()
 
 
-def _update(bed: Bed, tag: str) -> None:
-    bed.manager.docker("service", "update", "-d", "--no-resolve-image", f"--image=web:{tag}", "web")
+def _update(cluster: BenchCluster, tag: str) -> None:
+    cluster.manager.docker(
+        "service", "update", "-d", "--no-resolve-image", f"--image=web:{tag}", "web"
+    )
 
 
-def _steer(bed: Bed, verb: str = "promote") -> None:
-    with send_request(bed.manager.socket, "POST", f"/services/web/rollout/{verb}") as answer:
-        answer.read()
+def _control_rollout(cluster: BenchCluster, action: str = "promote") -> None:
+    with send_request(
+        cluster.manager.socket, "POST", f"/services/web/rollout/{action}"
+    ) as response:
+        response.read()
 
 
-def _until(bed: Bed, state: str, percent: int) -> None:
-    def is_there() -> bool:
-        status = bed.manager.get("/services/web/rollout")
+def _wait_for_state(cluster: BenchCluster, state: str, percent: int) -> None:
+    def has_state() -> bool:
+        status = cluster.manager.get("/services/web/rollout")
         assert state == "aborted" or status["State"] != "aborted", status["Message"]
         return (status["State"], status["Share"]) == (state, percent)
 
-    wait_until(is_there, f"{state} at {percent} %", _TIMEOUT_S)
+    wait_until(has_state, f"{state} at {percent} %", _TIMEOUT_S)
 
 
-def _until_one_side(bed: Bed) -> None:
+def _wait_for_single_version(cluster: BenchCluster) -> None:
     def count_running() -> int:
-        tasks = bed.manager.get('/tasks?filters={"service":["web"]}')
+        tasks = cluster.manager.get('/tasks?filters={"service":["web"]}')
         return sum(task["Status"]["State"] == "running" for task in tasks)
 
-    wait_until(lambda: count_running() == _REPLICAS, "the end of one side", _TIMEOUT_S)
+    wait_until(lambda: count_running() == _REPLICAS, "only one version to run", _TIMEOUT_S)
 
 
 def main() -> int:
@@ -283,12 +309,12 @@ def main() -> int:
         *nodes, outside = hosts
         create_swarm(nodes, 1, "5s")
         load_web(nodes)
-        bed = Bed(nodes, outside)
+        cluster = BenchCluster(nodes, outside)
         cases = {
-            "share": partial(share, bed, report, options.requests),
-            "judge": partial(judge, bed, report, options.rounds),
-            "force": partial(force, bed, report, options.rounds),
-            "steady": partial(steady, bed, report),
+            "share": partial(measure_share, cluster, report, options.requests),
+            "judge": partial(measure_auto_abort, cluster, report, options.rounds),
+            "force": partial(measure_propagation, cluster, report, options.rounds),
+            "steady": partial(measure_availability, cluster, report),
         }
         for name in [options.only] if options.only else CASES:
             cases[name]()

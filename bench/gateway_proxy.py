@@ -1,4 +1,4 @@
-"""`python -m bench.gateway_proxy`: the gateway's proxy beside a plain HAProxy and Traefik.
+"""`python -m bench.gateway_proxy`: compare the gateway's proxy with plain HAProxy and Traefik.
 
 All run in one network namespace, on loopback, in front of the same two tasks. Needs root and wrk.
 """
@@ -87,7 +87,7 @@ def _route(name: str, share: int | None = None) -> ProxyRoute:
 
 
 def _plain_config(directory: Path) -> str:
-    """Return the same jobs as an operator would configure them, with counts in the rollout."""
+    """Return an equivalent hand-written configuration, with counters for the rollout."""
     buckets = directory / "buckets.map"
     buckets.write_text("".join(f":{bound * 1000} {bound}\n" for bound in LATENCY_BOUNDS_MS))
     old, new = (f"server {name} {address}:{_TASK_PORT}" for name, address in _TASKS.items())
@@ -134,32 +134,32 @@ def _traefik_config() -> str:
 
 
 @contextmanager
-def _running(port: int, *command: str | Path) -> Iterator[int]:
+def _run_server(port: int, *command: str | Path) -> Iterator[int]:
     """Run a server, and yield its pid once it answers on the port."""
 
-    def answers() -> bool:
+    def is_ready() -> bool:
         with suppress(OSError), socket.create_connection(("127.0.0.1", port)) as connection:
             connection.sendall(b"GET / HTTP/1.0\r\nHost: steady.test\r\n\r\n")
             return b" 200 " in connection.recv(100)
         return False
 
-    # The kernel shares the processors out by session, and the gateway's proxy has its own.
+    # The kernel divides CPU time among sessions (autogroup), and the gateway's proxy has its own.
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, start_new_session=True) as server:
         try:
-            wait_until(answers, f"an answer of {command[0]}")
+            wait_until(is_ready, f"an answer of {command[0]}")
             yield server.pid
         finally:
             server.kill()
 
 
-def _haproxy(stack: ExitStack, path: Path, config: str, port: int) -> int:
+def _start_haproxy(stack: ExitStack, path: Path, config: str, port: int) -> int:
     path.write_text(config)
-    return stack.enter_context(_running(port, find_binary(), "-db", "-f", path))
+    return stack.enter_context(_run_server(port, find_binary(), "-db", "-f", path))
 
 
-def _traefik(stack: ExitStack, directory: Path) -> int:
+def _start_traefik(stack: ExitStack, directory: Path) -> int:
     (directory / "traefik.yml").write_text(_traefik_config())
-    server = _running(
+    server = _run_server(
         _TRAEFIK_PORT,
         shutil.which("traefik") or TRAEFIK,
         "--global.checkNewVersion=false",
@@ -176,7 +176,7 @@ def _cpu_s(pid: int) -> float:
 
 
 def _load(contender: Contender, seconds: int) -> tuple[float, float]:
-    """Return the requests a second, and the proxy's microseconds of CPU time for each."""
+    """Return requests per second, and the proxy's CPU microseconds per request."""
     before_s = _cpu_s(contender.pid)
     url, host = f"http://127.0.0.1:{contender.port}/", f"Host: {contender.host}"
     output = subprocess.check_output(["wrk", "-t1", "-c32", f"-d{seconds}", "-H", host, url])
@@ -186,14 +186,16 @@ def _load(contender: Contender, seconds: int) -> tuple[float, float]:
     return requests / seconds, 1e6 * (_cpu_s(contender.pid) - before_s) / requests
 
 
-def throughput(report: Report, case: str, contenders: dict[str, Contender], rounds: int) -> None:
+def measure_throughput(
+    report: Report, case: str, contenders: dict[str, Contender], rounds: int
+) -> None:
     """Load the proxies in turn, and compare them within each round."""
     runs = [{name: _load(proxy, 2) for name, proxy in contenders.items()} for _ in range(rounds)]
     rates = {name: statistics.median(run[name][0] for run in runs) for name in contenders}
     for name, rate in rates.items():
-        report.tell(f"{case}: {name}", rate, "requests/s")
+        report.add_info(f"{case}: {name}", rate, "requests/s")
         cpu_us = statistics.median(run[name][1] for run in runs)
-        report.tell(f"{case}: {name}, CPU time", cpu_us, "µs/request")
+        report.add_info(f"{case}: {name}, CPU time", cpu_us, "µs/request")
     for name in ("route port", "host name"):
         for other, target in (("HAProxy", 90), ("Traefik", 200)):
             percent = statistics.median(100 * run[name][0] / run[other][0] for run in runs)
@@ -205,31 +207,31 @@ def _memory_mb(pid: int, kind: str) -> float:
     return int(re.findall(rf"{kind}: +(\d+)", text)[0]) / 1024
 
 
-async def memory(report: Report, proxy: HaProxy, api: RuntimeApi) -> None:
+async def measure_memory(report: Report, proxy: HaProxy, api: RuntimeApi) -> None:
     """Measure worker, master and shell loop with 100 routes of two tasks."""
     await proxy.apply({f"s{n}": _route(f"s{n}") for n in range(100)}, is_complete=True)
     (worker,) = await api.workers()
     master = pidfd.parent(worker)
     total_mb = sum(_memory_mb(pid, "Pss") for pid in (worker, master, pidfd.parent(master)))
-    report.tell("100 routes: worker, resident", _memory_mb(worker, "Rss"), "MB")
+    report.add_info("100 routes: worker, resident", _memory_mb(worker, "Rss"), "MB")
     report.add("100 routes: all processes, proportional", total_mb, "MB", 30, least=False)
 
 
-async def changes(report: Report, proxy: HaProxy) -> None:
-    """Compare the time of a change of share among 10 and among 1,000 routes."""
+async def measure_changes(report: Report, proxy: HaProxy) -> None:
+    """Compare the time to change a canary share with 10 and with 1,000 routes."""
     medians_ms = []
     for count in (10, 1000):
-        began = time.perf_counter()
+        start_s = time.perf_counter()
         await proxy.apply({f"s{n}": _route(f"s{n}") for n in range(count)}, is_complete=True)
-        report.tell(f"{count:,} routes at once", 1000 * (time.perf_counter() - began), "ms")
+        report.add_info(f"{count:,} routes at once", 1000 * (time.perf_counter() - start_s), "ms")
         await asyncio.sleep(count / 200)  # the probes of the new tasks
         times_ms = []
         for share in range(100):
-            began = time.perf_counter()
+            start_s = time.perf_counter()
             await proxy.apply({"s0": _route("s0", share)})
-            times_ms.append(1000 * (time.perf_counter() - began))
+            times_ms.append(1000 * (time.perf_counter() - start_s))
         medians_ms.append(statistics.median(times_ms))
-        report.tell(f"a change among {count:,} routes", medians_ms[-1], "ms")
+        report.add_info(f"a change among {count:,} routes", medians_ms[-1], "ms")
     report.add(
         "a change: 1,000 routes against 10", medians_ms[1] / medians_ms[0], "times", 2, least=False
     )
@@ -238,19 +240,21 @@ async def changes(report: Report, proxy: HaProxy) -> None:
 async def _measure(report: Report, directory: Path, cases: list[str], rounds: int) -> None:
     proxy, api = HaProxy(directory / "proxy", SystemClock()), RuntimeApi(directory / "proxy")
     with ExitStack() as stack:
-        _haproxy(stack, directory / "tasks.cfg", _TASKS_CONFIG, _TASK_PORT)
+        _start_haproxy(stack, directory / "tasks.cfg", _TASKS_CONFIG, _TASK_PORT)
         try:
             await proxy.start(str(directory / "namespace"))
             if "memory" in cases:
-                await memory(report, proxy, api)
+                await measure_memory(report, proxy, api)
             if "throughput" in cases:
                 await proxy.apply(
                     {"steady": _route("steady"), "rollout": _route("rollout", _SHARE)}
                 )
                 (worker,) = await api.workers()
                 config = _plain_config(directory)
-                plain = _haproxy(stack, directory / "plain.cfg", config, _PLAIN_PORTS["steady"])
-                traefik = _traefik(stack, directory)
+                plain = _start_haproxy(
+                    stack, directory / "plain.cfg", config, _PLAIN_PORTS["steady"]
+                )
+                traefik = _start_traefik(stack, directory)
                 for case, port in _PLAIN_PORTS.items():
                     contenders = {
                         "route port": Contender(worker, proxy.port_of(case), f"{case}.test"),
@@ -258,9 +262,9 @@ async def _measure(report: Report, directory: Path, cases: list[str], rounds: in
                         "HAProxy": Contender(plain, port, f"{case}.test"),
                         "Traefik": Contender(traefik, _TRAEFIK_PORT, f"{case}.test"),
                     }
-                    await asyncio.to_thread(throughput, report, case, contenders, rounds)
+                    await asyncio.to_thread(measure_throughput, report, case, contenders, rounds)
             if "changes" in cases:
-                await changes(report, proxy)
+                await measure_changes(report, proxy)
         finally:
             await proxy.stop()
 

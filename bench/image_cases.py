@@ -1,4 +1,4 @@
-"""Loading, while another client asks for a ping all along."""
+"""Benchmark `docker load`, and the latency of another client's pings during it."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def image_layers() -> list[bytes]:
 
 
 class Pinger:
-    """Pings in the background; `worst_ms` is the longest answer while it ran."""
+    """Pings in the background; `worst_ms` is the highest latency so far."""
 
     def __init__(self, server: Server) -> None:
         self._stop = Event()
@@ -44,13 +44,13 @@ class Pinger:
 
     def _run(self) -> None:
         while not self._stop.wait(0.01):
-            begin = time.perf_counter()
+            start_s = time.perf_counter()
             self._api.request("GET", "/_ping")
             self._api.getresponse().read()
-            self.worst_ms = max(self.worst_ms, 1000 * (time.perf_counter() - begin))
+            self.worst_ms = max(self.worst_ms, 1000 * (time.perf_counter() - start_s))
 
     def __enter__(self) -> Pinger:
-        self._api.request("GET", "/_ping")  # connecting is not what is measured
+        self._api.request("GET", "/_ping")  # exclude the time to connect
         self._api.getresponse().read()
         self._thread.start()
         return self
@@ -61,7 +61,7 @@ class Pinger:
 
 
 class LoadCases:
-    """The archive on disk."""
+    """Cases that load an image archive from disk."""
 
     def __init__(self) -> None:
         self._directory = Path(mkdtemp(prefix="skep-bench-"))
@@ -69,7 +69,7 @@ class LoadCases:
         self._worst_ms: dict[str, list[float]] = {}
 
     def cases(self) -> list[Case]:
-        """Return load and the ping beside it."""
+        """Return the cases."""
         return [
             Case("load", "MB/s", "higher", 1.0, self.load, 3),
             Case("worst ping in load", "ms", "lower", 1.0, self.worst_ping, 1),
@@ -81,15 +81,15 @@ class LoadCases:
             image = ImageSpec([TAG], image_layers())
             self._archive.write_bytes(docker_archive([image]))
         with Pinger(server) as pinger:
-            begin = time.perf_counter()
+            start_s = time.perf_counter()
             server.docker("load", "-q", "-i", str(self._archive))
-            took = time.perf_counter() - begin
+            elapsed = time.perf_counter() - start_s
         self._worst_ms.setdefault(server.name, []).append(pinger.worst_ms)
         server.docker("rmi", TAG)
-        return self._archive.stat().st_size / (1 << 20) / took
+        return self._archive.stat().st_size / (1 << 20) / elapsed
 
     def worst_ping(self, server: Server) -> float:
-        """Return the median over the loads of the longest ping in ms."""
+        """Return the median of each load's highest ping latency, in ms."""
         return median(self._worst_ms[server.name])
 
     def close(self) -> None:

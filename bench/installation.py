@@ -32,7 +32,12 @@ _LIBRARIES = "import gc; gc.disable(); import fastapi, sqlalchemy, structlog, uv
 
 def main() -> None:
     """Measure and print."""
-    cases = {"package": _package, "start": _start, "migration": _migration, "chart": _chart}
+    cases = {
+        "package": _measure_package,
+        "start": _measure_start,
+        "migration": _measure_migration,
+        "chart": _measure_chart,
+    }
     parser = argparse.ArgumentParser(prog="bench.installation", description=__doc__)
     parser.add_argument("--only", choices=cases, help="one case")
     only = parser.parse_args().only
@@ -41,29 +46,29 @@ def main() -> None:
         cases[name]()
 
 
-def _show(name: str, took_s: float, beside: str = "", beside_s: float = 0) -> None:
-    ratio = f"  {took_s / beside_s:.2f} of {beside} ({beside_s:.2f} s)" if beside else ""
-    print(f"{name:45}{took_s:7.2f} s{ratio}", flush=True)
+def _print_result(name: str, elapsed_s: float, baseline: str = "", baseline_s: float = 0) -> None:
+    ratio = f"  {elapsed_s / baseline_s:.2f} of {baseline} ({baseline_s:.2f} s)" if baseline else ""
+    print(f"{name:45}{elapsed_s:7.2f} s{ratio}", flush=True)
 
 
-def _package() -> None:
+def _measure_package() -> None:
     for system in RELEASES:
         with (
             tempfile.TemporaryDirectory() as root,
             boot_debian(system, Path(root, "root")) as machine,
         ):
-            took_s = seconds(lambda: machine.run("dpkg", "-i", "/root/skep.deb"))
+            elapsed_s = seconds(lambda: machine.run("dpkg", "-i", "/root/skep.deb"))
             machine.run("systemctl", "is-active", "skep")
-            _show(f"package on {system}, until the daemon is ready", took_s)
+            _print_result(f"package on {system}, until the daemon is ready", elapsed_s)
 
 
-def _start() -> None:
+def _measure_start() -> None:
     with docker_beside_skep(packages=REFERENCE_DIRECTORY) as daemons:
-        rounds = [[_restart_s(each) for each in daemons] for _ in range(7)]
-    dockers_s, ours_s = map(statistics.median, zip(*rounds, strict=True))
-    _show("start to the first ping", ours_s, "dockerd", dockers_s)
+        rounds = [[_restart_s(daemon) for daemon in daemons] for _ in range(7)]
+    dockerd_s, skep_s = map(statistics.median, zip(*rounds, strict=True))
+    _print_result("start to the first ping", skep_s, "dockerd", dockerd_s)
     imports = [seconds(lambda: run(sys.executable, "-c", _LIBRARIES)) for _ in range(7)]
-    _show("  Python with the libraries alone", statistics.median(imports))
+    _print_result("  Python with the libraries alone", statistics.median(imports))
 
 
 def _restart_s(daemon: Host) -> float:
@@ -71,21 +76,21 @@ def _restart_s(daemon: Host) -> float:
     return seconds(daemon.start)
 
 
-def _migration() -> None:
+def _measure_migration() -> None:
     with docker_beside_skep(packages=REFERENCE_DIRECTORY) as (docker, skep):
-        _fill(docker)
+        _populate(docker)
         migrate = ("migrate", "--yes", "--from", docker.url)
-        for what, kinds, folder in (
+        for label, kinds, directory in (
             ("10 images, 0.5 GB", "images", "overlay2"),
             ("3 containers with volumes, 3 GB", "networks,volumes,containers", "volumes"),
         ):
-            disk_s = copy_s(docker.root / "data" / folder)
+            disk_s = copy_s(docker.root / "data" / directory)
             os.sync()
-            took_s = seconds(lambda kinds=kinds: skep.skep(*migrate, "--only", kinds))
-            _show(f"migration of {what}", took_s, "cp -a and sync", disk_s)
+            elapsed_s = seconds(lambda kinds=kinds: skep.skep(*migrate, "--only", kinds))
+            _print_result(f"migration of {label}", elapsed_s, "cp -a and sync", disk_s)
 
 
-def _fill(docker: Host) -> None:
+def _populate(docker: Host) -> None:
     for number in range(10):
         layers = [busybox_layer(), make_layer([ImageFile("app", os.urandom(50_000_000))])]
         docker.docker("load", stdin=docker_archive([ImageSpec([f"app:{number}"], layers)]))
@@ -93,18 +98,18 @@ def _fill(docker: Host) -> None:
     for name in ("one", "two", "three"):
         flags = (f"--name={name}", f"-v={name}:/data", "--network=project", "--stop-signal=KILL")
         docker.docker("run", "-d", *flags, "app:0", "sleep", "999")
-        folder = Path(docker.get(f"/volumes/{name}")["Mountpoint"])
+        directory = Path(docker.get(f"/volumes/{name}")["Mountpoint"])
         for number in range(1000):
-            (folder / str(number)).write_bytes(os.urandom(1_000_000))
+            (directory / str(number)).write_bytes(os.urandom(1_000_000))
 
 
-def _chart() -> None:
+def _measure_chart() -> None:
     with kubernetes() as cluster:
         cluster.install()
         for _ in range(5):
-            seen = cluster.roll_managers()
-            _show("longest gap of writes in an upgrade", seen["gap_s"])
-            print(f"  {len(seen['written'])} written, {len(seen['errors'])} failed")
+            result = cluster.roll_managers()
+            _print_result("longest gap of writes in an upgrade", result["gap_s"])
+            print(f"  {len(result['written'])} written, {len(result['errors'])} failed")
 
 
 if __name__ == "__main__":

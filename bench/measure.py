@@ -1,4 +1,4 @@
-"""Rounds interleaved over the servers, medians, ratios."""
+"""Run a case on each server in alternating rounds, and compute medians and ratios."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from bench.servers import Server
 
 @dataclass(frozen=True)
 class Case:
-    """One measurement: `run` returns a figure in `unit`; `target` is ours over the reference's."""
+    """One measurement: `run` returns a value in `unit`; `target` is the ratio Skep / dockerd."""
 
     name: str
     unit: str
@@ -31,13 +31,13 @@ class Result:
     spreads: dict[str, tuple[float, float]]
 
     def ratio(self) -> float | None:
-        """Return ours over the reference's; None where there is no reference."""
+        """Return the ratio Skep / dockerd, or None without dockerd."""
         if "dockerd" not in self.medians:
             return None
         return self.medians["skep"] / self.medians["dockerd"]
 
-    def meets(self) -> bool | None:
-        """Tell whether the target is met; None where nothing was compared."""
+    def meets_target(self) -> bool | None:
+        """Return whether the target is met, or None without dockerd."""
         ratio = self.ratio()
         if ratio is None:
             return None
@@ -48,16 +48,16 @@ class Result:
 
 def measure(case: Case, servers: Sequence[Server], rounds: int | None = None) -> Result:
     """Run a case in turn on every server, one warm-up first, and return the medians."""
-    figures: dict[str, list[float]] = {server.name: [] for server in servers}
+    samples: dict[str, list[float]] = {server.name: [] for server in servers}
     for server in servers:
         case.run(server)
     for _ in range(rounds or case.rounds):
         for server in servers:
-            figures[server.name].append(case.run(server))
+            samples[server.name].append(case.run(server))
     return Result(
         case,
-        {name: statistics.median(values) for name, values in figures.items()},
-        {name: (min(values), max(values)) for name, values in figures.items()},
+        {name: statistics.median(values) for name, values in samples.items()},
+        {name: (min(values), max(values)) for name, values in samples.items()},
     )
 
 
@@ -72,7 +72,7 @@ def render(results: Sequence[Result]) -> str:
         ratio = result.ratio()
         if ratio is not None:
             sign = "<=" if result.case.better == "lower" else ">="
-            verdict = "ok" if result.meets() else "MISSED"
+            verdict = "ok" if result.meets_target() else "MISSED"
             line += f"{ratio:8.2f}{sign:>4}{result.case.target:5.2f} {verdict}"
         lines.append(line)
     return "\n".join(lines)

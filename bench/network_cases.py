@@ -1,4 +1,4 @@
-"""Names, published ports, throughput between containers."""
+"""Benchmark DNS lookups, published ports and throughput between containers."""
 
 from __future__ import annotations
 
@@ -22,27 +22,29 @@ class NetworkCases:
     """Two containers on a user-defined network of each server, kept until `close`."""
 
     def __init__(self) -> None:
-        self._used: dict[str, Server] = {}
+        self._servers: dict[str, Server] = {}
 
     def close(self) -> None:
-        """Take containers and networks away."""
-        for server in self._used.values():
+        """Remove the containers and networks."""
+        for server in self._servers.values():
             server.docker("rm", "-f", "bench-one", "bench-two")
             server.docker("network", "rm", _NETWORK)
 
     def cases(self) -> list[Case]:
         """Return the cases."""
         return [
-            Case("DNS lookup", "us", "lower", 0.8, self._on(_lookup), 5),
-            Case("published port", "req/s", "higher", 1.0, self._on(_published), 3),
-            Case("container to container", "Gbit/s", "higher", 1.0, self._on(_throughput), 3),
+            Case("DNS lookup", "us", "lower", 0.8, self._with_setup(_lookup), 5),
+            Case("published port", "req/s", "higher", 1.0, self._with_setup(_published), 3),
+            Case(
+                "container to container", "Gbit/s", "higher", 1.0, self._with_setup(_throughput), 3
+            ),
         ]
 
-    def _on(self, work: Callable[[Server], float]) -> Callable[[Server], float]:
+    def _with_setup(self, work: Callable[[Server], float]) -> Callable[[Server], float]:
         def run(server: Server) -> float:
-            if server.name not in self._used:
+            if server.name not in self._servers:
                 _start(server)
-                self._used[server.name] = server
+                self._servers[server.name] = server
             return work(server)
 
         return run
@@ -69,43 +71,43 @@ def _pid(server: Server, name: str) -> int:
 def _lookup(server: Server) -> float:
     namespace = f"/proc/{_pid(server, 'bench-one')}/ns/net"
     packets = [build_query("bench-two")] * _LOOKUPS
-    begin = time.perf_counter()
-    answers = query_resolver(namespace, *packets)
-    taken = time.perf_counter() - begin
-    assert all(answers), "an answer was lost"
-    return 1e6 * taken / _LOOKUPS
+    start_s = time.perf_counter()
+    responses = query_resolver(namespace, *packets)
+    elapsed_s = time.perf_counter() - start_s
+    assert all(responses), "a response was lost"
+    return 1e6 * elapsed_s / _LOOKUPS
 
 
 def _published(server: Server) -> float:
-    shown = Connection(server.socket).call("GET", "/containers/bench-one/json")
-    port = shown["NetworkSettings"]["Ports"]["80/tcp"][0]["HostPort"]
+    container = Connection(server.socket).call("GET", "/containers/bench-one/json")
+    port = container["NetworkSettings"]["Ports"]["80/tcp"][0]["HostPort"]
     url = f"http://127.0.0.1:{port}/"
-    done = subprocess.run(
+    result = subprocess.run(
         ["wrk", "-t", "1", "-c", "4", "-d", "2s", url], capture_output=True, text=True, check=True
     )
-    line = next(each for each in done.stdout.splitlines() if each.startswith("Requests/sec"))
+    line = next(text for text in result.stdout.splitlines() if text.startswith("Requests/sec"))
     return float(line.split()[1])
 
 
 def _throughput(server: Server) -> float:
     command = ["nsenter", "-t", str(_pid(server, "bench-two")), "-n", "iperf3", "-s", "-1"]
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as serving:
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as iperf_server:
         try:
             return _iperf(server)
         finally:
-            serving.terminate()
+            iperf_server.terminate()
 
 
 def _iperf(server: Server) -> float:
-    shown = Connection(server.socket).call("GET", "/containers/bench-two/json")
-    address = shown["NetworkSettings"]["Networks"][_NETWORK]["IPAddress"]
+    container = Connection(server.socket).call("GET", "/containers/bench-two/json")
+    address = container["NetworkSettings"]["Networks"][_NETWORK]["IPAddress"]
     inside = ["nsenter", "-t", str(_pid(server, "bench-one")), "-n"]
     command = [*inside, "iperf3", "-c", address, "-t", "2", "-J"]
     for _ in range(50):
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        # Before the other side listens it says so, some versions with the status of a success.
-        received = json.loads(done.stdout)["end"].get("sum_received")
+        result = subprocess.run(command, capture_output=True, text=True, check=False)
+        # Retry until the server listens. Some versions exit with 0 even if they cannot connect.
+        received = json.loads(result.stdout)["end"].get("sum_received")
         if received:
             return float(received["bits_per_second"]) / 1e9
         time.sleep(0.1)
-    raise AssertionError(done.stdout)
+    raise AssertionError(result.stdout)

@@ -1,8 +1,8 @@
-"""Measure a change's way from the managers' store into a node's kernel.
+"""Measure how long a change takes from the managers' store to a node's kernel.
 
-Real store, loop and wire format, real VXLAN, bridges and nftables; no containers run, and the log
-commits at once. A task of a large network is taken out of its service and put back in; on the node
-some containers use all the services. Processor time is of the whole process, manager and node.
+The store, control loop, wire format, VXLAN, bridges and nftables are real; no containers run, and
+the log commits immediately. A task on a large network is removed from its service and added again,
+while several sandboxes on the node use all services. CPU time covers both manager and node.
 """
 
 from __future__ import annotations
@@ -49,44 +49,44 @@ from protos.overlay import from_wire
 from protos.skep.v1 import overlay_pb2 as wire
 from tests.integration.node.overlay_harness import OverlayNode, overlay_nodes
 
-_TASKS_EACH = 10
+_TASKS_PER_SERVICE = 10
 _SIZES = (5, 50, 500)
 _CONTAINERS = 10
 _NODES = 20
 _ROUNDS = 30
 _DATAPLANE_MS, _NFT_MS = 50.0, 10.0
-# What the largest may cost beside the smallest: the change's cost, not the size's.
-_GROWTH = 2.0
+# Limit of the largest size's cost over the smallest's: cost must follow the change, not the size.
+_MAX_GROWTH = 2.0
 _NET = "benchnetaaaaaaaaaaaaaaaaa"
 _SERVICE, _TASK = "s3", "t3-5"
 _ATTACHED = [NetworkAttachmentConfig(Target=_NET)]
 
 
 @dataclass
-class Figures:
-    """Milliseconds: medians until the kernel has it, and of nftables; the least of a processor."""
+class Timings:
+    """In ms: median time to reach the kernel, median nftables time, and minimum CPU time."""
 
-    until_there: float
+    latency: float
     nft: float
-    processor: float
+    cpu: float
 
 
-def changes(report: Report) -> None:
+def measure_changes(report: Report) -> None:
     """Measure at several sizes."""
-    found = {size: asyncio.run(_measure(size)) for size in _SIZES}
-    for size, figures in found.items():
-        print(f"  {size} services x {_TASKS_EACH}: {figures.until_there:.1f} ms until it is in the "
-              f"tables of {_CONTAINERS} containers, nftables {figures.nft:.2f} ms each, "
-              f"processor {figures.processor:.1f} ms, load {os.getloadavg()[0]:.1f}")  # fmt: skip
-    least, most = found[_SIZES[0]], found[_SIZES[-1]]
-    report.add("change until the dataplane has it", most.until_there, "ms",
+    results = {size: asyncio.run(_measure(size)) for size in _SIZES}
+    for size, timings in results.items():
+        print(f"  {size} services x {_TASKS_PER_SERVICE}: {timings.latency:.1f} ms until "
+              f"it is in the tables of {_CONTAINERS} containers, nftables {timings.nft:.2f} ms "
+              f"each, CPU {timings.cpu:.1f} ms, load {os.getloadavg()[0]:.1f}")  # fmt: skip
+    smallest, largest = results[_SIZES[0]], results[_SIZES[-1]]
+    report.add("change until the dataplane has it", largest.latency, "ms",
                _DATAPLANE_MS, least=False)  # fmt: skip
-    report.add("its nftables update", most.nft, "ms", _NFT_MS, least=False)
-    report.add("its cost at 500 services over that at 5", most.processor / least.processor,
-               "ratio", _GROWTH, least=False)  # fmt: skip
+    report.add("its nftables update", largest.nft, "ms", _NFT_MS, least=False)
+    report.add("its cost at 500 services over that at 5", largest.cpu / smallest.cpu,
+               "ratio", _MAX_GROWTH, least=False)  # fmt: skip
 
 
-async def _measure(size: int) -> Figures:
+async def _measure(size: int) -> Timings:
     cluster = Cluster()
     with overlay_nodes(1) as (node,):
         try:
@@ -96,7 +96,7 @@ async def _measure(size: int) -> Figures:
 
 
 class _Run:
-    """A cluster of so many services, and one node that is real."""
+    """A cluster with `size` services and one real node."""
 
     def __init__(self, cluster: Cluster, node: OverlayNode, size: int) -> None:
         self._cluster = cluster
@@ -109,55 +109,57 @@ class _Run:
         )
         _time_calls(node.overlay.nft, self._nft_s)
 
-    async def measure(self) -> Figures:
-        """Return the medians of some rounds."""
+    async def measure(self) -> Timings:
+        """Return the timings of `_ROUNDS` rounds."""
         await self._fill()
         sessions = AgentSessions("m1", self._cluster.store, SystemClock())
-        arrival = Registration(
+        registration = Registration(
             description=NodeDescription(Hostname="n0"), address=self._node.address
         )
-        session_id = await sessions.register("n0", arrival)
+        session_id = await sessions.register("n0", registration)
         loop = OverlayLoop(self._cluster.store, SystemClock(), sessions)
-        following = asyncio.ensure_future(loop.run())
-        told = loop.changes("n0", session_id)
+        loop_task = asyncio.ensure_future(loop.run())
+        updates = loop.changes("n0", session_id)
         try:
-            await self._tell(told, _TASKS_EACH)
+            await self._deliver_updates(updates, _TASKS_PER_SERVICE)
             for number in range(_CONTAINERS):
                 address = str(ip_address("10.20.8.0") + number + 1)
                 await asyncio.to_thread(self._node.start, f"t0-{number}", address, net=_NET)
-            return await self._rounds(told)
+            return await self._run_rounds(updates)
         finally:
-            following.cancel()
-            await asyncio.gather(following, return_exceptions=True)
+            loop_task.cancel()
+            await asyncio.gather(loop_task, return_exceptions=True)
 
-    async def _rounds(self, told: AsyncIterator[Any]) -> Figures:
-        taken, nft, processor = [], [], []
+    async def _run_rounds(self, updates: AsyncIterator[Any]) -> Timings:
+        latencies, nft, cpu = [], [], []
         for number in range(_ROUNDS):
-            is_out = number % 2 == 0
+            is_removal = number % 2 == 0
             self._nft_s.clear()
-            waiting = asyncio.ensure_future(self._tell(told, _TASKS_EACH - is_out))
+            delivery = asyncio.ensure_future(
+                self._deliver_updates(updates, _TASKS_PER_SERVICE - is_removal)
+            )
             await asyncio.sleep(0.01)
-            began_s, began_processor_s = time.perf_counter(), time.process_time()
-            wanted = TaskState.SHUTDOWN if is_out else TaskState.RUNNING
-            await self._cluster.store.update(partial(_want, state=wanted))
-            await waiting
-            taken.append(time.perf_counter() - began_s)
-            processor.append(time.process_time() - began_processor_s)
+            start_s, start_cpu_s = time.perf_counter(), time.process_time()
+            state = TaskState.SHUTDOWN if is_removal else TaskState.RUNNING
+            await self._cluster.store.update(partial(_set_desired_state, state=state))
+            await delivery
+            latencies.append(time.perf_counter() - start_s)
+            cpu.append(time.process_time() - start_cpu_s)
             nft += self._nft_s
-        middle = statistics.median
-        return Figures(*(each * 1e3 for each in (middle(taken), middle(nft), min(processor))))
+        median = statistics.median
+        return Timings(*(seconds * 1e3 for seconds in (median(latencies), median(nft), min(cpu))))
 
-    async def _tell(self, told: AsyncIterator[Any], targets: int) -> None:
-        """Bring news to the node, over the wire's format, until the service has so many targets."""
+    async def _deliver_updates(self, updates: AsyncIterator[Any], targets: int) -> None:
+        """Apply updates, via the wire format, until the service has `targets` targets."""
         while len(self._targets) != targets:
-            for message in split_update(await anext(told)):
-                heard = wire.OverlayMessage.FromString(message.SerializeToString())
-                news = from_wire(heard)
-                await asyncio.to_thread(self._take_over, news)
-                self._note_targets(news)
+            for message in split_update(await anext(updates)):
+                received = wire.OverlayMessage.FromString(message.SerializeToString())
+                update = from_wire(received)
+                await asyncio.to_thread(self._apply, update)
+                self._track_targets(update)
 
-    def _note_targets(self, news: OverlayUpdate) -> None:
-        for network in news.networks:
+    def _track_targets(self, update: OverlayUpdate) -> None:
+        for network in update.networks:
             for service in network.services:
                 if service.id == _SERVICE:
                     self._targets = set(service.targets)
@@ -166,8 +168,8 @@ class _Run:
                     self._targets |= change.targets.keys()
                     self._targets -= {*change.removed}
 
-    def _take_over(self, news: OverlayUpdate) -> None:
-        self._node.run(self._agent.apply_update(news))
+    def _apply(self, update: OverlayUpdate) -> None:
+        self._node.run(self._agent.apply_update(update))
 
     async def _fill(self) -> None:
         network = Network(
@@ -183,21 +185,21 @@ class _Run:
         objects += [("nodes", _node(number, self._node.address)) for number in range(_NODES)]
         for number in range(self._size):
             objects.append(("services", _service(number)))
-            objects += [("tasks", _task(number, each)) for each in range(_TASKS_EACH)]
-        await self._cluster.store.batch(_creation(*each) for each in objects)
+            objects += [("tasks", _task(number, slot)) for slot in range(_TASKS_PER_SERVICE)]
+        await self._cluster.store.batch(_create_change(*entry) for entry in objects)
 
 
-def _creation(rows: str, made: Any) -> Callable[[Any], None]:
-    return lambda tx: getattr(tx, rows).create(made)
+def _create_change(table: str, item: Any) -> Callable[[Any], None]:
+    return lambda tx: getattr(tx, table).create(item)
 
 
-def _want(tx: Any, state: TaskState) -> None:
+def _set_desired_state(tx: Any, state: TaskState) -> None:
     tx.tasks.update(replace(tx.tasks.get(_TASK), desired_state=state))
 
 
 def _node(number: int, address: str) -> Node:
-    own = address if number == 0 else f"10.231.1.{number}"
-    return Node(id=f"n{number}", data_path_address=own)
+    node_address = address if number == 0 else f"10.231.1.{number}"
+    return Node(id=f"n{number}", data_path_address=node_address)
 
 
 def _service(number: int) -> Service:
@@ -210,14 +212,14 @@ def _service(number: int) -> Service:
 
 
 def _task(service: int, slot: int) -> Task:
-    number = service * _TASKS_EACH + slot
+    number = service * _TASKS_PER_SERVICE + slot
     address = f"{ip_address('10.20.8.0') + number + 1}/16"
     return Task(
         id=f"t{service}-{slot}",
         service_id=f"s{service}",
         service_name=f"svc{service}",
         slot=slot + 1,
-        # The containers of the node that is looked at are the first service's.
+        # The measured node runs the tasks of the first service.
         node_id="n0" if service == 0 else f"n{1 + number % (_NODES - 1)}",
         desired_state=TaskState.RUNNING,
         status=TaskStatus(State=TaskState.RUNNING),
@@ -225,14 +227,14 @@ def _task(service: int, slot: int) -> Task:
     )
 
 
-def _time_calls(nft: Any, taken_s: list[float]) -> None:
-    """Have it noted how long the transaction of a sandbox takes."""
+def _time_calls(nft: Any, times_s: list[float]) -> None:
+    """Patch `nft` to append the time per sandbox transaction to `times_s`."""
     run_all = nft.run_all
 
-    async def timed(orders: Sequence[NftTransaction]) -> Any:
-        began_s = time.perf_counter()
-        failed = await run_all(orders)
-        taken_s.append((time.perf_counter() - began_s) / len(orders))
+    async def timed(transactions: Sequence[NftTransaction]) -> Any:
+        start_s = time.perf_counter()
+        failed = await run_all(transactions)
+        times_s.append((time.perf_counter() - start_s) / len(transactions))
         return failed
 
     nft.run_all = timed

@@ -1,4 +1,4 @@
-"""Hosts in namespaces that are a swarm, a fast web server to run there, and a client outside."""
+"""A swarm of hosts in network namespaces, with an nginx image and an external client."""
 
 from __future__ import annotations
 
@@ -27,15 +27,15 @@ from tests.integration.node.images import (
 from tests.integration.node.node import wait_until
 
 WEB = "bench-web:latest"
-# A server gives way to nobody, for it is not what is measured.
+# nginx runs at a high priority, so that it is not the bottleneck.
 SERVER = ("--cap-add", "SYS_NICE", WEB)
 CLIENT = ("--entrypoint", "sleep", WEB, "100000")
-# As often as it takes to see at once that it serves, and seldom after.
+# Probe often until the first success, and rarely afterwards.
 HEALTH = (
     "--health-cmd", "wget -q -O /dev/null http://127.0.0.1/",
     "--health-start-interval", "100ms", "--health-start-period", "60s", "--health-interval", "5m",
 )  # fmt: skip
-_SERVERS = "/usr/sbin:/usr/local/sbin:/usr/bin"
+_NGINX_PATH = "/usr/sbin:/usr/local/sbin:/usr/bin"
 _CONFIG = """
 daemon off; user root;
 worker_processes 1; worker_priority -15; pid /run/nginx.pid; error_log /dev/null;
@@ -51,74 +51,74 @@ http {
 
 
 @dataclass(frozen=True)
-class Bed:
-    """The hosts of the swarm, the first a manager; `outside` is another one on their network."""
+class BenchCluster:
+    """The swarm's hosts, manager first, and `outside`, a non-member on the same LAN."""
 
     hosts: list[Host]
     outside: Host
 
     @property
     def manager(self) -> Host:
-        """The host to tell what is wanted."""
+        """The manager's host."""
         return self.hosts[0]
 
-    def space_outside(self) -> Path:
-        """Return where the network of the client outside is."""
+    def external_namespace(self) -> Path:
+        """Return the path of the external client's network namespace."""
         return Path("/run/netns", self.outside.network.namespace(self.outside.number))
 
     def sandbox(self, task: dict[str, Any]) -> Path:
-        """Return where a task's network is."""
+        """Return the path of a task's network namespace."""
         host = self.host_of(task)
         container = task["Status"]["ContainerStatus"]["ContainerID"]
         return Path(host.get(f"/containers/{container}/json")["NetworkSettings"]["SandboxKey"])
 
     def host_of(self, task: dict[str, Any]) -> Host:
         """Return the host that a task runs on."""
-        return next(each for each in self.hosts if each.info()["NodeID"] == task["NodeID"])
+        return next(host for host in self.hosts if host.info()["NodeID"] == task["NodeID"])
 
-    def create(self, name: str, *words: str) -> None:
-        """Create a service, not waited for."""
-        self.manager.docker("service", "create", "-d", "--no-resolve-image", "--name", name, *words)
+    def create(self, name: str, *args: str) -> None:
+        """Create a service without waiting for its tasks."""
+        self.manager.docker("service", "create", "-d", "--no-resolve-image", "--name", name, *args)
 
     def running(self, name: str, count: int, limit_s: float = 180) -> list[dict[str, Any]]:
-        """Return a service's running tasks once there are so many."""
-        what = f"{count} tasks of {name}"
-        wait_until(lambda: len(running_tasks(self.manager, name)) == count, what, limit_s)
+        """Wait until a service has `count` running tasks, and return them."""
+        description = f"{count} tasks of {name}"
+        wait_until(lambda: len(running_tasks(self.manager, name)) == count, description, limit_s)
         return wait_for_tasks(self.manager, name, count)
 
     def remove(self, *names: str) -> None:
-        """Remove services, and see their containers go."""
+        """Remove services, and wait until their containers are removed."""
         self.manager.docker("service", "rm", *names)
         for host in self.hosts:
             for name in names:
-                found = ("ps", "-aq", "-f", f"label=com.docker.swarm.service.name={name}")
+                list_args = ("ps", "-aq", "-f", f"label=com.docker.swarm.service.name={name}")
                 wait_until(
-                    lambda at=host, words=found: not at.docker(*words).stdout,  # type: ignore[misc] # bound
+                    lambda at=host, args=list_args: not at.docker(*args).stdout,  # type: ignore[misc] # bound
                     "the containers to go", 60,
                 )  # fmt: skip
 
 
 @contextmanager
-def swarm_bed(size: int) -> Iterator[Bed]:
-    """Lend so many nodes, with the image of the web server on each."""
+def bench_cluster(size: int) -> Iterator[BenchCluster]:
+    """Yield a swarm of `size` nodes that all have the nginx image."""
     archive = docker_archive([ImageSpec([WEB], [busybox_layer(), web_layer()], {"Cmd": ["nginx"]})])
     with hosts_on_a_lan(size + 1) as hosts:
         *nodes, outside = hosts
         create_swarm(nodes, 1, "5s")
         with ThreadPoolExecutor(size) as pool:
             list(pool.map(lambda host: host.docker("load", stdin=archive), nodes))
-        yield Bed(nodes, outside)
+        yield BenchCluster(nodes, outside)
 
 
 def web_layer() -> bytes:
-    """Return nginx as this machine has it, with its libraries. Errors: RuntimeError."""
-    program = shutil.which("nginx", path=f"{os.environ['PATH']}:{_SERVERS}")
-    if program is None:
+    """Return a layer with this machine's nginx and its libraries. Errors: RuntimeError."""
+    binary = shutil.which("nginx", path=f"{os.environ['PATH']}:{_NGINX_PATH}")
+    if binary is None:
         raise RuntimeError("nginx is missing: apt-get install nginx-light")
-    linked = subprocess.run(["ldd", program], capture_output=True, text=True, check=True).stdout
-    libraries = re.findall(r"(/\S+) \(0x", linked)
-    files = [ImageFile("bin/nginx", Path(program).read_bytes())]
-    files += [ImageFile(each.lstrip("/"), Path(each).read_bytes()) for each in libraries]
+    ldd_output = subprocess.run(["ldd", binary], capture_output=True, text=True, check=True).stdout
+    libraries = re.findall(r"(/\S+) \(0x", ldd_output)
+    files = [ImageFile("bin/nginx", Path(binary).read_bytes())]
+    files += [ImageFile(path.lstrip("/"), Path(path).read_bytes()) for path in libraries]
     files += [ImageFile("etc/nginx/nginx.conf", _CONFIG.encode(), 0o644)]
-    places = ("run", "tmp", "var/log/nginx", "var/lib/nginx")
-    return make_layer(files, directories=places)
+    directories = ("run", "tmp", "var/log/nginx", "var/lib/nginx")
+    return make_layer(files, directories=directories)

@@ -1,4 +1,4 @@
-"""Measure the resolver of a container, with many services on its network."""
+"""Measure the latency of a container's embedded DNS server, with many services on its network."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from bench.api import Connection
-from bench.network_cluster import CLIENT, WEB, Bed
+from bench.network_cluster import CLIENT, WEB, BenchCluster
 from bench.store import Report
 from tests.integration.node.dns_client import RESOLVER, build_query, resolve_addresses
 from tests.integration.node.node import wait_until
@@ -24,9 +24,9 @@ from tests.integration.node.overlay_harness import in_namespace
 
 _SERVICES = 500
 _RATE = 400.0
-_ASKED = 2000
+_QUERIES = 2000
 _P99_MS = 2.0
-_FIRST = -15
+_HIGH_PRIORITY = -15
 _ECHO = """
 import socket, sys
 served = socket.socket(fileno=int(sys.argv[1]))
@@ -35,86 +35,92 @@ while True:
 """
 
 
-def names(bed: Bed, report: Report) -> None:
-    """Ask for names at a steady rate, each a service's that has an address of its own."""
-    bed.manager.docker("network", "create", "-d", "overlay", "--subnet", "10.77.0.0/20", "names")
-    api = Connection(str(bed.manager.socket))
+def measure_dns(cluster: BenchCluster, report: Report) -> None:
+    """Query service names at a steady rate; every service has its own VIP."""
+    cluster.manager.docker(
+        "network", "create", "-d", "overlay", "--subnet", "10.77.0.0/20", "names"
+    )
+    api = Connection(str(cluster.manager.socket))
     with ThreadPoolExecutor(4) as pool:
-        list(pool.map(lambda number: _create(bed, number), range(_SERVICES)))
-    bed.create("asker", "--network", "names", "--stop-grace-period", "0s", *CLIENT)
-    task = bed.running("asker", 1)[0]
-    place, resolver = bed.sandbox(task), bed.host_of(task).process
+        list(pool.map(lambda number: _create(cluster, number), range(_SERVICES)))
+    cluster.create("asker", "--network", "names", "--stop-grace-period", "0s", *CLIENT)
+    task = cluster.running("asker", 1)[0]
+    namespace, resolver = cluster.sandbox(task), cluster.host_of(task).process
     assert resolver is not None
     last = f"svc{_SERVICES - 1}"
-    wait_until(lambda: bool(resolve_addresses(str(place), last)), "the names", 60)
-    # Over what else the machine does: how long a processor is waited for is not looked at here.
-    os.setpriority(os.PRIO_PROCESS, resolver.pid, _FIRST)
-    taken_ms, bare_ms = _ask_all(place)
-    p99 = int(_ASKED * 0.99)
-    report.add("names, 99th percentile", taken_ms[p99], "ms", _P99_MS, least=False)
-    print(f"  {_RATE:.0f}/s, {_SERVICES} services; median {statistics.median(taken_ms):.2f} ms, "
-          f"longest {taken_ms[-1]:.1f} ms; a bare echo {statistics.median(bare_ms):.2f}, 99th "
+    wait_until(lambda: bool(resolve_addresses(str(namespace), last)), "the names", 60)
+    # Raise the priority, so that waiting for a CPU does not count as latency.
+    os.setpriority(os.PRIO_PROCESS, resolver.pid, _HIGH_PRIORITY)
+    times_ms, bare_ms = _run_queries(namespace)
+    p99 = int(_QUERIES * 0.99)
+    report.add("names, 99th percentile", times_ms[p99], "ms", _P99_MS, least=False)
+    print(f"  {_RATE:.0f}/s, {_SERVICES} services; median {statistics.median(times_ms):.2f} ms, "
+          f"longest {times_ms[-1]:.1f} ms; a bare echo {statistics.median(bare_ms):.2f}, 99th "
           f"percentile {bare_ms[p99]:.1f} ms; load {os.getloadavg()[0]:.1f}")  # fmt: skip
     for service in api.call("GET", "/services"):
         api.call("DELETE", f"/services/{service['ID']}")
-    wait_until(lambda: not bed.manager.docker("network", "rm", "names", check=False).returncode,
+    wait_until(lambda: not cluster.manager.docker("network", "rm", "names", check=False).returncode,
                "the network to be free", 60)  # fmt: skip
 
 
-def _create(bed: Bed, number: int) -> None:
+def _create(cluster: BenchCluster, number: int) -> None:
     spec = {
         "Name": f"svc{number}",
         "TaskTemplate": {"ContainerSpec": {"Image": WEB}, "Networks": [{"Target": "names"}]},
         "Mode": {"Replicated": {"Replicas": 0}},
     }
-    Connection(str(bed.manager.socket)).call("POST", "/services/create", spec)
+    Connection(str(cluster.manager.socket)).call("POST", "/services/create", spec)
 
 
-def _ask_all(place: Path) -> tuple[list[float], list[float]]:
-    """Return how many milliseconds each answer took, and each of a bare echo beside it, sorted."""
-    chance = random.Random(7)
+def _run_queries(namespace: Path) -> tuple[list[float], list[float]]:
+    """Return the sorted latencies in ms of the DNS queries, and of a baseline UDP echo."""
+    rng = random.Random(7)
 
     def work() -> tuple[list[float], list[float]]:
-        os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), _FIRST)
-        taken: list[float] = []
-        bare: list[float] = []
-        with _asker(RESOLVER) as client, _echo() as echo, _asker(echo) as other:
-            begun_s = time.perf_counter()
-            for number in range(_ASKED):
-                packet = build_query(f"svc{chance.randrange(_SERVICES)}")
-                time.sleep(max(0.0, begun_s + number / _RATE - time.perf_counter()))
-                answer = _timed(client, packet, taken)
-                assert answer[7] == 1, "no address"
-                _timed(other, packet, bare)
-        return sorted(taken), sorted(bare)
+        os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), _HIGH_PRIORITY)
+        dns_ms: list[float] = []
+        echo_ms: list[float] = []
+        with (
+            _udp_client(RESOLVER) as client,
+            _echo_server() as echo,
+            _udp_client(echo) as echo_client,
+        ):
+            start_s = time.perf_counter()
+            for number in range(_QUERIES):
+                packet = build_query(f"svc{rng.randrange(_SERVICES)}")
+                time.sleep(max(0.0, start_s + number / _RATE - time.perf_counter()))
+                response = _time_query(client, packet, dns_ms)
+                assert response[7] == 1, "no address"
+                _time_query(echo_client, packet, echo_ms)
+        return sorted(dns_ms), sorted(echo_ms)
 
-    return in_namespace(place, work)
+    return in_namespace(namespace, work)
 
 
-def _asker(address: tuple[str, int]) -> socket.socket:
+def _udp_client(address: tuple[str, int]) -> socket.socket:
     client = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     client.settimeout(5)
     client.connect(address)
     return client
 
 
-def _timed(client: socket.socket, packet: bytes, taken_ms: list[float]) -> bytes:
-    asked_s = time.perf_counter()
+def _time_query(client: socket.socket, packet: bytes, times_ms: list[float]) -> bytes:
+    sent_s = time.perf_counter()
     client.send(packet)
-    answer = client.recv(512)
-    taken_ms.append((time.perf_counter() - asked_s) * 1e3)
-    return answer
+    response = client.recv(512)
+    times_ms.append((time.perf_counter() - sent_s) * 1e3)
+    return response
 
 
 @contextmanager
-def _echo() -> Iterator[tuple[str, int]]:
-    """Lend a socket whose datagrams come back: how long this machine takes for nothing."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as served:
-        served.bind(("127.0.0.1", 0))
-        command = [sys.executable, "-c", _ECHO, str(served.fileno())]
-        with subprocess.Popen(command, pass_fds=[served.fileno()]) as process:
+def _echo_server() -> Iterator[tuple[str, int]]:
+    """Yield the address of a UDP echo server, which shows this machine's base latency."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:
+        server.bind(("127.0.0.1", 0))
+        command = [sys.executable, "-c", _ECHO, str(server.fileno())]
+        with subprocess.Popen(command, pass_fds=[server.fileno()]) as process:
             try:
-                os.setpriority(os.PRIO_PROCESS, process.pid, _FIRST)
-                yield served.getsockname()
+                os.setpriority(os.PRIO_PROCESS, process.pid, _HIGH_PRIORITY)
+                yield server.getsockname()
             finally:
                 process.kill()

@@ -1,4 +1,4 @@
-"""No request is lost while a service grows, shrinks and is updated."""
+"""Count lost requests while a service is scaled up, scaled down and updated."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import os
 import time
 from collections.abc import Callable
 
-from bench.network_cluster import CLIENT, HEALTH, SERVER, Bed
+from bench.network_cluster import CLIENT, HEALTH, SERVER, BenchCluster
 from bench.store import Report
 from tests.integration.cluster.steady_client import RequestStats, steady_load
 from tests.integration.node.dns_client import resolve_addresses
@@ -16,20 +16,22 @@ _RATE = 500.0
 _PORT = 8080
 
 
-def steady(bed: Bed, report: Report, rate: float = _RATE, most: int = 30) -> None:
-    """Ask through the virtual address and through the mesh, all the while."""
-    manager, mesh = bed.manager, bed.hosts[1].address
+def measure_availability(
+    cluster: BenchCluster, report: Report, rate: float = _RATE, max_replicas: int = 30
+) -> None:
+    """Send requests continuously through the VIP and the routing mesh."""
+    manager, mesh = cluster.manager, cluster.hosts[1].address
     manager.docker("network", "create", "-d", "overlay", "steady")
-    bed.create(
+    cluster.create(
         "web", "--replicas", "3", "--network", "steady", "-p", f"{_PORT}:80",
         "--stop-signal", "SIGQUIT", *HEALTH, "--update-order", "start-first",
         "--update-parallelism", "2", "--update-monitor", "100ms", *SERVER,
     )  # fmt: skip
-    bed.create("client", "--network", "steady", *CLIENT)
-    bed.running("web", 3)
-    place = bed.sandbox(bed.running("client", 1)[0])
-    wait_until(lambda: bool(resolve_addresses(str(place), "web")), "the service's name")
-    (virtual,) = resolve_addresses(str(place), "web")
+    cluster.create("client", "--network", "steady", *CLIENT)
+    cluster.running("web", 3)
+    namespace = cluster.sandbox(cluster.running("client", 1)[0])
+    wait_until(lambda: bool(resolve_addresses(str(namespace), "web")), "the service's name")
+    (vip,) = resolve_addresses(str(namespace), "web")
     phases: list[tuple[float, str]] = []
 
     def phase(name: str, work: Callable[[], None]) -> None:
@@ -38,44 +40,46 @@ def steady(bed: Bed, report: Report, rate: float = _RATE, most: int = 30) -> Non
         print(f"  {name}: {time.monotonic() - phases[-1][0]:.1f} s", flush=True)
 
     with (
-        steady_load(place, virtual, 80, rate) as inside,
-        steady_load(bed.space_outside(), mesh, _PORT, rate) as outside,
+        steady_load(namespace, vip, 80, rate) as inside,
+        steady_load(cluster.external_namespace(), mesh, _PORT, rate) as outside,
     ):
-        phase(f"3 to {most}", lambda: _scale(bed, most))
-        phase(f"{most} to 3", lambda: _scale(bed, 3))
-        phase("update of 3, start first", lambda: _update(bed))
+        phase(f"3 to {max_replicas}", lambda: _scale(cluster, max_replicas))
+        phase(f"{max_replicas} to 3", lambda: _scale(cluster, 3))
+        phase("update of 3, start first", lambda: _update(cluster))
         phase("at rest", lambda: time.sleep(1))
-    for name, account in (("virtual address", inside), ("mesh", outside)):
-        _tell(report, name, account, phases)
-    bed.remove("web", "client")
+    for name, stats in (("virtual address", inside), ("mesh", outside)):
+        _report_losses(report, name, stats, phases)
+    cluster.remove("web", "client")
     manager.docker("network", "rm", "steady")
 
 
-def _scale(bed: Bed, count: int) -> None:
-    bed.manager.docker("service", "scale", "-d", f"web={count}")
-    bed.running("web", count)
-    wait_until(lambda: _containers(bed) == count, "the containers", 120)
+def _scale(cluster: BenchCluster, count: int) -> None:
+    cluster.manager.docker("service", "scale", "-d", f"web={count}")
+    cluster.running("web", count)
+    wait_until(lambda: _count_containers(cluster) == count, "the containers", 120)
 
 
-def _update(bed: Bed) -> None:
-    old = {each["ID"] for each in bed.running("web", 3)}
-    bed.manager.docker("service", "update", "-d", "--env-add", "ROUND=2", "web")
-    wait_until(lambda: not old & {each["ID"] for each in bed.running("web", 3)}, "the update", 120)
-    wait_until(lambda: _containers(bed) == 3, "the containers", 120)
+def _update(cluster: BenchCluster) -> None:
+    old = {task["ID"] for task in cluster.running("web", 3)}
+    cluster.manager.docker("service", "update", "-d", "--env-add", "ROUND=2", "web")
+    wait_until(
+        lambda: not old & {task["ID"] for task in cluster.running("web", 3)}, "the update", 120
+    )
+    wait_until(lambda: _count_containers(cluster) == 3, "the containers", 120)
 
 
-def _containers(bed: Bed) -> int:
-    words = ("ps", "-q", "-f", "label=com.docker.swarm.service.name=web")
-    return sum(len(each.docker(*words).stdout.split()) for each in bed.hosts)
+def _count_containers(cluster: BenchCluster) -> int:
+    args = ("ps", "-q", "-f", "label=com.docker.swarm.service.name=web")
+    return sum(len(host.docker(*args).stdout.split()) for host in cluster.hosts)
 
 
-def _tell(
-    report: Report, name: str, account: RequestStats, phases: list[tuple[float, str]]
+def _report_losses(
+    report: Report, name: str, stats: RequestStats, phases: list[tuple[float, str]]
 ) -> None:
-    report.add(f"requests lost, {name}", len(account.lost), "", 0, least=False)
-    print(f"  of {account.sent}, {account.late} took over 1 s, the longest "
-          f"{account.worst_s:.2f} s; load {os.getloadavg()[0]:.1f}")  # fmt: skip
-    for loss in account.lost[:20]:
-        during = [each for at_s, each in phases if at_s <= loss.at_s]
-        print(f"  lost in {during[-1] if during else 'the beginning'}: {loss.why}, "
+    report.add(f"requests lost, {name}", len(stats.lost), "", 0, least=False)
+    print(f"  of {stats.sent}, {stats.late} took over 1 s, the longest "
+          f"{stats.worst_s:.2f} s; load {os.getloadavg()[0]:.1f}")  # fmt: skip
+    for loss in stats.lost[:20]:
+        phase_names = [phase for at_s, phase in phases if at_s <= loss.at_s]
+        print(f"  lost in {phase_names[-1] if phase_names else 'the beginning'}: {loss.why}, "
               f"{loss.at_s - phases[0][0]:.2f} s, after {loss.took_s:.2f} s")  # fmt: skip

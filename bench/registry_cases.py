@@ -1,4 +1,4 @@
-"""Pulling from a registry on the loopback and pushing to it, with pings by another client."""
+"""Benchmark pull and push with a loopback registry, and another client's pings during a pull."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ NAME = "bench/pull"
 
 
 class RegistryCases:
-    """Debian's docker-registry with the image that is loaded too, its layers gzipped."""
+    """Cases that use Debian's docker-registry and the load case's image, gzipped."""
 
     def __init__(self) -> None:
         self._stack = ExitStack()
@@ -27,7 +27,7 @@ class RegistryCases:
         self._worst_ms: dict[str, list[float]] = {}
 
     def cases(self) -> list[Case]:
-        """Return pull and the ping beside it; nothing where there is no registry."""
+        """Return the cases, or none if docker-registry is not installed."""
         if BINARY is None:
             return []
         return [
@@ -40,33 +40,33 @@ class RegistryCases:
         """Return MB/s of `docker pull`, by uncompressed size."""
         name = f"{self._host()}/{NAME}:latest"
         with Pinger(server) as pinger:
-            begin = time.perf_counter()
+            start_s = time.perf_counter()
             server.docker("pull", "-q", name)
-            took = time.perf_counter() - begin
+            elapsed = time.perf_counter() - start_s
         self._worst_ms.setdefault(server.name, []).append(pinger.worst_ms)
         server.docker("rmi", name)
-        return self._megabytes / took
+        return self._megabytes / elapsed
 
     def push(self, server: Server) -> float:
-        """Return MB/s of `docker push` to a registry that has none of it, by uncompressed size."""
+        """Return MB/s of `docker push` to an empty registry, by uncompressed size."""
         source = f"{self._host()}/{NAME}:latest"
         if server.name not in self._loaded:
-            # loaded, not pulled: what came from a registry may be known to be there
+            # Load instead of pulling: a daemon may skip layers that came from a registry.
             server.docker("load", "-q", stdin=docker_archive([ImageSpec([source], image_layers())]))
             self._loaded.add(server.name)
         with run_registry() as empty:
             name = f"{empty.host}/{NAME}:latest"
             server.docker("tag", source, name)
-            took = seconds(lambda: server.docker("push", "-q", name))
+            elapsed = seconds(lambda: server.docker("push", "-q", name))
             server.docker("rmi", name)
-        return self._megabytes / took
+        return self._megabytes / elapsed
 
     def worst_ping(self, server: Server) -> float:
-        """Return the median over the pulls of the longest ping in ms."""
+        """Return the median of each pull's highest ping latency, in ms."""
         return median(self._worst_ms[server.name])
 
     def close(self) -> None:
-        """End the registry."""
+        """Stop the registry."""
         self._stack.close()
 
     def _host(self) -> str:

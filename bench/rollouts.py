@@ -1,4 +1,4 @@
-"""`make bench-rollouts`: canaries and blue-green switches on hosts in namespaces, ours alone."""
+"""`make bench-rollouts`: Skep's canary and blue-green rollouts, on hosts in namespaces."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from typing import Any
 import msgspec
 
 from agent.adapters.unix_http import send_request
-from bench.network_cluster import CLIENT, HEALTH, SERVER, WEB, Bed, swarm_bed
+from bench.network_cluster import CLIENT, HEALTH, SERVER, WEB, BenchCluster, bench_cluster
 from bench.store import Report
 from tests.integration.cluster.steady_client import RequestStats, steady_load
 from tests.integration.node.dns_client import resolve_addresses
@@ -29,221 +29,227 @@ CASES = ("share", "force", "steady")
 _SHARES = (1, 5, 50)
 _PORT = 8080
 _PAUSE_S = 0.002
-_STAY_S = 1.0
-"""So long at least each state is served in, before the next change."""
-_PATIENCE_S = 180
+_DWELL_S = 1.0
+"""The minimum time in each state before the next change."""
+_TIMEOUT_S = 180
 _LIMIT_MS = 500.0
 
 
-def share(bed: Bed, report: Report, connections: int) -> None:
-    """Count who answers, with one canary beside 20 old tasks."""
-    steps = ",".join(f"{each}:pause" for each in _SHARES)
-    _begin(bed, 20, "strategy=canary", "replicas=1", f"steps={steps}")
-    place, virtual = _client(bed)
-    old = _names(bed.running("web", 20))
-    for number, wanted in enumerate(_SHARES):
+def measure_share(cluster: BenchCluster, report: Report, connections: int) -> None:
+    """Measure the share of connections that one canary gets next to 20 old tasks."""
+    steps = ",".join(f"{share}:pause" for share in _SHARES)
+    _set_up(cluster, 20, "strategy=canary", "replicas=1", f"steps={steps}")
+    namespace, vip = _client(cluster)
+    old = _hostnames(cluster.running("web", 20))
+    for number, percent in enumerate(_SHARES):
         if number:
-            _say(bed, "promote")
+            _control_rollout(cluster, "promote")
         else:
-            _update(bed, "canary")
-        _until(bed, "paused", wanted)
-        # The first ones are not counted: this node may hear of the share a moment later.
+            _update(cluster, "canary")
+        _wait_for_state(cluster, "paused", percent)
+        # Skip the first connections: this node may receive the new share slightly later.
         count = connections + connections // 20
-        answers = in_namespace(place, lambda number=count: [_heard(virtual) for _ in range(number)])  # type: ignore[misc] # bound
-        got = 100 * sum(each not in old for each in answers[-connections:]) / connections
-        report.add(f"share of {wanted} %, off by", abs(got - wanted), "points", 1, least=False)
-    _end(bed)
+        responses = in_namespace(
+            namespace, lambda number=count: [_get_hostname(vip) for _ in range(number)]
+        )  # type: ignore[misc] # bound
+        actual = (
+            100 * sum(hostname not in old for hostname in responses[-connections:]) / connections
+        )
+        report.add(f"share of {percent} %, off by", abs(actual - percent), "points", 1, least=False)
+    _tear_down(cluster)
 
 
-def force(bed: Bed, report: Report, rounds: int) -> None:
-    """Tell how long old answers go on after a switch, and new ones after its abort."""
-    _begin(bed, 3, "strategy=blue-green", "steps=0:pause,100")
-    bed.create("looker", "--mode", "global", "--network", "rolled", "--stop-grace-period", "0s",
+def measure_propagation(cluster: BenchCluster, report: Report, rounds: int) -> None:
+    """Measure how long the wrong version still responds after a switch and after an abort."""
+    _set_up(cluster, 3, "strategy=blue-green", "steps=0:pause,100")
+    cluster.create("looker", "--mode", "global", "--network", "rolled", "--stop-grace-period", "0s",
                "--entrypoint", "sleep", WEB, "100000")  # fmt: skip
-    places = [bed.sandbox(each) for each in bed.running("looker", len(bed.hosts))]
-    for place in places:
-        wait_until(lambda at=place: bool(resolve_addresses(str(at), "web")), "the name")  # type: ignore[misc] # bound
-    (virtual,) = resolve_addresses(str(places[0]), "web")
-    old = _names(bed.running("web", 3))
-    taken_ms: dict[str, list[float]] = {"switch": [], "abort": []}
+    namespaces = [cluster.sandbox(task) for task in cluster.running("looker", len(cluster.hosts))]
+    for namespace in namespaces:
+        wait_until(lambda at=namespace: bool(resolve_addresses(str(at), "web")), "the name")  # type: ignore[misc] # bound
+    (vip,) = resolve_addresses(str(namespaces[0]), "web")
+    old = _hostnames(cluster.running("web", 3))
+    times_ms: dict[str, list[float]] = {"switch": [], "abort": []}
     for number in range(rounds):
-        _update(bed, f"round-{number}")
-        _until(bed, "paused", 0)
-        for name, verb, ends in (
-            ("switch", "promote", lambda each: each not in old),
-            ("abort", "abort", lambda each: each in old),
+        _update(cluster, f"round-{number}")
+        _wait_for_state(cluster, "paused", 0)
+        for name, action, is_new in (
+            ("switch", "promote", lambda hostname: hostname not in old),
+            ("abort", "abort", lambda hostname: hostname in old),
         ):
-            taken_ms[name].append(_longest_ms(places, virtual, partial(_say, bed, verb), ends))
-        bed.running("web", 3)
-    for name, figures in taken_ms.items():
-        report.add(f"{name} in force on all nodes, longest", max(figures), "ms", _LIMIT_MS,
+            times_ms[name].append(
+                _propagation_ms(namespaces, vip, partial(_control_rollout, cluster, action), is_new)
+            )
+        cluster.running("web", 3)
+    for name, samples in times_ms.items():
+        report.add(f"{name} in force on all nodes, longest", max(samples), "ms", _LIMIT_MS,
                    least=False)  # fmt: skip
-        print(f"  median of {rounds}: {sorted(figures)[rounds // 2]:.0f} ms, "
+        print(f"  median of {rounds}: {sorted(samples)[rounds // 2]:.0f} ms, "
               f"load {os.getloadavg()[0]:.1f}")  # fmt: skip
-    _end(bed, "looker")
+    _tear_down(cluster, "looker")
 
 
-def steady(bed: Bed, report: Report, rate: float) -> None:
-    """Ask through the virtual address and the mesh while versions come and go."""
-    _begin(bed, 3, "strategy=canary", "steps=34:pause,100")
-    place, virtual = _client(bed)
-    mesh = bed.hosts[1].address
-    outside_it = bed.space_outside()
-    wait_until(lambda: bool(in_namespace(outside_it, lambda: _heard(mesh, _PORT))), "the mesh")
+def measure_availability(cluster: BenchCluster, report: Report, rate: float) -> None:
+    """Send requests through the VIP and the routing mesh during rollouts and aborts."""
+    _set_up(cluster, 3, "strategy=canary", "steps=34:pause,100")
+    namespace, vip = _client(cluster)
+    mesh = cluster.hosts[1].address
+    external = cluster.external_namespace()
+    wait_until(lambda: bool(in_namespace(external, lambda: _get_hostname(mesh, _PORT))), "the mesh")
     phases: list[tuple[float, str]] = []
 
     def phase(name: str) -> None:
-        time.sleep(_STAY_S)
+        time.sleep(_DWELL_S)
         phases.append((time.monotonic(), name))
 
     with (
-        steady_load(place, virtual, 80, rate) as inside,
-        steady_load(outside_it, mesh, _PORT, rate) as outside,
+        steady_load(namespace, vip, 80, rate) as inside,
+        steady_load(external, mesh, _PORT, rate) as outside,
     ):
         phase("canary")
-        _update(bed, "two")
-        _until(bed, "paused", 34)
+        _update(cluster, "two")
+        _wait_for_state(cluster, "paused", 34)
         phase("abort")
-        _say(bed, "abort")
-        _alone(bed)
+        _control_rollout(cluster, "abort")
+        _wait_for_single_version(cluster)
         phase("canary again")
-        _update(bed, "three")
-        _until(bed, "paused", 34)
+        _update(cluster, "three")
+        _wait_for_state(cluster, "paused", 34)
         phase("promotion")
-        _say(bed, "promote")
-        _until(bed, "baking", 100)
+        _control_rollout(cluster, "promote")
+        _wait_for_state(cluster, "baking", 100)
         phase("end of the old tasks")
-        _say(bed, "complete")
-        _alone(bed)
+        _control_rollout(cluster, "complete")
+        _wait_for_single_version(cluster)
         phase("blue-green set")
-        _update(bed, "four", "strategy=blue-green", "steps=0:pause,100")
-        _until(bed, "paused", 0)
+        _update(cluster, "four", "strategy=blue-green", "steps=0:pause,100")
+        _wait_for_state(cluster, "paused", 0)
         phase("switch")
-        _say(bed, "promote")
-        _until(bed, "baking", 100)
+        _control_rollout(cluster, "promote")
+        _wait_for_state(cluster, "baking", 100)
         phase("return")
-        _say(bed, "abort")
-        _alone(bed)
+        _control_rollout(cluster, "abort")
+        _wait_for_single_version(cluster)
         phase("at rest")
-    for name, account in (("virtual address", inside), ("mesh", outside)):
-        _tell(report, name, account, phases)
-    _end(bed)
+    for name, stats in (("virtual address", inside), ("mesh", outside)):
+        _report_losses(report, name, stats, phases)
+    _tear_down(cluster)
 
 
-def _begin(bed: Bed, replicas: int, *labels: str) -> None:
-    bed.manager.docker("network", "create", "-d", "overlay", "rolled")
-    words = [word for each in labels for word in ("--label", f"skep.rollout.{each}")]
-    bed.create("web", "--replicas", str(replicas), "--network", "rolled", "-p", f"{_PORT}:80",
-               "--stop-signal", "SIGQUIT", *HEALTH, *words, *SERVER)  # fmt: skip
-    bed.create("client", "--network", "rolled", *CLIENT)
-    bed.running("web", replicas)
+def _set_up(cluster: BenchCluster, replicas: int, *labels: str) -> None:
+    cluster.manager.docker("network", "create", "-d", "overlay", "rolled")
+    args = [arg for label in labels for arg in ("--label", f"skep.rollout.{label}")]
+    cluster.create("web", "--replicas", str(replicas), "--network", "rolled", "-p", f"{_PORT}:80",
+               "--stop-signal", "SIGQUIT", *HEALTH, *args, *SERVER)  # fmt: skip
+    cluster.create("client", "--network", "rolled", *CLIENT)
+    cluster.running("web", replicas)
 
 
-def _end(bed: Bed, *others: str) -> None:
-    bed.remove("web", "client", *others)
-    bed.manager.docker("network", "rm", "rolled")
+def _tear_down(cluster: BenchCluster, *others: str) -> None:
+    cluster.remove("web", "client", *others)
+    cluster.manager.docker("network", "rm", "rolled")
 
 
-def _client(bed: Bed) -> tuple[Path, str]:
-    """Return the network of the client, and the service's address there."""
-    place = bed.sandbox(bed.running("client", 1)[0])
-    wait_until(lambda: bool(resolve_addresses(str(place), "web")), "the service's name")
-    return place, resolve_addresses(str(place), "web")[0]
+def _client(cluster: BenchCluster) -> tuple[Path, str]:
+    """Return the client's network namespace and the service's VIP."""
+    namespace = cluster.sandbox(cluster.running("client", 1)[0])
+    wait_until(lambda: bool(resolve_addresses(str(namespace), "web")), "the service's name")
+    return namespace, resolve_addresses(str(namespace), "web")[0]
 
 
-def _update(bed: Bed, version: str, *labels: str) -> None:
-    words = [word for each in labels for word in ("--label-add", f"skep.rollout.{each}")]
-    bed.manager.docker("service", "update", "-d", "--no-resolve-image", *words,
+def _update(cluster: BenchCluster, version: str, *labels: str) -> None:
+    args = [arg for label in labels for arg in ("--label-add", f"skep.rollout.{label}")]
+    cluster.manager.docker("service", "update", "-d", "--no-resolve-image", *args,
                        "--env-add", f"VERSION={version}", "web")  # fmt: skip
 
 
-def _say(bed: Bed, verb: str) -> None:
-    with send_request(bed.manager.socket, "POST", f"/services/web/rollout/{verb}") as answer:
-        answer.read()
+def _control_rollout(cluster: BenchCluster, action: str) -> None:
+    with send_request(
+        cluster.manager.socket, "POST", f"/services/web/rollout/{action}"
+    ) as response:
+        response.read()
 
 
-def _until(bed: Bed, state: str, percent: int) -> None:
-    def is_there() -> bool:
-        with send_request(bed.manager.socket, "GET", "/services/web/rollout") as answer:
-            found = msgspec.json.decode(answer.read())
-        assert found["State"] != "aborted", found["Message"]
-        return bool(found["State"] == state and found["Share"] == percent)
+def _wait_for_state(cluster: BenchCluster, state: str, percent: int) -> None:
+    def has_state() -> bool:
+        with send_request(cluster.manager.socket, "GET", "/services/web/rollout") as response:
+            status = msgspec.json.decode(response.read())
+        assert status["State"] != "aborted", status["Message"]
+        return bool(status["State"] == state and status["Share"] == percent)
 
-    wait_until(is_there, f"{state} at {percent} %", _PATIENCE_S)
-
-
-def _alone(bed: Bed) -> None:
-    """Wait until one side's containers are all that there is."""
-    words = ("ps", "-q", "-f", "label=com.docker.swarm.service.name=web")
-
-    def are_three() -> bool:
-        return sum(len(each.docker(*words).stdout.split()) for each in bed.hosts) == 3
-
-    wait_until(are_three, "the containers of one side", _PATIENCE_S)
+    wait_until(has_state, f"{state} at {percent} %", _TIMEOUT_S)
 
 
-def _names(tasks: list[dict[str, Any]]) -> set[str]:
-    return {each["Status"]["ContainerStatus"]["ContainerID"][:12] for each in tasks}
+def _wait_for_single_version(cluster: BenchCluster) -> None:
+    """Wait until only one version's containers remain."""
+    args = ("ps", "-q", "-f", "label=com.docker.swarm.service.name=web")
+
+    def has_three_containers() -> bool:
+        return sum(len(host.docker(*args).stdout.split()) for host in cluster.hosts) == 3
+
+    wait_until(has_three_containers, "the containers of one side", _TIMEOUT_S)
 
 
-def _heard(address: str, port: int = 80) -> str:
-    """Return the name of the container that answers, "" for none."""
+def _hostnames(tasks: list[dict[str, Any]]) -> set[str]:
+    return {task["Status"]["ContainerStatus"]["ContainerID"][:12] for task in tasks}
+
+
+def _get_hostname(address: str, port: int = 80) -> str:
+    """Return the hostname of the container that responds, or "" on failure."""
     with suppress(OSError, IndexError), socket.create_connection((address, port), 5) as connection:
         connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
         return connection.makefile().read().split()[-1]
     return ""
 
 
-def _longest_ms(
-    places: list[Path], address: str, change: Callable[[], None], is_new: Callable[[str], bool]
+def _propagation_ms(
+    namespaces: list[Path], address: str, change: Callable[[], None], is_new: Callable[[str], bool]
 ) -> float:
-    """Return how long after a change was asked for it was in force everywhere."""
-    with _looking(places, address, is_new) as last_s:
-        began_s = time.monotonic()
+    """Return the time from requesting a change until it is in effect on all nodes."""
+    with _polling(namespaces, address, is_new) as last_s:
+        start_s = time.monotonic()
         change()
-        wait_until(lambda: all(time.monotonic() - each > 1 for each in last_s), "the change", 60)
-    return max(max(last_s) - began_s, 0.0) * 1e3
+        wait_until(lambda: all(time.monotonic() - at_s > 1 for at_s in last_s), "the change", 60)
+    return max(max(last_s) - start_s, 0.0) * 1e3
 
 
 @contextmanager
-def _looking(
-    places: list[Path], address: str, is_new: Callable[[str], bool]
+def _polling(
+    namespaces: list[Path], address: str, is_new: Callable[[str], bool]
 ) -> Iterator[list[float]]:
-    """Lend when each place was last answered as before."""
-    last_s = [time.monotonic()] * len(places)
-    is_over = threading.Event()
+    """Poll from every namespace; yield the time of each one's last outdated or failed response."""
+    last_s = [time.monotonic()] * len(namespaces)
+    stop = threading.Event()
 
-    def look(number: int) -> None:
-        while not is_over.wait(_PAUSE_S):
-            asked_s = time.monotonic()
-            heard = _heard(address)
-            if not heard or not is_new(heard):
-                last_s[number] = asked_s
+    def poll(number: int) -> None:
+        while not stop.wait(_PAUSE_S):
+            sent_s = time.monotonic()
+            hostname = _get_hostname(address)
+            if not hostname or not is_new(hostname):
+                last_s[number] = sent_s
 
     threads = [
-        threading.Thread(target=in_namespace, args=(place, partial(look, number)))
-        for number, place in enumerate(places)
+        threading.Thread(target=in_namespace, args=(namespace, partial(poll, number)))
+        for number, namespace in enumerate(namespaces)
     ]
     for thread in threads:
         thread.start()
     try:
         yield last_s
     finally:
-        is_over.set()
+        stop.set()
         for thread in threads:
             thread.join(60)
 
 
-def _tell(
-    report: Report, name: str, account: RequestStats, phases: list[tuple[float, str]]
+def _report_losses(
+    report: Report, name: str, stats: RequestStats, phases: list[tuple[float, str]]
 ) -> None:
-    report.add(f"requests lost, {name}", len(account.lost), "", 0, least=False)
-    print(
-        f"  of {account.sent}, the longest {account.worst_s:.2f} s, load {os.getloadavg()[0]:.1f}"
-    )
-    for loss in account.lost[:20]:
-        during = [each for at_s, each in phases if at_s <= loss.at_s]
-        print(f"  lost in {during[-1] if during else 'the beginning'}: {loss.why}, "
+    report.add(f"requests lost, {name}", len(stats.lost), "", 0, least=False)
+    print(f"  of {stats.sent}, the longest {stats.worst_s:.2f} s, load {os.getloadavg()[0]:.1f}")
+    for loss in stats.lost[:20]:
+        phase_names = [phase for at_s, phase in phases if at_s <= loss.at_s]
+        print(f"  lost in {phase_names[-1] if phase_names else 'the beginning'}: {loss.why}, "
               f"after {loss.took_s:.2f} s")  # fmt: skip
 
 
@@ -257,16 +263,16 @@ def main() -> int:
     options = parser.parse_args()
     if os.geteuid() != 0:
         sys.exit("bench needs root")
-    # What is interrupted takes its hosts away, too.
+    # Exit through the context managers, so that the hosts are removed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     report = Report()
-    with swarm_bed(3) as bed:
+    with bench_cluster(3) as cluster:
         if options.only in "share":
-            share(bed, report, options.connections)
+            measure_share(cluster, report, options.connections)
         if options.only in "force":
-            force(bed, report, options.rounds)
+            measure_propagation(cluster, report, options.rounds)
         if options.only in "steady":
-            steady(bed, report, options.rate)
+            measure_availability(cluster, report, options.rate)
     return int(report.missed > 0)
 
 

@@ -1,8 +1,8 @@
-"""`python -m bench.scheduler`: how long the scheduler alone takes, and how that grows.
+"""`python -m bench.scheduler`: measure how the scheduler's run time scales.
 
-No store, no network: tasks become pending, the scheduler decides. The curve shows the cost of one
-task at each size: it must grow like log(nodes), and not with the number of services either.
-Seconds are of the processor, for nothing here waits: beside other work the clock shows more.
+There is no store or network: tasks become pending, and the scheduler places them. The cost per task
+must grow like log(nodes), and not with the number of services. Times are CPU time, because nothing
+here blocks and wall time would include other load.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from manager.core.scheduler.place import Assignment
 from manager.core.scheduler.scheduler import Scheduler
 
 PLAIN = TaskSpec()
-CHOOSY = TaskSpec(
+CONSTRAINED = TaskSpec(
     Placement=Placement(
         Constraints=["node.labels.disk==ssd", "node.role!=manager"],
         Preferences=[
@@ -42,13 +42,13 @@ CHOOSY = TaskSpec(
         Reservations=ResourceObject(NanoCPUs=10_000_000, MemoryBytes=8 << 20)
     ),
 )
-_CLUSTER = NodeDescription(
+_NODE_DESCRIPTION = NodeDescription(
     Hostname="node", Resources=ResourceObject(NanoCPUs=64 * 10**9, MemoryBytes=256 << 30)
 )
 
 
-class Load(Struct, frozen=True):
-    """What to schedule, and how many seconds it may take."""
+class Workload(Struct, frozen=True):
+    """The tasks and nodes to schedule, and the time limit."""
 
     name: str
     spec: TaskSpec
@@ -58,31 +58,31 @@ class Load(Struct, frozen=True):
     limit_s: float | None = None
 
 
-LOADS: Sequence[Load] = (
-    Load("plain", PLAIN, 50, 10_000),
-    Load("plain", PLAIN, 500, 10_000),
-    Load("plain", PLAIN, 5_000, 10_000),
-    Load("plain", PLAIN, 5_000, 30_000),
-    Load("plain", PLAIN, 5_000, 100_000, limit_s=5.0),
-    Load("plain, one service", PLAIN, 5_000, 100_000, services=1, limit_s=5.0),
-    Load("plain, many services", PLAIN, 5_000, 100_000, services=5_000, limit_s=5.0),
-    Load("choosy", CHOOSY, 50, 10_000),
-    Load("choosy", CHOOSY, 500, 10_000),
-    Load("choosy", CHOOSY, 5_000, 10_000),
-    Load("choosy", CHOOSY, 5_000, 30_000),
-    Load("choosy", CHOOSY, 5_000, 100_000, limit_s=10.0),
-    Load("choosy, one service", CHOOSY, 5_000, 100_000, services=1, limit_s=10.0),
-    Load("choosy, many services", CHOOSY, 5_000, 100_000, services=5_000, limit_s=10.0),
+WORKLOADS: Sequence[Workload] = (
+    Workload("plain", PLAIN, 50, 10_000),
+    Workload("plain", PLAIN, 500, 10_000),
+    Workload("plain", PLAIN, 5_000, 10_000),
+    Workload("plain", PLAIN, 5_000, 30_000),
+    Workload("plain", PLAIN, 5_000, 100_000, limit_s=5.0),
+    Workload("plain, one service", PLAIN, 5_000, 100_000, services=1, limit_s=5.0),
+    Workload("plain, many services", PLAIN, 5_000, 100_000, services=5_000, limit_s=5.0),
+    Workload("choosy", CONSTRAINED, 50, 10_000),
+    Workload("choosy", CONSTRAINED, 500, 10_000),
+    Workload("choosy", CONSTRAINED, 5_000, 10_000),
+    Workload("choosy", CONSTRAINED, 5_000, 30_000),
+    Workload("choosy", CONSTRAINED, 5_000, 100_000, limit_s=10.0),
+    Workload("choosy, one service", CONSTRAINED, 5_000, 100_000, services=1, limit_s=10.0),
+    Workload("choosy, many services", CONSTRAINED, 5_000, 100_000, services=5_000, limit_s=10.0),
 )
 
 
 def main() -> int:
-    """Print the curve; 1 when a limit is passed or a task finds no node."""
+    """Print the table; return 1 if a limit is exceeded or a task is not placed."""
     print(
         f"{'load':24}{'nodes':>8}{'tasks':>9}{'services':>10}{'seconds':>10}{'us/task':>9}  limit"
     )
     has_failed = False
-    for load in LOADS:
+    for load in WORKLOADS:
         seconds, placed = measure(load)
         limit = "" if load.limit_s is None else f"{load.limit_s:5.1f} s"
         has_failed |= placed != load.tasks or seconds > (load.limit_s or seconds)
@@ -93,20 +93,20 @@ def main() -> int:
     return int(has_failed)
 
 
-def measure(load: Load) -> tuple[float, int]:
+def measure(load: Workload) -> tuple[float, int]:
     """Return the seconds from the first pending task to the last decision, and tasks placed."""
     scheduler = Scheduler()
     for index in range(load.nodes):
         scheduler.set_node(_node(index))
     tasks = [_task(index, load) for index in range(load.tasks)]
     gc.collect()
-    started = time.process_time()
+    start_s = time.process_time()
     for task in tasks:
         scheduler.set_task(task, 0)
     placed = sum(
         isinstance(decision, Assignment) for batch in scheduler.schedule(0) for decision in batch
     )
-    return time.process_time() - started, placed
+    return time.process_time() - start_s, placed
 
 
 def _node(index: int) -> Node:
@@ -119,12 +119,12 @@ def _node(index: int) -> Node:
         id=f"node{index:05}",
         role=NodeRole.WORKER,
         spec=NodeSpec(Role="worker", Availability="active", Labels=labels),
-        description=_CLUSTER,
+        description=_NODE_DESCRIPTION,
         status=NodeStatus(State="ready"),
     )
 
 
-def _task(index: int, load: Load) -> Task:
+def _task(index: int, load: Workload) -> Task:
     return Task(
         id=f"task{index:06}",
         service_id=f"service{index % load.services}",

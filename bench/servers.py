@@ -1,4 +1,4 @@
-"""The daemons that are measured: ours, and Debian's dockerd where it is installed."""
+"""The daemons under test: Skep, and Debian's dockerd if it is installed."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ class Server:
 
     def docker(self, *args: str, stdin: bytes | None = None, timeout_s: float = 600) -> str:
         """Run the docker CLI; return its output, fail on an error."""
-        done = subprocess.run(
+        result = subprocess.run(
             ["docker", "-H", self.url, *args],
             input=stdin, capture_output=True, timeout=timeout_s, check=False,
         )  # fmt: skip
-        if done.returncode != 0:
-            message = f"{self.name}: docker {' '.join(args)}: {done.stderr.decode()}"
+        if result.returncode != 0:
+            message = f"{self.name}: docker {' '.join(args)}: {result.stderr.decode()}"
             raise RuntimeError(message)
-        return done.stdout.decode()
+        return result.stdout.decode()
 
     def remove_containers(self) -> None:
         """Remove every container."""
@@ -48,19 +48,19 @@ class Server:
 
 
 class Skep:
-    """Our daemon on directories of its own."""
+    """A Skep daemon with temporary directories."""
 
     def __init__(self) -> None:
         self._node: Node = new_node()
 
     def start(self) -> Server:
-        """Start it and return its address."""
+        """Start the daemon."""
         self._node.start()
         assert self._node.process is not None
         return Server("skep", self._node.url, str(self._node.root), self._node.process.pid)
 
     def stop(self) -> None:
-        """End it and remove what it made."""
+        """Stop the daemon and remove its state."""
         self._node.destroy()
 
 
@@ -70,7 +70,7 @@ class Reference:
     def __init__(self, directory: Path = REFERENCE_DIRECTORY) -> None:
         self._path = path_with(directory)
         self._root = Path(tempfile.mkdtemp(prefix="skep-reference-"))
-        # Several runs may go on at once: each its own bridge and addresses.
+        # Concurrent runs each need their own bridge and subnet.
         number = secrets.randbelow(250)
         self._bridge = f"br-reference{number}"
         self._address = f"10.213.{number}.1/24"
@@ -79,11 +79,11 @@ class Reference:
 
     @classmethod
     def is_installed(cls) -> bool:
-        """Tell whether there is a dockerd to compare with."""
+        """Return whether there is a dockerd to compare with."""
         return shutil.which("dockerd", path=path_with(REFERENCE_DIRECTORY)) is not None
 
     def start(self) -> Server:
-        """Start it with a bridge of its own and return its address."""
+        """Start dockerd with its own bridge."""
         self._tables_before = _tables()
         bridge = self._bridge
         subprocess.run(["ip", "link", "add", bridge, "type", "bridge"], check=True)
@@ -110,7 +110,7 @@ class Reference:
         return server
 
     def stop(self) -> None:
-        """End it and remove what it made."""
+        """Stop dockerd and remove its state."""
         if self._process is not None:
             self._process.send_signal(signal.SIGTERM)
             self._process.wait(60)
@@ -121,13 +121,13 @@ class Reference:
         for bridge in (self._bridge, "docker_gwbridge"):
             subprocess.run(["ip", "link", "del", bridge], check=False, capture_output=True)
         for line in reversed(Path("/proc/self/mountinfo").read_text().splitlines()):
-            point = line.split()[4]
-            if point.startswith(f"{self._root}/"):
-                subprocess.run(["umount", "-l", point], check=False)
+            mount_point = line.split()[4]
+            if mount_point.startswith(f"{self._root}/"):
+                subprocess.run(["umount", "-l", mount_point], check=False)
         shutil.rmtree(self._root, ignore_errors=True)
 
 
 def _tables() -> set[str]:
     """Return the firewall's tables, as "family name"."""
-    listed = subprocess.run(["nft", "list", "tables"], capture_output=True, text=True, check=True)
-    return {line.removeprefix("table ") for line in listed.stdout.splitlines()}
+    result = subprocess.run(["nft", "list", "tables"], capture_output=True, text=True, check=True)
+    return {line.removeprefix("table ") for line in result.stdout.splitlines()}

@@ -1,11 +1,10 @@
-"""Agents that only pretend to run tasks: real certificates, real gRPC, no containers.
+"""Simulated agents: real certificates and gRPC, but no containers.
 
-They share the machine with the manager that is measured, so they do no more than they must: of an
-assignment they read which task it is and what it is to be, and tasks that began together are
-reported together.
+They share the machine with the manager under test, so they do minimal work: they decode only an
+assignment's task ID and desired state, and report tasks in batches.
 
 `python -m bench.simulated_agents ADDRESS TOKEN COUNT` prints a line when all are registered, and
-goes on until its standard input ends.
+runs until its standard input closes.
 """
 
 from __future__ import annotations
@@ -34,9 +33,9 @@ from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
 from protos.skep.v1.ca_pb2_grpc import CAStub
 from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
 
-_JOINS_AT_ONCE = 20
+_MAX_CONCURRENT_JOINS = 20
 _PAUSE_S = 0.02
-# So long it takes until a container runs.
+# The simulated start time of a container.
 _START_S = 0.1
 _RUNNING = wire.ApiValue(
     version=1, msgpack=msgspec.msgpack.encode(TaskStatus(State=TaskState.RUNNING))
@@ -46,57 +45,57 @@ _SHUTDOWN = wire.ApiValue(
 )
 
 
-class _SessionOver(Exception):
+class _SessionEnded(Exception):
     """The manager ended the session."""
 
 
-class _Told(msgspec.Struct, frozen=True, gc=False):
-    """What counts of an AssignedTask."""
+class _TaskSummary(msgspec.Struct, frozen=True, gc=False):
+    """The fields of an AssignedTask that the simulation needs."""
 
     ID: str
     DesiredState: TaskState = TaskState.RUNNING
 
 
-_told = msgspec.msgpack.Decoder(_Told)
+_task_decoder = msgspec.msgpack.Decoder(_TaskSummary)
 
 
 @dataclass
 class Counts:
-    """What became of all agents together."""
+    """Totals over all agents."""
 
     running: int = 0
     sessions_lost: int = 0
 
 
 class SimulatedAgent:
-    """One node: it is registered, beats, and reports the tasks that it hears of as running."""
+    """A node that registers, sends heartbeats, and reports its tasks as running."""
 
     def __init__(
         self,
         number: int,
         address: str,
         credentials: Credentials,
-        turns: asyncio.Semaphore,
+        join_slots: asyncio.Semaphore,
         counts: Counts,
     ) -> None:
-        self._turns = turns
+        self._join_slots = join_slots
         self._counts = counts
         self.registered = asyncio.Event()
         self._number = number
         self._stub = DispatcherStub(open_channel(address, credentials))
-        self._waiting: dict[str, wire.ApiValue] = {}
-        self._news = asyncio.Event()
+        self._pending: dict[str, wire.ApiValue] = {}
+        self._has_pending = asyncio.Event()
 
     async def run(self) -> None:
-        """Be a node until cancelled; a session that ends is followed by another."""
+        """Run until cancelled, and register again whenever the session ends."""
         while True:
             try:
-                await self._hold_session()
-            except* (grpc.aio.AioRpcError, _SessionOver):
+                await self._run_session()
+            except* (grpc.aio.AioRpcError, _SessionEnded):
                 self._counts.sessions_lost += 1
                 await asyncio.sleep(random.uniform(0.1, 0.5))
 
-    async def _hold_session(self) -> None:
+    async def _run_session(self) -> None:
         description = NodeDescription(
             Hostname=f"node{self._number}",
             Platform=Platform("x86_64", "linux"),
@@ -107,18 +106,20 @@ class SimulatedAgent:
         messages, first = await self._register(request)
         self.registered.set()
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._hear(messages))
-            group.create_task(self._beat(first.session_id, first.heartbeat_period_ms / 1000))
-            group.create_task(self._take_over(first.session_id))
-            group.create_task(self._report(first.session_id))
+            group.create_task(self._read_session(messages))
+            group.create_task(
+                self._send_heartbeats(first.session_id, first.heartbeat_period_ms / 1000)
+            )
+            group.create_task(self._watch_assignments(first.session_id))
+            group.create_task(self._report_statuses(first.session_id))
 
     async def _register(
         self, request: wire.SessionRequest
     ) -> tuple[AsyncIterator[wire.SessionMessage], wire.SessionMessage]:
-        """Return a session and its first message; a manager that is busy is asked again."""
+        """Open a session, retrying while the manager is busy; return it and its first message."""
         while True:
             try:
-                async with self._turns:
+                async with self._join_slots:
                     messages = aiter(self._stub.Session(request))
                     return messages, await anext(messages)
             except grpc.aio.AioRpcError as error:
@@ -126,34 +127,34 @@ class SimulatedAgent:
                     raise
                 await asyncio.sleep(random.uniform(0.1, 0.5))
 
-    async def _hear(self, messages: AsyncIterator[wire.SessionMessage]) -> None:
+    async def _read_session(self, messages: AsyncIterator[wire.SessionMessage]) -> None:
         async for _ in messages:
             pass
-        raise _SessionOver
+        raise _SessionEnded
 
-    async def _beat(self, session_id: str, period_s: float) -> None:
+    async def _send_heartbeats(self, session_id: str, period_s: float) -> None:
         while True:
             await asyncio.sleep(period_s * random.uniform(0.8, 1))
-            answer = await self._stub.Heartbeat(wire.HeartbeatRequest(session_id=session_id))
-            period_s = answer.period_ms / 1000
+            response = await self._stub.Heartbeat(wire.HeartbeatRequest(session_id=session_id))
+            period_s = response.period_ms / 1000
 
-    async def _take_over(self, session_id: str) -> None:
+    async def _watch_assignments(self, session_id: str) -> None:
         async for message in self._stub.Assignments(wire.AssignmentsRequest(session_id=session_id)):
             for item in message.set:
                 if item.key.kind == wire.ASSIGNMENT_KIND_TASK:
-                    task = _told.decode(item.value.msgpack)
-                    is_to_run = task.DesiredState <= TaskState.COMPLETE
-                    self._waiting[task.ID] = _RUNNING if is_to_run else _SHUTDOWN
-            if self._waiting:
-                self._news.set()
+                    task = _task_decoder.decode(item.value.msgpack)
+                    should_run = task.DesiredState <= TaskState.COMPLETE
+                    self._pending[task.ID] = _RUNNING if should_run else _SHUTDOWN
+            if self._pending:
+                self._has_pending.set()
 
-    async def _report(self, session_id: str) -> None:
+    async def _report_statuses(self, session_id: str) -> None:
         while True:
-            await self._news.wait()
+            await self._has_pending.wait()
             await asyncio.sleep(_START_S)
-            self._news.clear()
-            reports: Mapping[str, wire.ApiValue] = self._waiting
-            self._waiting = {}
+            self._has_pending.clear()
+            reports: Mapping[str, wire.ApiValue] = self._pending
+            self._pending = {}
             updates = [
                 wire.TaskStatusUpdate(task_id=task_id, status=status)
                 for task_id, status in reports.items()
@@ -161,45 +162,45 @@ class SimulatedAgent:
             await self._stub.UpdateTaskStatus(
                 wire.UpdateTaskStatusRequest(session_id=session_id, updates=updates)
             )
-            self._counts.running += sum(each is _RUNNING for each in reports.values())
+            self._counts.running += sum(status is _RUNNING for status in reports.values())
 
 
 async def _join(address: str, text: str, count: int) -> list[Credentials]:
-    """Have so many nodes admitted."""
+    """Join `count` nodes, and return their credentials."""
     token = parse_join_token(text)
-    turns = asyncio.Semaphore(_JOINS_AT_ONCE)
+    join_slots = asyncio.Semaphore(_MAX_CONCURRENT_JOINS)
     async with open_join_channel(address, token) as channel:
 
-        async def one() -> Credentials:
+        async def join_node() -> Credentials:
             key = new_key()
             request = IssueNodeCertificateRequest(signing_request=new_csr(key), token=text)
-            async with turns:
+            async with join_slots:
                 issued = await CAStub(channel).IssueNodeCertificate(request, timeout=60)
             return Credentials(roots=issued.roots, chain=issued.chain, key=key_to_pem(key))
 
-        return list(await asyncio.gather(*(one() for _ in range(count))))
+        return list(await asyncio.gather(*(join_node() for _ in range(count))))
 
 
 async def main(address: str, token: str, count: int) -> None:
-    """Register all, and go on until there is no more input, telling how many tasks run."""
-    turns = asyncio.Semaphore(_JOINS_AT_ONCE)
+    """Register all agents, and print progress until standard input closes."""
+    join_slots = asyncio.Semaphore(_MAX_CONCURRENT_JOINS)
     counts = Counts()
     agents = [
-        SimulatedAgent(number, address, each, turns, counts)
-        for number, each in enumerate(await _join(address, token, count))
+        SimulatedAgent(number, address, credentials, join_slots, counts)
+        for number, credentials in enumerate(await _join(address, token, count))
     ]
     async with asyncio.TaskGroup() as group:
-        parts = [group.create_task(agent.run()) for agent in agents]
+        tasks = [group.create_task(agent.run()) for agent in agents]
         for agent in agents:
             await agent.registered.wait()
         print("registered", flush=True)
-        parts.append(group.create_task(_tell(counts)))
+        tasks.append(group.create_task(_print_progress(counts)))
         await asyncio.to_thread(sys.stdin.read)
-        for part in parts:
-            part.cancel()
+        for task in tasks:
+            task.cancel()
 
 
-async def _tell(counts: Counts) -> None:
+async def _print_progress(counts: Counts) -> None:
     """Print how many tasks were reported as running, and how many sessions were lost."""
     last = ""
     while True:

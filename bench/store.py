@@ -1,8 +1,8 @@
-"""The managers' store alone, without log and network: `python -m bench.store`.
+"""`python -m bench.store`: benchmark the managers' store without the raft log and network.
 
-Prints each figure beside its target, and ends with 1 when one is missed; the machine should have
-nothing else to do. Memory is measured in a process of its own for each kind of cluster, from before
-the store is filled.
+Prints each result with its target, and exits with 1 if a target is missed. Run it on an idle
+machine. Memory is measured in a separate process for each kind of cluster, as the growth from
+before the store is filled.
 """
 
 from __future__ import annotations
@@ -55,28 +55,28 @@ SERVICE_BODY = """{"Name": "web", "Labels": {"com.example.tier": "front"}, "Task
 "vip", "Ports": [{"Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080}]}}""" % ("0" * 64)
 
 _random = random.Random(7)
-_letters = string.digits + string.ascii_lowercase
-_spec = msgspec.json.Decoder(ServiceSpec)
+_ID_CHARACTERS = string.digits + string.ascii_lowercase
+_spec_decoder = msgspec.json.Decoder(ServiceSpec)
 
 
 class Cluster:
-    """A store, and a log that commits at once."""
+    """A store with a fake log that commits immediately."""
 
     def __init__(self) -> None:
         self.store = ReplicatedStore(time.time_ns)
         self.log = FakeProposer(self.store.apply)
         self.log.keep = False
-        self._running = asyncio.create_task(self.store.run(self.log))
-        self._around = ExitStack()
-        self._around.enter_context(tuned_gc(lambda: self.store.changes))
+        self._task = asyncio.create_task(self.store.run(self.log))
+        self._stack = ExitStack()
+        self._stack.enter_context(tuned_gc(lambda: self.store.changes))
 
     def stop(self) -> None:
-        """Commit no more."""
-        self._running.cancel()
-        self._around.close()
+        """Stop committing."""
+        self._task.cancel()
+        self._stack.close()
 
     async def fill(self, *, services: int, tasks: int, nodes: int, files: int) -> None:
-        """Create so many of each; tasks evenly over services, half the files secrets."""
+        """Create the objects. Tasks are spread over the services; half of `files` are secrets."""
         await self._create("services", (_service(number) for number in range(services)))
         await self._create("nodes", (_node(number) for number in range(nodes)))
         owners = list(self.store.view().services)
@@ -86,22 +86,24 @@ class Cluster:
         await self._create("secrets", (_secret(number) for number in range(files // 2)))
         await self._create("configs", (_config(number) for number in range(files // 2)))
 
-    async def _create(self, rows: str, items: Any) -> None:
-        def creation(item: Any) -> Change[None]:
+    async def _create(self, table: str, items: Any) -> None:
+        def create_change(item: Any) -> Change[None]:
             def change(tx: Transaction) -> None:
-                getattr(tx, rows).create(item)
+                getattr(tx, table).create(item)
 
             return change
 
-        await self.store.batch(creation(item) for item in items)
+        await self.store.batch(create_change(item) for item in items)
 
 
 def _new_id() -> str:
-    return "".join(_random.choices(_letters, k=25))
+    return "".join(_random.choices(_ID_CHARACTERS, k=25))
 
 
 def _service(number: int) -> Service:
-    return Service(id=_new_id(), spec=replace(_spec.decode(SERVICE_BODY), Name=f"web{number}"))
+    return Service(
+        id=_new_id(), spec=replace(_spec_decoder.decode(SERVICE_BODY), Name=f"web{number}")
+    )
 
 
 def _node(number: int) -> Node:
@@ -130,13 +132,13 @@ def _task(owner: Service, slot: int) -> Task:
 
 
 def resident_mb() -> float:
-    """Return the memory of this process."""
+    """Return this process's resident memory."""
     with open("/proc/self/statm") as file:
         return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 1e6
 
 
 def milliseconds(work: Callable[[], object], rounds: int = 9) -> float:
-    """Return the least time of some rounds: others use this machine too."""
+    """Return the minimum time over several rounds, to filter out noise."""
     times = []
     for _ in range(rounds):
         start = time.perf_counter()
@@ -146,25 +148,25 @@ def milliseconds(work: Callable[[], object], rounds: int = 9) -> float:
 
 
 class Report:
-    """Figures and their targets."""
+    """Prints results, and counts missed targets."""
 
     def __init__(self) -> None:
         self.missed = 0
 
-    def add(self, name: str, figure: float, unit: str, target: float, *, least: bool) -> None:
-        """Print a figure; `least`: the target is the least that it should be."""
-        is_met = figure >= target if least else figure <= target
+    def add(self, name: str, value: float, unit: str, target: float, *, least: bool) -> None:
+        """Print a value and its target, which is a minimum if `least` and otherwise a maximum."""
+        is_met = value >= target if least else value <= target
         self.missed += not is_met
         sign, verdict = (">=" if least else "<="), ("ok" if is_met else "MISSED")
-        print(f"{name:44}{figure:12,.1f} {unit:10}{sign} {target:<10,g}{verdict}", flush=True)
+        print(f"{name:44}{value:12,.1f} {unit:10}{sign} {target:<10,g}{verdict}", flush=True)
 
-    def tell(self, name: str, figure: float, unit: str) -> None:
-        """Print a figure that others are judged by, and has no target itself."""
-        print(f"{name:44}{figure:12,.1f} {unit}", flush=True)
+    def add_info(self, name: str, value: float, unit: str) -> None:
+        """Print a value that has no target."""
+        print(f"{name:44}{value:12,.1f} {unit}", flush=True)
 
 
 async def measure_memory(kind: str) -> None:
-    """Fill a store in this process and print how much more it takes."""
+    """Fill a store in this process and print the growth in MB."""
     before = resident_mb()
     cluster = Cluster()
     if kind == "services":
@@ -193,7 +195,7 @@ async def measure_speed(report: Report) -> None:
     for name, work, target_ms in reads:
         report.add(name, milliseconds(work), "ms", target_ms, least=False)
     await _measure_changes(report, cluster, ids)
-    await _measure_dump(report, cluster)
+    await _measure_snapshot(report, cluster)
     cluster.stop()
 
 
@@ -206,11 +208,11 @@ async def _measure_changes(report: Report, cluster: Cluster, ids: Sequence[str])
         ContainerStatus=ContainerStatus(ContainerID="a" * 64, PID=12),
     )
 
-    def to_node(number: int) -> Change[None]:
+    def assign_task(number: int) -> Change[None]:
         def change(tx: Transaction) -> None:
-            found = tx.tasks.need(ids[number])
+            task = tx.tasks.need(ids[number])
             node_id = nodes[number % len(nodes)]
-            tx.tasks.update(replace(found, node_id=node_id, status=status))
+            tx.tasks.update(replace(task, node_id=node_id, status=status))
 
         return change
 
@@ -220,21 +222,23 @@ async def _measure_changes(report: Report, cluster: Cluster, ids: Sequence[str])
         for _ in range(300)
     ]
     start, count = time.process_time(), 20_000
-    stall_s = await _stall_during(cluster.store.batch(map(to_node, range(count))))
+    stall_s = await _longest_stall_s(cluster.store.batch(map(assign_task, range(count))))
     rate = count / (time.process_time() - start)
     report.add("task changes, 1,000 + 300 watchers", rate, "per CPU s", 20_000, least=True)
     report.add("longest stall meanwhile", stall_s * 1e3, "ms", 100, least=False)
-    heard = sum(len(events) for sub in narrow for events in iter(sub.poll, []))
-    assert heard == count / 2, heard
+    event_count = sum(len(events) for sub in narrow for events in iter(sub.poll, []))
+    assert event_count == count / 2, event_count
     for subscription in (*narrow, *broad):
         subscription.close()
 
 
-async def _measure_dump(report: Report, cluster: Cluster) -> None:
+async def _measure_snapshot(report: Report, cluster: Cluster) -> None:
     start = time.perf_counter()
-    dumping = asyncio.to_thread(lambda: b"".join(cluster.store.snapshot()))
-    stall_s = await _stall_during(dumping)
-    report.add("dump in a thread", (time.perf_counter() - start) * 1e3, "ms", 5_000, least=False)
+    snapshotting = asyncio.to_thread(lambda: b"".join(cluster.store.snapshot()))
+    stall_s = await _longest_stall_s(snapshotting)
+    report.add(
+        "snapshot in a thread", (time.perf_counter() - start) * 1e3, "ms", 5_000, least=False
+    )
     report.add("longest stall meanwhile", stall_s * 1e3, "ms", 100, least=False)
     data = b"".join(cluster.store.snapshot())
     report.add("its size", len(data) / 1e6, "MB", 50, least=False)
@@ -243,14 +247,14 @@ async def _measure_dump(report: Report, cluster: Cluster) -> None:
     report.add("restore", time.perf_counter() - start, "s", 5, least=False)
 
 
-async def _stall_during(work: Any) -> float:
-    """Return the longest time that the loop did not turn while something was done."""
+async def _longest_stall_s(work: Any) -> float:
+    """Return the longest time for which the event loop was blocked during `work`."""
     ticks = [time.perf_counter()]
-    done = asyncio.ensure_future(work)
-    while not done.done():
+    future = asyncio.ensure_future(work)
+    while not future.done():
         await asyncio.sleep(0)
         ticks.append(time.perf_counter())
-    await done
+    await future
     return max(after - before for before, after in pairwise(ticks))
 
 
@@ -262,8 +266,10 @@ def main() -> int:
     report = Report()
     for kind, target in (("mixed", 300), ("services", 300)):
         command = [sys.executable, "-m", "bench.store", kind]
-        grown = float(subprocess.run(command, check=True, capture_output=True, text=True).stdout)
-        report.add(f"memory of {OBJECTS:,} objects, {kind}", grown, "MB", target, least=False)
+        growth_mb = float(
+            subprocess.run(command, check=True, capture_output=True, text=True).stdout
+        )
+        report.add(f"memory of {OBJECTS:,} objects, {kind}", growth_mb, "MB", target, least=False)
     asyncio.run(measure_speed(report))
     return int(report.missed > 0)
 

@@ -1,4 +1,4 @@
-"""Cases of services measured in fair pairs: figures, ratios, targets."""
+"""Run swarm cases on Skep and dockerd in alternating order, and compare with targets."""
 
 from __future__ import annotations
 
@@ -11,36 +11,36 @@ from bench.swarms import Swarm
 
 
 @dataclass(frozen=True)
-class Figure:
-    """What a case measures, less being better.
+class Metric:
+    """A quantity that a case measures; lower is better.
 
-    max_ratio:  the target for Skep's value divided by dockerd's; None for no such target.
-    most:       the target for Skep's value, in its unit; None likewise.
+    max_ratio:  the target for Skep's value divided by dockerd's, or None.
+    max_value:  the target for Skep's value, in its unit, or None.
     """
 
     name: str
     unit: str
     max_ratio: float | None = None
-    most: float | None = None
+    max_value: float | None = None
 
 
 @dataclass(frozen=True)
 class Case:
-    """`run` returns one value per figure; `is_warmed`: a round before the first does not count."""
+    """`run` returns one value per metric; `needs_warmup` adds an uncounted first round."""
 
     name: str
-    figures: tuple[Figure, ...]
+    metrics: tuple[Metric, ...]
     run: Callable[[Swarm], Sequence[float]]
     rounds: int
-    is_warmed: bool = False
+    needs_warmup: bool = False
     nodes: int = 1
 
 
 @dataclass(frozen=True)
 class Result:
-    """The median of a figure, by the swarm's name, and the load average when it was taken."""
+    """A metric's median by swarm name, and the load average at the time."""
 
-    figure: Figure
+    metric: Metric
     medians: dict[str, float]
     load: float
 
@@ -51,47 +51,49 @@ class Result:
         return self.medians["skep"] / reference if reference else None
 
     def misses(self) -> list[str]:
-        """Return what is not as it should be, in words."""
-        figure, value, said = self.figure, self.medians["skep"], []
-        if figure.most is not None and value > figure.most:
-            said.append(f"{value:.2f} {figure.unit}, at most {figure.most:g} is the target")
-        if figure.max_ratio and self.ratio is not None and self.ratio > figure.max_ratio:
-            said.append(f"ratio {self.ratio:.2f}, at most {figure.max_ratio:g} is the target")
-        return said
+        """Return a message for each missed target."""
+        metric, value, messages = self.metric, self.medians["skep"], []
+        if metric.max_value is not None and value > metric.max_value:
+            messages.append(
+                f"{value:.2f} {metric.unit}, at most {metric.max_value:g} is the target"
+            )
+        if metric.max_ratio and self.ratio is not None and self.ratio > metric.max_ratio:
+            messages.append(f"ratio {self.ratio:.2f}, at most {metric.max_ratio:g} is the target")
+        return messages
 
     def line(self) -> str:
         """Return the row of the table."""
-        figure = self.figure
-        row = f"{figure.name:34}{figure.unit:6}"
+        metric = self.metric
+        row = f"{metric.name:34}{metric.unit:6}"
         row += "".join(
             f"{self.medians[name]:9.2f}" if name in self.medians else f"{'-':>9}"
             for name in ("skep", "dockerd")
         )
         row += f"{'-':>8} " if self.ratio is None else f"{self.ratio:8.2f} "
-        targets = ["" if figure.most is None else f"<= {figure.most:g} {figure.unit}"]
-        targets.append("" if figure.max_ratio is None else f"ratio <= {figure.max_ratio:g}")
+        targets = ["" if metric.max_value is None else f"<= {metric.max_value:g} {metric.unit}"]
+        targets.append("" if metric.max_ratio is None else f"ratio <= {metric.max_ratio:g}")
         verdict = "MISSED" if self.misses() else "ok" if any(targets) else ""
         return f"{row} {', '.join(filter(None, targets)):20}{self.load:5.1f}  {verdict}"
 
 
-HEAD = f"{'case':34}{'unit':6}{'skep':>9}{'dockerd':>9}{'ratio':>8}  {'target':20}{'load':>5}"
+HEADER = f"{'case':34}{'unit':6}{'skep':>9}{'dockerd':>9}{'ratio':>8}  {'target':20}{'load':>5}"
 
 
 def measure(case: Case, swarms: Sequence[Swarm], rounds: int | None = None) -> list[Result]:
-    """Run a case on every swarm in turn, each being the first as often as the others."""
-    found: dict[str, list[Sequence[float]]] = {swarm.name: [] for swarm in swarms}
-    if case.is_warmed:
+    """Run a case on every swarm, alternating which swarm is first."""
+    samples: dict[str, list[Sequence[float]]] = {swarm.name: [] for swarm in swarms}
+    if case.needs_warmup:
         for swarm in swarms:
             case.run(swarm)
     for number in range(rounds or case.rounds):
         for swarm in swarms if number % 2 == 0 else reversed(swarms):
-            found[swarm.name].append(case.run(swarm))
+            samples[swarm.name].append(case.run(swarm))
     load = os.getloadavg()[0]
     return [
         Result(
-            figure,
-            {name: statistics.median(row[each] for row in rows) for name, rows in found.items()},
+            metric,
+            {name: statistics.median(row[index] for row in rows) for name, rows in samples.items()},
             load,
         )
-        for each, figure in enumerate(case.figures)
+        for index, metric in enumerate(case.metrics)
     ]

@@ -1,6 +1,6 @@
-"""`make bench-networks`: overlay networks on hosts in namespaces, ours alone.
+"""`make bench-networks`: Skep's overlay networks, on hosts in namespaces.
 
-Figures are ratios of pairs that were taken side by side, or counts, wherever they can be.
+Wherever possible, results are counts, or ratios of measurements taken side by side.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ import sys
 from collections.abc import Callable
 from functools import partial
 
-from bench.network_changes import changes
-from bench.network_cluster import Bed, swarm_bed
-from bench.network_dns import names
-from bench.network_reach import reach
-from bench.network_speed import speed
-from bench.network_steady import steady
+from bench.network_changes import measure_changes
+from bench.network_cluster import BenchCluster, bench_cluster
+from bench.network_dns import measure_dns
+from bench.network_reach import measure_reachability
+from bench.network_speed import measure_speed
+from bench.network_steady import measure_availability
 from bench.store import Report
 
 CASES = ("changes", "steady", "speed", "names", "reach")
@@ -31,22 +31,22 @@ def main() -> int:
     options = parser.parse_args()
     if os.geteuid() != 0:
         sys.exit("bench needs root")
-    # What is interrupted takes its hosts away, too.
+    # Exit through the context managers, so that the hosts are removed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     report = Report()
     if options.only in "changes":
-        changes(report)
-    cases: dict[str, Callable[[Bed, Report], None]] = {
-        "steady": partial(steady, rate=options.rate),
-        "speed": speed,
-        "names": names,
-        "reach": reach,
+        measure_changes(report)
+    cases: dict[str, Callable[[BenchCluster, Report], None]] = {
+        "steady": partial(measure_availability, rate=options.rate),
+        "speed": measure_speed,
+        "names": measure_dns,
+        "reach": measure_reachability,
     }
-    chosen = [case for name, case in cases.items() if options.only in name]
-    if chosen:
-        with swarm_bed(3) as bed:
-            for case in chosen:
-                case(bed, report)
+    selected_cases = [case for name, case in cases.items() if options.only in name]
+    if selected_cases:
+        with bench_cluster(3) as cluster:
+            for case in selected_cases:
+                case(cluster, report)
     return int(report.missed > 0)
 
 

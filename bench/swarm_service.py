@@ -1,4 +1,4 @@
-"""A service that a benchmark makes, watches and removes."""
+"""A service that a benchmark creates, polls and removes."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from bench.api import Connection
 from bench.swarms import Swarm
 
 LIMIT_S = 120.0
-# Ends at once when it is asked to; a bare `sleep` would ignore that as the first process.
-_PROGRAM = "trap exit TERM; sleep 1000 & wait"
-# To look at many tasks is work for a manager: not so often that it has no time for anything else.
+# Exits immediately on SIGTERM, which a bare `sleep` would ignore as PID 1.
+_COMMAND = "trap exit TERM; sleep 1000 & wait"
+# Listing many tasks is expensive for a manager, so poll less often then.
 _MANY = 50
 _PAUSE_S, _PAUSE_WITH_MANY_S = 0.005, 0.05
 
@@ -31,7 +31,7 @@ class Service:
         spec = {
             "Name": f"bench-{secrets.token_hex(4)}",
             "TaskTemplate": {
-                "ContainerSpec": {"Image": "busybox", "Command": ["sh", "-c", _PROGRAM]},
+                "ContainerSpec": {"Image": "busybox", "Command": ["sh", "-c", _COMMAND]},
                 "Networks": [{"Target": "host"}],
                 "RestartPolicy": {"Condition": "any", "Delay": 0},
             },
@@ -41,13 +41,13 @@ class Service:
         self.id: str = self.api.call("POST", "/services/create", spec)["ID"]
 
     def update(self, change: Callable[[dict[str, Any]], None]) -> None:
-        """Change the spec; anew where a daemon touched the service meanwhile."""
+        """Change the spec; retry on a version conflict."""
         while True:
-            found = self.api.call("GET", f"/services/{self.id}")
-            change(found["Spec"])
-            path = f"/services/{self.id}/update?version={found['Version']['Index']}"
+            service = self.api.call("GET", f"/services/{self.id}")
+            change(service["Spec"])
+            path = f"/services/{self.id}/update?version={service['Version']['Index']}"
             try:
-                self.api.call("POST", path, found["Spec"])
+                self.api.call("POST", path, service["Spec"])
             except RuntimeError as error:
                 if "out of sequence" not in str(error):
                     raise
@@ -55,39 +55,39 @@ class Service:
                 return
 
     def scale(self, replicas: int) -> None:
-        """Want so many tasks."""
+        """Set the number of replicas."""
         self.update(lambda spec: spec["Mode"]["Replicated"].update(Replicas=replicas))
 
     def tasks(self) -> list[dict[str, Any]]:
-        """Return the tasks, ended ones too."""
+        """Return all tasks, including terminated ones."""
         filters = quote(json.dumps({"service": {self.id: True}}))
-        found: list[dict[str, Any]] = self.api.call("GET", f"/tasks?filters={filters}")
-        return found
+        tasks: list[dict[str, Any]] = self.api.call("GET", f"/tasks?filters={filters}")
+        return tasks
 
     def running(self) -> list[dict[str, Any]]:
-        """Return the tasks that run and are to run."""
+        """Return the tasks whose actual and desired state are both running."""
         return [
             task
             for task in self.tasks()
             if task["Status"]["State"] == task["DesiredState"] == "running"
         ]
 
-    def until_running(self, count: int, unlike: Callable[[dict[str, Any]], bool]) -> None:
-        """Return when so many tasks run, those left out that are `unlike` what is waited for."""
-        self.until(lambda: sum(not unlike(each) for each in self.running()) == count, count)
+    def until_running(self, count: int, is_excluded: Callable[[dict[str, Any]], bool]) -> None:
+        """Wait until `count` tasks run, not counting excluded tasks."""
+        self.until(lambda: sum(not is_excluded(task) for task in self.running()) == count, count)
 
-    def until(self, is_so: Callable[[], bool], count: int = 1) -> None:
-        """Return when it is so, looking more seldom where there are many tasks to look at."""
+    def until(self, condition: Callable[[], bool], count: int = 1) -> None:
+        """Poll until the condition holds, less often if `count` is large."""
         deadline_s = time.perf_counter() + LIMIT_S
         pause_s = _PAUSE_WITH_MANY_S if count >= _MANY else _PAUSE_S
-        while not is_so():
+        while not condition():
             if time.perf_counter() > deadline_s:
-                states = [(each["NodeID"], each["Status"]) for each in self.tasks()]
-                raise RuntimeError(f"it never came to be at {self._swarm.name}: {states}")
+                states = [(task["NodeID"], task["Status"]) for task in self.tasks()]
+                raise RuntimeError(f"timed out on {self._swarm.name}: {states}")
             time.sleep(pause_s)
 
     def remove(self) -> None:
-        """Remove it, and wait for the end of its containers on all nodes."""
+        """Remove the service, and wait until its containers are removed on all nodes."""
         self.api.call("DELETE", f"/services/{self.id}")
         for host in self._swarm.hosts:
             self.until(partial(self._is_gone, Connection(str(host.socket))), _MANY)
@@ -99,9 +99,9 @@ class Service:
 
 
 @contextmanager
-def service(swarm: Swarm, replicas: int) -> Iterator[Service]:
-    """Lend a service whose tasks all run."""
-    made = Service(swarm, replicas)
-    made.until(lambda: len(made.running()) == replicas, replicas)
-    yield made
-    made.remove()
+def running_service(swarm: Swarm, replicas: int) -> Iterator[Service]:
+    """Yield a service whose tasks all run."""
+    service = Service(swarm, replicas)
+    service.until(lambda: len(service.running()) == replicas, replicas)
+    yield service
+    service.remove()

@@ -1,4 +1,4 @@
-"""Swarms on hosts in namespaces, ours and Debian's beside it, made in the same way."""
+"""Identically configured swarms of Skep and of Debian's dockerd, on hosts in namespaces."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 
-from bench.cpu_meter import Meter, meter
+from bench.cpu_meter import CpuMeter, cpu_meter
 from bench.servers import Reference
 from tests.integration.cluster.docker_host import DockerHost
 from tests.integration.cluster.host import Host
@@ -22,15 +22,15 @@ _LIMIT_S = 60.0
 
 @dataclass(frozen=True)
 class Swarm:
-    """Nodes with the image of the tasks; the first one is the only manager."""
+    """Nodes that have the busybox image; the first is the only manager."""
 
     name: str
     hosts: Cluster
-    meter: Meter
+    meter: CpuMeter
 
     @property
     def manager(self) -> Host:
-        """The host to tell what is wanted."""
+        """The manager's host."""
         return self.hosts[0]
 
     @property
@@ -38,42 +38,42 @@ class Swarm:
         """The manager's unix socket."""
         return str(self.manager.socket)
 
-    def processor_s(self) -> float:
-        """Return how many seconds of one processor all of it has had."""
+    def cpu_s(self) -> float:
+        """Return the CPU seconds of all daemons and containers."""
         return self.meter.read_s(self.hosts)
 
     def host(self, node_id: str) -> Host:
-        """Return the host that is this node."""
-        return next(each for each in self.hosts if each.info()["NodeID"] == node_id)
+        """Return the host with this node ID."""
+        return next(host for host in self.hosts if host.info()["NodeID"] == node_id)
 
     def until_ready(self) -> None:
-        """Return when the manager has heard of all."""
-        what = f"the nodes of {self.name} to be ready"
-        wait_until(lambda: self._ready() == len(self.hosts), what, _LIMIT_S)
+        """Wait until all nodes are ready."""
+        description = f"the nodes of {self.name} to be ready"
+        wait_until(lambda: self._count_ready() == len(self.hosts), description, _LIMIT_S)
 
-    def _ready(self) -> int:
-        listed = self.manager.docker("node", "ls", "--format", "{{json .}}").stdout.splitlines()
-        return [json.loads(line)["Status"] for line in listed].count("Ready")
+    def _count_ready(self) -> int:
+        lines = self.manager.docker("node", "ls", "--format", "{{json .}}").stdout.splitlines()
+        return [json.loads(line)["Status"] for line in lines].count("Ready")
 
 
 @contextmanager
 def swarms(size: int = 1, *, alone: bool) -> Iterator[list[Swarm]]:
-    """Lend ours, and the reference's if it is installed, unless ours is to be alone."""
+    """Yield a Skep swarm and, if dockerd is installed and not `alone`, a dockerd swarm."""
     kinds: dict[str, type[Host]] = {"skep": Host}
     if not alone and Reference.is_installed():
         kinds["dockerd"] = DockerHost
     with ExitStack() as stack:
-        lent = []
+        contenders = []
         for name, kind in kinds.items():
-            counter = stack.enter_context(meter())
-            swarm = Swarm(name, stack.enter_context(hosts_on_a_lan(size, kind)), counter)
-            _form(swarm)
-            counter.add(swarm.hosts)
-            lent.append(swarm)
-        yield lent
+            meter = stack.enter_context(cpu_meter())
+            swarm = Swarm(name, stack.enter_context(hosts_on_a_lan(size, kind)), meter)
+            _init_swarm(swarm)
+            meter.add(swarm.hosts)
+            contenders.append(swarm)
+        yield contenders
 
 
-def _form(swarm: Swarm) -> None:
+def _init_swarm(swarm: Swarm) -> None:
     """Start all hosts, join them by default settings, and load the image on each."""
     first, *others = swarm.hosts
     start_all(swarm.hosts)

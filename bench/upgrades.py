@@ -1,6 +1,6 @@
-"""`make bench-upgrade`: a cluster of the first release, upgraded manager by manager under load.
+"""`make bench-upgrade`: upgrade a cluster of the first release under load, manager by manager.
 
-It writes all the time through the managers that are not being upgraded, and asks a published port.
+The load is continuous writes through the other managers, and requests to a published port.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from tests.integration.cluster.services import create_service, load_busybox, wai
 from tests.integration.cluster.steady_client import steady_load
 from tests.integration.cluster.swarm import configs, create_swarm, leader_of, wait_for_managers
 
-_ANSWER = (
+_WEB_SERVER = (
     "busybox", "sh", "-c", "mkdir /w; echo hello > /w/index.html; exec httpd -f -p 80 -h /w",
 )  # fmt: skip
 _PORT = 8080
@@ -43,27 +43,27 @@ class Writer:
         self.managers = managers
         self.acknowledged: set[str] = set()
         self.longest_s = 0.0
-        self._is_over = threading.Event()
+        self._stop = threading.Event()
 
-    def begin(self) -> None:
-        """Count pauses from now on."""
+    def reset(self) -> None:
+        """Restart the measurement of the longest pause."""
         self.longest_s, self._last_s = 0.0, time.monotonic()
 
     @contextmanager
     def writing(self) -> Iterator[None]:
         """Write while the block runs."""
-        self.begin()
+        self.reset()
         thread = threading.Thread(target=self._run)
         thread.start()
         try:
             yield
         finally:
-            self._is_over.set()
+            self._stop.set()
             thread.join()
 
     def _run(self) -> None:
         for number in itertools.count():
-            if self._is_over.is_set():
+            if self._stop.is_set():
                 return
             name = f"w{number}-{secrets.token_hex(3)}"
             manager = self.managers[number % len(self.managers)]
@@ -84,8 +84,8 @@ def main() -> int:
     if os.geteuid() != 0:
         sys.exit("bench needs root")
     report = Report()
-    with tempfile.TemporaryDirectory(prefix="skep-release-") as folder:
-        program = unpack_release(FIRST_RELEASE, "0.1.0", Path(folder))
+    with tempfile.TemporaryDirectory(prefix="skep-release-") as directory:
+        program = unpack_release(FIRST_RELEASE, "0.1.0", Path(directory))
         with hosts_on_a_lan(4, partial(UpgradableHost, program=program)) as hosts:
             _measure(hosts, report)
     return int(report.missed > 0)
@@ -95,29 +95,29 @@ def _measure(hosts: Sequence[Host], report: Report) -> None:
     *managers, client = hosts
     create_swarm([*hosts], managers=3, heartbeat="5s")
     load_busybox([*hosts])
-    create_service(managers[0], "web", "--replicas", "2", "-p", f"{_PORT}:80", *_ANSWER)
+    create_service(managers[0], "web", "--replicas", "2", "-p", f"{_PORT}:80", *_WEB_SERVER)
     wait_for_tasks(managers[0], "web", 2)
     before = [host.docker("ps", "-q").stdout for host in hosts]
     leader = leader_of(managers)
     writer = Writer(managers)
-    space = Path("/run/netns", client.network.namespace(client.number))
-    with steady_load(space, managers[0].address, _PORT, 50) as account, writer.writing():
-        for host in [*(each for each in managers if each is not leader), leader]:
+    namespace = Path("/run/netns", client.network.namespace(client.number))
+    with steady_load(namespace, managers[0].address, _PORT, 50) as stats, writer.writing():
+        for host in [*(manager for manager in managers if manager is not leader), leader]:
             assert isinstance(host, UpgradableHost)
-            writer.managers = [each for each in managers if each is not host]
-            writer.begin()
-            began_s = time.monotonic()
+            writer.managers = [manager for manager in managers if manager is not host]
+            writer.reset()
+            start_s = time.monotonic()
             host.change_release(None)
-            restart_s = time.monotonic() - began_s
+            restart_s = time.monotonic() - start_s
             wait_for_managers(writer.managers[0], 3)
-            which = "the leader" if host is leader else host.hostname
+            label = "the leader" if host is leader else host.hostname
             report.add(
-                f"longest pause of writes, {which}", writer.longest_s, "s", _PAUSE_S, least=False
+                f"longest pause of writes, {label}", writer.longest_s, "s", _PAUSE_S, least=False
             )
-            report.add(f"daemon's upgrade, {which}", restart_s, "s", _RESTART_S, least=False)
+            report.add(f"daemon's upgrade, {label}", restart_s, "s", _RESTART_S, least=False)
     lost = writer.acknowledged - configs(managers[0])
     report.add(f"writes lost of {len(writer.acknowledged)}", len(lost), "", 0, least=False)
-    report.add(f"requests lost of {account.sent}", len(account.lost), "", 0, least=False)
+    report.add(f"requests lost of {stats.sent}", len(stats.lost), "", 0, least=False)
     changed = [host.docker("ps", "-q").stdout for host in hosts] != before
     report.add("containers replaced", int(changed), "", 0, least=False)
 

@@ -1,1 +1,1 @@
-"""The builder beside BuildKit: the same Dockerfiles, the images compared file by file."""
+"""Build the same Dockerfiles with Skep and BuildKit, and compare the images file by file."""

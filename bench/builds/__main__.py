@@ -1,4 +1,4 @@
-"""`python -m bench.builds`: build Dockerfiles here and by Debian's dockerd with BuildKit.
+"""`python -m bench.builds`: build Dockerfiles with Skep and with Debian's dockerd and BuildKit.
 
 The images are compared: every file, the configuration, the history. Exits 1 if any differs.
 """
@@ -25,32 +25,36 @@ from tests.docker_plugins import CONFIGS
 
 _PROJECTS = Path(__file__).parent / "projects"
 _DOCKER = BUILDERS / "docker-26.1"
-# Comments at the beginning of a Dockerfile: flags for the build, and what is known to differ.
+# Header comments of a Dockerfile give its build flags and known differences.
 _FLAGS = re.compile(r"^# build: (.*)$", re.MULTILINE)
-_KNOWN = re.compile(r"^# differs: (.*?) \(", re.MULTILINE)
+_KNOWN_DIFFERENCES = re.compile(r"^# differs: (.*?) \(", re.MULTILINE)
 
 
 def main() -> int:
-    """Build, compare, and print what differs."""
-    options, begun_s = _options(), time.time()
+    """Build and compare the images, and print the differences."""
+    options, start_s = _parse_args(), time.time()
     if os.geteuid() != 0:
         sys.exit("the daemons need root")
     if not (_DOCKER.exists() and CONFIGS):
         sys.exit("needs a dockerd and docker's plugins: run make bench-builds")
     with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="skep-builds-")))
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="skep-builds-")))
         servers = []
         for daemon in (Skep(), Reference(_DOCKER)):
             stack.callback(daemon.stop)
             servers.append(daemon.start())
-        projects = (original_projects if options.originals else _own_projects)(folder, servers)
-        chosen = [each for each in projects if re.search(options.only, each.name)]
-        same = [is_same(project, *servers, begun_s) for project in chosen]
-    print(f"{sum(same)} of {len(same)} images are the same")
-    return int(not all(same))
+        projects = (original_projects if options.originals else _bundled_projects)(
+            directory, servers
+        )
+        selected_projects = [
+            project for project in projects if re.search(options.only, project.name)
+        ]
+        matches = [is_same(project, *servers, start_s) for project in selected_projects]
+    print(f"{sum(matches)} of {len(matches)} images are the same")
+    return int(not all(matches))
 
 
-def _options() -> argparse.Namespace:
+def _parse_args() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench.builds", description=__doc__)
     parser.add_argument("--only", default="", help="the projects whose name matches this pattern")
     parser.add_argument(
@@ -61,17 +65,17 @@ def _options() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def _own_projects(folder: Path, servers: Sequence[Server]) -> list[Project]:
+def _bundled_projects(directory: Path, servers: Sequence[Server]) -> list[Project]:
     """Load the base images, write the context, and return the Dockerfiles of `projects/`."""
-    make_context(folder / "context")
+    make_context(directory / "context")
     for server in servers:
         server.docker("load", stdin=base_images())
     projects = []
     for file in sorted(_PROJECTS.glob("*.Dockerfile")):
         text = file.read_text()
         flags = " ".join(_FLAGS.findall(text)).split()
-        arguments = ("-f", str(file), *flags, str(folder / "context"))
-        projects.append(Project(file.stem, arguments, tuple(_KNOWN.findall(text))))
+        arguments = ("-f", str(file), *flags, str(directory / "context"))
+        projects.append(Project(file.stem, arguments, tuple(_KNOWN_DIFFERENCES.findall(text))))
     return projects
 
 

@@ -1,4 +1,4 @@
-"""Base images that real projects stand on, made of busybox and stand-ins for their tools."""
+"""Stand-ins for the base images of real projects, built from busybox and fake tools."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _APPLETS = """
     tr true truncate uname uniq wc which whoami xargs
 """
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-# cap_net_bind_service, as the file system keeps it
+# cap_net_bind_service, encoded as an extended attribute
 _BIND_LOW_PORTS = "\1\0\0\2\0\4\0\0" + "\0" * 12
 _CONFIGS: Mapping[str, Mapping[str, Any]] = {
     "alpine:3": {"Cmd": ["/bin/sh"]},
@@ -71,7 +71,7 @@ def base_images() -> bytes:
         ImageSpec([name], layers, {"Env": [f"PATH={_PATH}"], **config})
         for name, config in _CONFIGS.items()
     ]
-    return docker_archive([*images, ImageSpec(["caddy:2"], [*layers, _capable_layer()])])
+    return docker_archive([*images, ImageSpec(["caddy:2"], [*layers, _file_capability_layer()])])
 
 
 def _system_layer() -> bytes:
@@ -83,8 +83,10 @@ def _system_layer() -> bytes:
         ImageFile("etc/group", b"root:x:0:\nwww:x:33:\n", 0o644),
         ImageFile("etc/os-release", b"ID=debian\n", 0o644),
     ]
-    folders = "bin dev etc home proc root sys tmp usr usr/bin usr/lib usr/local usr/local/bin var"
-    return make_layer(files, directories=folders.split())
+    directories = (
+        "bin dev etc home proc root sys tmp usr usr/bin usr/lib usr/local usr/local/bin var"
+    )
+    return make_layer(files, directories=directories.split())
 
 
 def _tool_layer() -> bytes:
@@ -94,8 +96,8 @@ def _tool_layer() -> bytes:
     return make_layer(files, directories=("usr", "usr/bin", "usr/lib"))
 
 
-def _capable_layer() -> bytes:
-    """Return a layer with a program that may do more than its user."""
+def _file_capability_layer() -> bytes:
+    """Return a layer with a binary that has a file capability."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", format=tarfile.PAX_FORMAT) as tar:
         entry = tarfile.TarInfo("usr/bin/caddy")

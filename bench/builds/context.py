@@ -1,4 +1,4 @@
-"""The folder that all Dockerfiles of the comparison build from."""
+"""The build context of all Dockerfiles in the comparison."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import os
 import tarfile
 from pathlib import Path
 
-_OLD_S = 1_577_836_800  # 2020: nothing that a build makes is as old
+_OLD_S = 1_577_836_800  # 2020: older than any file that a build creates
 _FILES: dict[str, str | bytes] = {
     ".dockerignore": "*.log\n!kept.log\n**/node_modules\n.git\n# a comment\nsecret*\n",
     ".env": "A=1\n",
@@ -53,25 +53,25 @@ _LINKS = {
 }
 
 
-def make_context(folder: Path) -> None:
-    """Fill a folder with files, links and an archive, all of the same old time."""
+def make_context(directory: Path) -> None:
+    """Fill a directory with files, links and an archive, all with the same old mtime."""
     for name, content in _FILES.items():
-        path = folder / name
+        path = directory / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content.encode() if isinstance(content, str) else content)
-        is_program = path.read_bytes().startswith(b"#!") and name != "docker/healthcheck.sh"
-        path.chmod(0o755 if is_program else 0o644)
+        is_executable = path.read_bytes().startswith(b"#!") and name != "docker/healthcheck.sh"
+        path.chmod(0o755 if is_executable else 0o644)
     for name, target in _LINKS.items():
-        (folder / name).symlink_to(target)
-    (folder / "private").mkdir(mode=0o700)
-    (folder / "empty").mkdir()
-    (folder / "release.tar.gz").write_bytes(_archive())
-    for path in sorted(folder.rglob("*"), reverse=True):
+        (directory / name).symlink_to(target)
+    (directory / "private").mkdir(mode=0o700)
+    (directory / "empty").mkdir()
+    (directory / "release.tar.gz").write_bytes(_archive())
+    for path in sorted(directory.rglob("*"), reverse=True):
         os.utime(path, (_OLD_S, _OLD_S), follow_symlinks=False)
 
 
 def _archive() -> bytes:
-    """Return an archive with an owner, a set-user-id program, a hard link and a folder."""
+    """Return an archive with a non-root owner, a setuid binary, links and a directory."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w:gz") as tar:
         for name, kind, mode in (

@@ -1,4 +1,4 @@
-"""What differs between two images of one Dockerfile."""
+"""Compute the differences between two images of one Dockerfile."""
 
 from __future__ import annotations
 
@@ -21,49 +21,52 @@ class Difference(NamedTuple):
     values: str
 
     def __str__(self) -> str:
-        """Return a line for people."""
+        """Return a line for the report."""
         return f"{self.subject}: {self.values}"
 
 
-def differences(ours: SavedImage, theirs: SavedImage, begun_s: float) -> Iterator[Difference]:
+def differences(ours: SavedImage, theirs: SavedImage, start_s: float) -> Iterator[Difference]:
     """Yield each difference; times count for files older than the build."""
     for name in ("architecture", "os", "variant", "author"):
-        yield from _differing(name, ours.config.get(name, ""), theirs.config.get(name, ""))
-    mine, other = _given(ours.config["config"]), _given(theirs.config["config"])
-    for name in sorted({*mine, *other}):
-        yield from _differing(f"config {name}", mine.get(name), other.get(name))
-    yield from _history(ours.config, theirs.config)
-    yield from _differing("number of layers", ours.layers, theirs.layers)
+        yield from _diff_value(name, ours.config.get(name, ""), theirs.config.get(name, ""))
+    our_value, their_value = (
+        _without_empty(ours.config["config"]),
+        _without_empty(theirs.config["config"]),
+    )
+    for name in sorted({*our_value, *their_value}):
+        yield from _diff_value(f"config {name}", our_value.get(name), their_value.get(name))
+    yield from _diff_history(ours.config, theirs.config)
+    yield from _diff_value("number of layers", ours.layers, theirs.layers)
     for path in sorted({*ours.files, *theirs.files}):
-        yield from _files(path, ours.files.get(path), theirs.files.get(path), begun_s)
+        yield from _diff_file(path, ours.files.get(path), theirs.files.get(path), start_s)
 
 
-def _differing(what: str, ours: object, theirs: object) -> Iterator[Difference]:
+def _diff_value(subject: str, ours: object, theirs: object) -> Iterator[Difference]:
     if ours != theirs:
-        yield Difference(what, f"{ours!r} here, {theirs!r} there")
+        yield Difference(subject, f"{ours!r} here, {theirs!r} there")
 
 
-def _given(config: Mapping[str, Any]) -> dict[str, Any]:
+def _without_empty(config: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in config.items() if value not in _EMPTY}
 
 
-def _history(ours: Mapping[str, Any], theirs: Mapping[str, Any]) -> Iterator[Difference]:
+def _diff_history(ours: Mapping[str, Any], theirs: Mapping[str, Any]) -> Iterator[Difference]:
     lines = [
         [
-            (_same_form(entry.get("created_by", "")), entry.get("empty_layer", False))
+            (_normalize(entry.get("created_by", "")), entry.get("empty_layer", False))
             for entry in config["history"]
         ]
         for config in (ours, theirs)
     ]
-    for place, (mine, other) in enumerate(zip_longest(*lines)):
-        yield from _differing(f"history {place}", mine, other)
+    for index, (our_value, their_value) in enumerate(zip_longest(*lines)):
+        yield from _diff_value(f"history {index}", our_value, their_value)
 
 
-def _same_form(text: str) -> str:
-    """Return an entry without what BuildKit's own versions write in different ways.
+def _normalize(text: str) -> str:
+    """Normalize the parts of a history entry that differ between BuildKit versions.
 
-    Newer ones put ports into a list, durations into words, and name an argument once, with its
-    value. Dockerd 26.1 has an older one.
+    Newer versions than dockerd 26.1's write ports as a list, durations with units, and each
+    argument once, with its value.
     """
     name, _, rest = text.partition(" ")
     match name:
@@ -76,20 +79,20 @@ def _same_form(text: str) -> str:
     return text
 
 
-def _is_new(ours: Entry, theirs: Entry, begun_s: float) -> bool:
-    """Tell whether the build made a file, or touched a folder, as BuildKit does below mounts."""
+def _is_new(ours: Entry, theirs: Entry, start_s: float) -> bool:
+    """Return whether the build created a file, or touched a directory, as BuildKit's mounts do."""
     times = ours.time_s, theirs.time_s
-    return (max(times) if ours.kind == "folder" else min(times)) >= int(begun_s)
+    return (max(times) if ours.kind == "directory" else min(times)) >= int(start_s)
 
 
-def _files(
-    path: str, ours: Entry | None, theirs: Entry | None, begun_s: float
+def _diff_file(
+    path: str, ours: Entry | None, theirs: Entry | None, start_s: float
 ) -> Iterator[Difference]:
     if ours is None or theirs is None:
         yield Difference(path, f"only {'there' if ours is None else 'here'}")
         return
-    for each in fields(Entry):
-        mine, other = getattr(ours, each.name), getattr(theirs, each.name)
-        if each.name == "time_s" and _is_new(ours, theirs, begun_s):
+    for field in fields(Entry):
+        our_value, their_value = getattr(ours, field.name), getattr(theirs, field.name)
+        if field.name == "time_s" and _is_new(ours, theirs, start_s):
             continue
-        yield from _differing(f"{path} {each.name}", mine, other)
+        yield from _diff_value(f"{path} {field.name}", our_value, their_value)

@@ -13,7 +13,7 @@ _WHITEOUT, _OPAQUE = ".wh.", ".wh..wh..opq"
 _KINDS = {
     tarfile.REGTYPE: "file",
     tarfile.AREGTYPE: "file",
-    tarfile.DIRTYPE: "folder",
+    tarfile.DIRTYPE: "directory",
     tarfile.SYMTYPE: "link",
     tarfile.FIFOTYPE: "pipe",
     tarfile.CHRTYPE: "device",
@@ -35,7 +35,7 @@ class Entry:
 
 @dataclass(frozen=True)
 class SavedImage:
-    """Files by path, those of upper layers over those below; `config` is the whole document."""
+    """The merged files of all layers by path, and the whole image config."""
 
     config: dict[str, Any]
     files: dict[str, Entry]
@@ -63,24 +63,24 @@ def _member(tar: tarfile.TarFile, name: str) -> bytes:
 
 
 def _apply(files: dict[str, Entry], layer: tarfile.TarFile) -> None:
-    """Put a layer over those below: whiteouts first, since they mean what was there before."""
+    """Apply a layer. Whiteouts come first, because they affect only lower layers."""
     members = [(str(PurePosixPath("/", member.name)), member) for member in layer]
     for path, _ in members:
-        folder, _, name = path.rpartition("/")
+        directory, _, name = path.rpartition("/")
         if name == _OPAQUE:
-            _remove(files, f"{folder}/")
+            _remove(files, f"{directory}/")
         elif name.startswith(_WHITEOUT):
-            gone = f"{folder}/{name.removeprefix(_WHITEOUT)}"
-            files.pop(gone, None)
-            _remove(files, f"{gone}/")
-    here: dict[str, Entry] = {}
+            deleted_path = f"{directory}/{name.removeprefix(_WHITEOUT)}"
+            files.pop(deleted_path, None)
+            _remove(files, f"{deleted_path}/")
+    layer_files: dict[str, Entry] = {}
     for path, member in members:
         if not path.rpartition("/")[2].startswith(_WHITEOUT):
             target = str(PurePosixPath("/", member.linkname))
-            here[path] = here[target] if member.islnk() else _entry(layer, member)
-            if not member.isdir() and path in files and files[path].kind == "folder":
+            layer_files[path] = layer_files[target] if member.islnk() else _entry(layer, member)
+            if not member.isdir() and path in files and files[path].kind == "directory":
                 _remove(files, f"{path}/")
-    files.update(here)
+    files.update(layer_files)
 
 
 def _remove(files: dict[str, Entry], prefix: str) -> None:

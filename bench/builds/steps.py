@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 
-def twelve_steps(word: str) -> str:
-    """Return twelve steps in three stages; with a new word, none of them is cached."""
+def twelve_steps(cache_buster: str) -> str:
+    """Return twelve steps in three stages; a new `cache_buster` invalidates all of them."""
     return f"""FROM busybox AS server
-RUN echo server {word} > /server
+RUN echo server {cache_buster} > /server
 COPY f1 /src/
 RUN cat /src/f1 >> /server
 RUN chmod +x /server
 FROM busybox AS assets
-RUN echo assets {word} > /assets
+RUN echo assets {cache_buster} > /assets
 COPY . /all
 RUN ls /all >> /assets
 RUN gzip /assets
 FROM busybox
-RUN echo {word} > /version
+RUN echo {cache_buster} > /version
 COPY --from=server /server /app/
 COPY --from=assets /assets.gz /app/
 RUN ls /app

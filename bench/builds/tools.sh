@@ -1,14 +1,14 @@
 #!/bin/sh
-# Stands in the base images for package managers, compilers and user tools. Each call leaves files as
-# the real tool would, always the same ones: nothing is downloaded.
+# Fake package managers, compilers and user tools for the base images. Each call writes files as
+# the real tool would, deterministically and without downloads.
 set -e
 name=${0##*/}
 
-words() { # print the arguments that are no options
+operands() { # print the arguments that are not options
     for word in "$@"; do case $word in -*) ;; *) printf '%s\n' "$word" | tr '/=@:[]' '______' ;; esac; done
 }
 
-option() { # option "NAMES" ARGUMENTS...: print the value behind one of the names
+option() { # option "NAMES" ARGUMENTS...: print the value that follows one of the names
     names=$1
     shift
     while [ $# -gt 1 ]; do
@@ -44,8 +44,8 @@ gosu)
     exec su -s /bin/sh "$user" -c "$*"
     ;;
 *)
-    verb=$(words "$@" | head -n 1)
-    things=$(words "$@" | tail -n +2)
+    verb=$(operands "$@" | head -n 1)
+    things=$(operands "$@" | tail -n +2)
     case $verb in
     update)
         mkdir -p "/var/lib/$name/lists/partial"

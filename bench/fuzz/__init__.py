@@ -1,1 +1,1 @@
-"""Search for inputs that make a parser slow or large, or raise anything but a refusal."""
+"""Search for inputs that make a parser slow, use much memory, or raise an unexpected error."""

@@ -1,4 +1,4 @@
-"""Fuzz the parsers; end with 1 if an input takes over 100 ms or 100 MB, or crashes a parser."""
+"""Fuzz the parsers; exit with 1 if an input takes over 100 ms or 100 MB, or crashes a parser."""
 
 from __future__ import annotations
 
@@ -36,10 +36,9 @@ def _search(name: str, seed: int, duration_s: float) -> Report:
 def _print_report(name: str, report: Report, *, shows_inputs: bool) -> bool:
     """Print a row, and the inputs that miss a bound; return whether there are none."""
     bound_s = _THREAD_BOUND_S if load_targets()[name].is_threaded else _BOUND_S
-    is_slow, is_large = report.processor_s > bound_s, report.memory_bytes > _BOUND_BYTES
+    is_slow, is_large = report.cpu_s > bound_s, report.memory_bytes > _BOUND_BYTES
     print(
-        f"{name:24}{report.runs:8}{report.processor_s * 1e3:10.0f}"
-        f"{report.memory_bytes / 1e6:10.0f}",
+        f"{name:24}{report.runs:8}{report.cpu_s * 1e3:10.0f}{report.memory_bytes / 1e6:10.0f}",
         flush=True,
     )
     if is_slow or shows_inputs:

@@ -17,8 +17,8 @@ from bench.fuzz.target import Shape, Target
 _GROWTH = 4
 _BISECTIONS = 5
 # Growth stops at an input this slow: a larger one could take hours.
-_HOPELESS_S = 1.0
-_HOPELESS_IN_THREAD_S = 10.0
+_GIVE_UP_S = 1.0
+_GIVE_UP_IN_THREAD_S = 10.0
 
 
 @dataclass(slots=True)
@@ -26,7 +26,7 @@ class Report:
     """The worst results of one target, with the inputs that caused them."""
 
     runs: int = 0
-    processor_s: float = 0.0
+    cpu_s: float = 0.0
     slowest: str = ""
     memory_bytes: int = 0
     largest: str = ""
@@ -34,31 +34,31 @@ class Report:
 
 
 def search(target: Target, seed: int, duration_s: float) -> Report:
-    """Try the known shapes, then random ones for `duration_s` of processor time.
+    """Try the known shapes, then random ones for `duration_s` of CPU time.
 
     An input's memory is the peak of the process while it is parsed, above the size before.
     """
     fuzzer = _Fuzzer(target)
     for shape in target.shapes:
         fuzzer.grow(shape)
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     end_s = time.process_time() + duration_s
     while time.process_time() < end_s:
-        fuzzer.grow(_random_shape(target, chance))
+        fuzzer.grow(_random_shape(target, rng))
     return fuzzer.report
 
 
-def _random_shape(target: Target, chance: random.Random) -> Shape:
+def _random_shape(target: Target, rng: random.Random) -> Shape:
     def words(least: int, most: int) -> bytes:
-        return b"".join(chance.choices(target.words, k=chance.randint(least, most)))
+        return b"".join(rng.choices(target.words, k=rng.randint(least, most)))
 
-    known = chance.choice([*target.shapes, Shape()])
-    if chance.random() < 0.5:
-        part = chance.choice(["prefix", "unit", "middle", "closing", "suffix"])
-        text = getattr(known, part)
-        cut = chance.randint(0, len(text))
-        return replace(known, **{part: text[:cut] + words(1, 2) + text[cut:]})
-    return Shape(known.prefix, words(1, 6), words(0, 2), words(0, 1), known.suffix)
+    base_shape = rng.choice([*target.shapes, Shape()])
+    if rng.random() < 0.5:
+        part = rng.choice(["prefix", "unit", "middle", "closing", "suffix"])
+        text = getattr(base_shape, part)
+        cut = rng.randint(0, len(text))
+        return replace(base_shape, **{part: text[:cut] + words(1, 2) + text[cut:]})
+    return Shape(base_shape.prefix, words(1, 6), words(0, 2), words(0, 1), base_shape.suffix)
 
 
 def _peak_bytes() -> int:
@@ -78,16 +78,16 @@ class _Fuzzer:
     def __init__(self, target: Target) -> None:
         self._target = target
         self.report = Report()
-        self._run(target.shapes[0].build(1))  # imports and caches are no cost of an input
+        self._run(target.shapes[0].build(1))  # warm up imports and caches
         gc.freeze()  # keeps the collection before each input short
 
     def grow(self, shape: Shape) -> None:
-        """Try a shape at growing sizes, and close to the size from which it is refused."""
+        """Try a shape at growing sizes, then bisect to the size at which it is rejected."""
         largest = shape.largest_count(self._target.limit_bytes)
         count, accepted, refused = 1, 0, 0
         while count <= largest:
             is_accepted, spent_s = self._measure(shape, count)
-            if spent_s > (_HOPELESS_IN_THREAD_S if self._target.is_threaded else _HOPELESS_S):
+            if spent_s > (_GIVE_UP_IN_THREAD_S if self._target.is_threaded else _GIVE_UP_S):
                 return
             if is_accepted:
                 accepted, refused = count, 0
@@ -109,11 +109,11 @@ class _Fuzzer:
         base_bytes = _reset_peak()
         error, spent_s = self._run(data)
         grown_bytes = _peak_bytes() - base_bytes
-        if report.processor_s < spent_s < _HOPELESS_S:  # a record may be the machine's noise
+        if report.cpu_s < spent_s < _GIVE_UP_S:  # a new maximum may be noise
             spent_s = min(spent_s, self._run(data)[1], self._run(data)[1])
         report.runs += 1
-        if spent_s > report.processor_s:
-            report.processor_s, report.slowest = spent_s, description
+        if spent_s > report.cpu_s:
+            report.cpu_s, report.slowest = spent_s, description
         if grown_bytes > report.memory_bytes:
             report.memory_bytes, report.largest = grown_bytes, description
         if error is not None and not issubclass(error, self._target.refusals):
@@ -134,11 +134,11 @@ class _Fuzzer:
         return running.result()[0], max(longest_s, time.process_time() - last_s)
 
     def _run_inline(self, data: bytes) -> tuple[type[Exception] | None, float]:
-        began_s = time.process_time()
+        start_s = time.process_time()
         try:
             result = self._target.run(data)
         except Exception as error:
-            return type(error), time.process_time() - began_s
+            return type(error), time.process_time() - start_s
         if self._target.times_itself:
             return None, cast("float", result)
-        return None, time.process_time() - began_s
+        return None, time.process_time() - start_s

@@ -34,56 +34,58 @@ class Original(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     known: tuple[str, ...] = ()
 
 
-def original_projects(folder: Path, servers: Sequence[Server]) -> list[Project]:
-    """Return all projects, with their contexts in `folder` and their bases on the servers."""
+def original_projects(directory: Path, servers: Sequence[Server]) -> list[Project]:
+    """Return all projects, with their contexts in `directory` and their bases on the servers."""
     table = tomllib.loads((_HERE / "projects.toml").read_text())
     originals = msgspec.convert(table, dict[str, Original])
-    modules = [name for each in originals.values() for name in each.modules.values()]
-    packages = [name for each in originals.values() for name in each.packages]
+    modules = [name for original in originals.values() for name in original.modules.values()]
+    packages = [name for original in originals.values() for name in original.packages]
     sources = _download("sources", [*originals, *modules], SOURCES="1")
-    programs = _download("programs", packages)
-    _load_stand_ins({base for each in originals.values() for base in each.bases.values()}, servers)
+    binaries = _download("programs", packages)
+    _load_stand_ins(
+        {base for original in originals.values() for base in original.bases.values()}, servers
+    )
     for name, original in originals.items():
-        shutil.copytree(sources / name, folder / name, symlinks=True)
-        _complete(folder / name, original, sources, programs)
-    return [_project(name, original, folder / name) for name, original in originals.items()]
+        shutil.copytree(sources / name, directory / name, symlinks=True)
+        _add_extra_files(directory / name, original, sources, binaries)
+    return [_project(name, original, directory / name) for name, original in originals.items()]
 
 
-def _complete(top: Path, original: Original, sources: Path, programs: Path) -> None:
-    """Add what the build needs beside the project's source archive."""
+def _add_extra_files(root: Path, original: Original, sources: Path, binaries: Path) -> None:
+    """Add the submodules, binaries and git tag that the source archive lacks."""
     for target, module in original.modules.items():
-        shutil.copytree(sources / module, top / target, symlinks=True, dirs_exist_ok=True)
-    for target, program in original.adds.items():
-        added = top / original.context / target
+        shutil.copytree(sources / module, root / target, symlinks=True, dirs_exist_ok=True)
+    for target, binary in original.adds.items():
+        added = root / original.context / target
         added.parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy2(programs / program, added)
+        shutil.copy2(binaries / binary, added)
     if original.tag:
-        _tag(top, original.tag)
+        _tag(root, original.tag)
 
 
-def _project(name: str, original: Original, top: Path) -> Project:
+def _project(name: str, original: Original, root: Path) -> Project:
     bases = [
         f"--build-context={image}=docker-image://stand-in/{base}"
         for image, base in original.bases.items()
     ]
-    file, context = str(top / original.file), str(top / original.context)
+    file, context = str(root / original.file), str(root / original.context)
     arguments = ("-f", file, *bases, *original.flags, context)
     return Project(name, arguments, original.known, is_reproducible=False)
 
 
-def _tag(top: Path, tag: str) -> None:
-    git = ["git", "-C", top, "-c", "user.name=bench", "-c", "user.email=bench@example.org"]
-    for words in (["init", "-q"], ["add", "."], ["commit", "-qm", tag], ["tag", tag]):
-        subprocess.run([*git, *words], check=True)
+def _tag(root: Path, tag: str) -> None:
+    git = ["git", "-C", root, "-c", "user.name=bench", "-c", "user.email=bench@example.org"]
+    for args in (["init", "-q"], ["add", "."], ["commit", "-qm", tag], ["tag", tag]):
+        subprocess.run([*git, *args], check=True)
 
 
 def _download(name: str, packages: Iterable[str], **environment: str) -> Path:
-    """Return a folder with packages of Debian 13; it is kept for later runs."""
-    folder = _DOWNLOADS / name
-    if not folder.exists():
-        command = [REPOSITORY / "packaging/take_packages.sh", "trixie", folder, *packages]
+    """Return a directory with packages of Debian 13; later runs reuse it."""
+    directory = _DOWNLOADS / name
+    if not directory.exists():
+        command = [REPOSITORY / "packaging/take_packages.sh", "trixie", directory, *packages]
         subprocess.run(command, env={**os.environ, **environment}, check=True)
-    return folder
+    return directory
 
 
 def _load_stand_ins(bases: Iterable[str], servers: Sequence[Server]) -> None:
@@ -93,7 +95,7 @@ def _load_stand_ins(bases: Iterable[str], servers: Sequence[Server]) -> None:
         builder = servers[-1]
         builder.docker("import", str(minimal_system("bookworm", "ca-certificates")), "bookworm")
         contexts = (f"go={_download('go', _GO)}", "trusted=/usr/local/share/ca-certificates")
-        flags = [f"--build-context={each}" for each in contexts]
+        flags = [f"--build-context={context}" for context in contexts]
         for base in bases:
             build(builder, "--target", base, "-t", f"stand-in/{base}", *flags, f"{_HERE}/stand_ins")
         builder.docker("save", "-o", str(archive), *(f"stand-in/{base}" for base in bases))

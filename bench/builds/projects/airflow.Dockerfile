@@ -1,4 +1,4 @@
-# The shape of apache/airflow: scripts written in place, mounted from an empty stage, many arguments.
+# Modelled on apache/airflow: scripts written in place, mounted from an empty stage, many arguments.
 ARG APP_EXTRAS="async,celery"
 ARG MORE_EXTRAS=""
 ARG APP_HOME=/opt/app

@@ -1,4 +1,4 @@
-# The shape of moby/buildkit: stages that nothing reaches, cross builds, a stage mounted writable, setuid bits.
+# Modelled on moby/buildkit: unreachable stages, cross builds, a stage mounted writable, setuid bits.
 ARG RUNC_VERSION=1.2
 ARG BUILDKIT_TARGET=daemon
 ARG ALPINE_VERSION=3

@@ -1,4 +1,4 @@
-# The shape of docker/buildx: the context mounted over the working directory, stages named by the platform.
+# Modelled on docker/buildx: the context mounted over the working directory, stages named by the platform.
 ARG GO_VERSION=1
 FROM --platform=$BUILDPLATFORM alpine:3 AS xx
 FROM --platform=$BUILDPLATFORM golang:${GO_VERSION} AS golatest

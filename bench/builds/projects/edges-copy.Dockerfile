@@ -1,4 +1,4 @@
-# Copies that are easily got wrong: links as sources and targets, modes, names with blanks, archives.
+# Copies that are easy to get wrong: links as sources and targets, modes, names with spaces, archives.
 FROM debian:12
 RUN mkdir -p /real/deep /opt/old /there && ln -s /real /linked && ln -s deep /real/inner && \
     ln -s ../real/deep /opt/up && echo old > /opt/old/kept && chmod 700 /opt/old && chown 33 /opt/old && \

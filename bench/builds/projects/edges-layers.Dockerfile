@@ -1,4 +1,4 @@
-# Layers that are easily got wrong: things replaced by others, removed below, hard links, odd files.
+# Layers that are easy to get wrong: replaced files, whiteouts, hard links, odd files.
 FROM debian:12
 RUN mkdir -p /a/b/c /d/e /f/g && for n in a/1 a/b/2 a/b/c/3 d/4 d/e/5 f/6 f/g/7; do echo $n > /$n; done
 RUN rm -rf /a/b && mkdir /a/b && echo new > /a/b/new

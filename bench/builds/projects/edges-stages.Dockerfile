@@ -1,4 +1,4 @@
-# Copies between stages that are easily got wrong: owners, links on the way, hard links, odd files.
+# Copies between stages that are easy to get wrong: owners, symlinks in paths, hard links, odd files.
 FROM debian:12
 RUN mkdir -p /real/deep /opt/old && ln -s /real /linked && ln -s deep /real/inner && \
     echo kept > /opt/old/kept && chmod 700 /opt/old && chown -R 33:33 /opt && \

@@ -1,4 +1,4 @@
-# The shape of fastapi/full-stack-fastapi-template: programs of another image, lock files mounted, caches kept out.
+# Modelled on fastapi/full-stack-fastapi-template: binaries of another image, lock files mounted, caches kept out.
 FROM python:3
 ENV PYTHONUNBUFFERED=1
 COPY --from=alpine:3 /usr/bin/uv /usr/lib/tools.sh /bin/

@@ -1,4 +1,4 @@
-# The shape of go-gitea/gitea: the whole context below GOPATH, old ENV lines, modes changed late.
+# Modelled on go-gitea/gitea: the whole context below GOPATH, old ENV lines, modes changed late.
 FROM golang:1 AS build-env
 ARG GOPROXY
 ENV GOPROXY ${GOPROXY:-direct}

@@ -1,4 +1,4 @@
-# The shape of grafana/grafana: stages by number, long ENV lines, files moved to other owners.
+# Modelled on grafana/grafana: stages by number, long ENV lines, files moved to other owners.
 FROM golang:1
 WORKDIR $GOPATH/src/example.org/grafana
 COPY go.mod go.sum ./

@@ -1,4 +1,4 @@
-# The shape of home-assistant/core: the base image as an argument, the context laid over folders of before.
+# Modelled on home-assistant/core: the base image as an argument, the context copied over existing directories.
 # build: --build-arg BUILD_FROM=python:3
 ARG BUILD_FROM
 FROM ${BUILD_FROM}

@@ -1,4 +1,4 @@
-# The shape of immich-app/immich: one file copied to two places, development files pruned in a stage between.
+# Modelled on immich-app/immich: one file copied to two places, development files pruned in an intermediate stage.
 FROM node:20 as builder
 WORKDIR /usr/src/app
 RUN apk add --update-cache build-base perl

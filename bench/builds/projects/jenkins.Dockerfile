@@ -1,4 +1,4 @@
-# The shape of jenkinsci/docker: quotes within FROM, arguments in lower case turned into variables, many labels.
+# Modelled on jenkinsci/docker: quotes within FROM, arguments in lower case turned into variables, many labels.
 # build: --build-arg COMMIT_SHA=abc --label org.example.ci=yes
 ARG DEBIAN_TAG=12
 FROM debian:"${DEBIAN_TAG}" AS jre-build

@@ -1,4 +1,4 @@
-# The shape of mastodon/mastodon: cache and tmpfs mounts, comments within commands, linked copies.
+# Modelled on mastodon/mastodon: cache and tmpfs mounts, comments within commands, linked copies.
 # differs: /opt/app owner (this dockerd copies as if there were no --link)
 ARG BASE_IMAGE="debian:12"
 ARG UID="991"

@@ -1,4 +1,4 @@
-# The shape of minio/minio: long labels and variables, modes opened to all, a release for one architecture.
+# Modelled on minio/minio: long labels and variables, modes opened to all, a release for one architecture.
 # build: --build-arg RELEASE=RELEASE.2026
 FROM debian:12
 ARG TARGETARCH

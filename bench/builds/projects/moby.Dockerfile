@@ -1,4 +1,4 @@
-# The shape of moby/moby: stages picked by an argument, small tool stages gathered in one.
+# Modelled on moby/moby: stages picked by an argument, small tool stages gathered in one.
 ARG CROSS="false"
 ARG GO_VERSION=1
 ARG GOLANG_IMAGE="golang:${GO_VERSION}"

@@ -1,4 +1,4 @@
-# The shape of nextcloud/docker: files written by groups of echo, a volume of the base image, wildcards at the root.
+# Modelled on nextcloud/docker: files written by groups of echo, a volume of the base image, wildcards at the root.
 FROM php:8
 RUN set -ex; \
     \

@@ -1,4 +1,4 @@
-# The shape of vercel/next.js, examples/with-docker: files that may be missing, folders made before the copy.
+# Modelled on vercel/next.js, examples/with-docker: files that may be missing, directories made before the copy.
 FROM node:20 AS base
 FROM base AS deps
 RUN apk add --no-cache libc6-compat

@@ -1,4 +1,4 @@
-# The shape of nginxinc/docker-nginx: logs linked to the container's output, files copied into a folder named without a slash.
+# Modelled on nginxinc/docker-nginx: logs linked to the container's output, files copied into a directory named without a slash.
 FROM debian:12
 LABEL maintainer="Maintainers <maintainers@example.org>"
 ENV NGINX_VERSION   1.21.2

@@ -1,4 +1,4 @@
-# The shape of nodejs/docker-node's onbuild images: all work is in triggers of the base image.
+# Modelled on nodejs/docker-node's onbuild images: all work is in triggers of the base image.
 # build: --build-arg NODE_ENV=production
 FROM node:onbuild
 EXPOSE 8888

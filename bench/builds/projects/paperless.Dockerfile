@@ -1,4 +1,4 @@
-# The shape of paperless-ngx/paperless-ngx: wildcards between stages, a copied folder removed again.
+# Modelled on paperless-ngx/paperless-ngx: wildcards between stages, a copied directory removed again.
 FROM node:20 AS compile-frontend
 COPY . /src
 WORKDIR /src/src-ui

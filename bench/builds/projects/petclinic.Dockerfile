@@ -1,4 +1,4 @@
-# The shape of spring-projects/spring-petclinic: a folder's content copied into a folder of its name.
+# Modelled on spring-projects/spring-petclinic: a directory's content copied into a directory of its name.
 FROM openjdk:21
 WORKDIR /usr/src/app
 COPY conf/ .mvn

@@ -1,4 +1,4 @@
-# The shape of docker-library/postgres: comments at the margin of long commands, sticky and set-group-id folders.
+# Modelled on docker-library/postgres: comments at the margin of long commands, sticky and set-group-id directories.
 FROM alpine:3
 
 # The usual number

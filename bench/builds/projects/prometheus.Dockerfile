@@ -1,4 +1,4 @@
-# The shape of prometheus/prometheus: aligned columns, links to folders, a directory made as a volume first.
+# Modelled on prometheus/prometheus: aligned columns, links to directories, a directory made as a volume first.
 FROM        alpine:3
 LABEL maintainer "The authors <authors@example.org>"
 

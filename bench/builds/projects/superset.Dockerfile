@@ -1,4 +1,4 @@
-# The shape of apache/superset: single files mounted, owners and modes of copies, a later target left out.
+# Modelled on apache/superset: single files mounted, owners and modes of copies, a later target left out.
 # build: --target lean
 ARG PY_VER=3
 ARG BUILDPLATFORM=${BUILDPLATFORM:-amd64}

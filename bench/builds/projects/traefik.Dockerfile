@@ -1,4 +1,4 @@
-# The shape of traefik/traefik: one program per platform, picked by a predefined argument.
+# Modelled on traefik/traefik: one binary per platform, picked by a predefined argument.
 FROM alpine:3
 RUN apk add --no-cache ca-certificates tzdata
 ARG TARGETPLATFORM

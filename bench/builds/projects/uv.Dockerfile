@@ -1,4 +1,4 @@
-# The shape of astral-sh/uv: here-documents with mounts and a strict shell, one program in an empty image.
+# Modelled on astral-sh/uv: here-documents with mounts and a strict shell, one binary in an empty image.
 FROM --platform=${BUILDPLATFORM} debian:12 AS builder
 SHELL ["/bin/bash", "-eux", "-o", "pipefail", "-c"]
 RUN \

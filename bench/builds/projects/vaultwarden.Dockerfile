@@ -1,4 +1,4 @@
-# The shape of dani-garcia/vaultwarden: a whole image copied in, dependencies built first, all else deleted.
+# Modelled on dani-garcia/vaultwarden: a whole image copied in, dependencies built first, all else deleted.
 FROM --platform=linux/amd64 alpine:3 AS vault
 RUN mkdir /web-vault && echo web > /web-vault/index.html && chown -R 33:33 /web-vault
 FROM --platform=linux/amd64 alpine:3 AS xx

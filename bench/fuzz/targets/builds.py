@@ -141,15 +141,15 @@ def _describe(error: SkepError) -> tuple[int, str, bytes]:
 
 
 def serve_frames(data: bytes) -> float:
-    """Serve a connection; return the processor time of the event loop's longest turn."""
+    """Serve a connection; return the CPU time of the longest event loop iteration."""
 
     async def serve() -> float:
         server = GrpcServer(_Replay(PREFACE + data), {"/a": _receive}, _describe)
         serving, longest_s = asyncio.create_task(server.serve()), 0.0
         while not serving.done():
-            began_s = time.process_time()
+            start_s = time.process_time()
             await asyncio.sleep(0)
-            longest_s = max(longest_s, time.process_time() - began_s)
+            longest_s = max(longest_s, time.process_time() - start_s)
         await serving
         return longest_s
 

@@ -45,8 +45,8 @@ _STEP_SHAPES = (
 
 
 def _read(labels: Mapping[str, str]) -> None:
-    given = {"strategy": "canary", "prometheus": "http://metrics", **labels}
-    spec = ServiceSpec(Name="a", Labels={PREFIX + key: text for key, text in given.items()})
+    options = {"strategy": "canary", "prometheus": "http://metrics", **labels}
+    spec = ServiceSpec(Name="a", Labels={PREFIX + key: text for key, text in options.items()})
     validate_labels(spec.Labels, {})
     policy_of(spec)
 
