@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Put Kubernetes, etcd, CoreDNS and helm from conda-forge into build/kubernetes, unless they are there.
+# Install Kubernetes, etcd, CoreDNS and helm from conda-forge into build/kubernetes, if they are missing.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Check the chart: helm's own lint, the tests of its templates, and Kubernetes' schemas for all that it makes.
-# Where there is no helm on PATH, Go builds one into build/; the schemas come from a package on PyPI.
+# Check the chart: helm's own lint, the tests of its templates, and Kubernetes' schemas for every rendered object.
+# If there is no helm on PATH, Go builds one into build/; the schemas come from a package on PyPI.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

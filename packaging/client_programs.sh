@@ -43,7 +43,7 @@ need_node() {
         install_tool "Node.js 20 or newer" nodejs=22
 }
 
-# Each install_PART runs in the part's folder, which has a copy of tests/clients/jobs/PART.
+# Each install_PART runs in the part's directory, which has a copy of tests/clients/jobs/PART.
 
 install_conda() { # Nomad's licence is not open source from 1.7 on
     conda_install "$PWD/env" act=0.2.87 crane=0.21.6 dive=0.13.1 minikube=1.38.1 nomad=1.6.3 \

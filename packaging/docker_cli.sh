@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Print the path of a docker command. Where there is none on PATH, take the client out of Debian's
-# package into build/, without installing the daemon that comes with it. Exits 1 when there is no way.
+# Print the path of a docker command. If there is none on PATH, extract the client from Debian's
+# package into build/, without installing the daemon that comes with it. Exits 1 on failure.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -14,7 +14,7 @@ command -v apt-get >/dev/null && command -v dpkg >/dev/null || exit 1
 
 mkdir -p build/docker-cli
 cd build/docker-cli
-# Newer releases have the client apart; in older ones it is in the daemon's package.
+# Newer releases package the client separately; in older ones it is in the daemon's package.
 for package in docker-cli docker.io; do
     apt-get download -q "$package" >/dev/null 2>&1 ||
         { [ "$(id -u)" -eq 0 ] && apt-get update -q >/dev/null 2>&1 &&

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Put docker's plugins buildx and compose into build/docker-plugins/SUITE/cli-plugins, for each of the
-# Debian suites named below: taken out of their packages, nothing is installed. Prints the folders.
-# Does nothing where they are there already, and exits 1 when there is no way.
+# Debian suites named below: extracted from their packages, not installed. Prints the directories.
+# Skips plugins that are already present. Exits 1 on failure.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

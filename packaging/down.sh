@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Stop the node that up.sh started, and take away what it left in the kernel.
+# Stop the node that up.sh started, and remove its bridges, firewall rules and mounts.
 #   PURGE=1   delete its data too: images, containers, volumes
 # Other settings as for up.sh; with flags that move data-root or exec-root, set these as well:
 #   SKEP_DATA_ROOT, SKEP_EXEC_ROOT, SKEP_BRIDGE, SKEP_TABLE
@@ -20,7 +20,7 @@ fi
 
 api() { curl -sf --max-time 30 --unix-socket "$socket" "$@"; }
 
-stop_containers() { # with live restore they would go on without the daemon
+stop_containers() { # with live restore they would keep running without the daemon
     local id
     for id in $(api http://skep/containers/json | tr '{' '\n' |
         sed -n 's/.*"Id":"\([0-9a-f]\{64\}\)".*/\1/p'); do
@@ -28,7 +28,7 @@ stop_containers() { # with live restore they would go on without the daemon
     done
 }
 
-our_bridges() { # the default one, and those of networks that users made
+list_bridges() { # the default bridge, and the bridges of user-defined networks
     echo "$bridge"
     if [ -S "$socket" ]; then
         api http://skep/networks | tr '{,' '\n\n' |
@@ -37,7 +37,7 @@ our_bridges() { # the default one, and those of networks that users made
     fi
 }
 
-forget_bridge() { # the link, and the accept rules for it in the chains of others
+remove_bridge() { # the link, and its accept rules in other software's chains
     ip link delete "$1" 2>/dev/null || true
     nft -a list ruleset 2>/dev/null | awk -v bridge="\"$1\"" '
         $1 == "table" { family = $2; table = $3 }
@@ -57,7 +57,7 @@ stop_daemon() {
     fi
     [ -e "$pidfile" ] || return 0
     pid=$(cat "$pidfile")
-    # A pid may have gone to somebody else meanwhile: look before killing.
+    # The pid may have been reused: check the process before killing it.
     if tr '\0' ' ' <"/proc/$pid/cmdline" 2>/dev/null | grep -q 'skep daemon'; then
         kill -TERM "$pid"
         for _ in $(seq 200); do
@@ -69,7 +69,7 @@ stop_daemon() {
     rm -f "$pidfile"
 }
 
-stop_monitors() { # monitors whose directory is below ours, and through them their containers
+stop_monitors() { # monitors whose directory is under this node's, and with them their containers
     local entry pid child
     for entry in /proc/[0-9]*; do
         pid=${entry#/proc/}
@@ -102,8 +102,8 @@ unmount_below() {
     done
 }
 
-delete() { # DIRECTORY MARK...: only one that a daemon marked as its own, and never through a mount,
-    # for a volume may show a directory of the host's
+delete() { # DIRECTORY MARK...: only a directory that a daemon marked as its own, and never across a mount,
+    # because a volume may be a bind mount of a host directory
     local directory=$1 mark marked=
     shift
     [ -e "$directory" ] || return 0
@@ -121,7 +121,7 @@ delete() { # DIRECTORY MARK...: only one that a daemon marked as its own, and ne
     rm -rf --one-file-system "$1"
 }
 
-bridges=$(our_bridges)
+bridges=$(list_bridges)
 if [ -S "$socket" ]; then stop_containers || true; fi
 # With this file, the daemon also stops the HTTP gateway, and removes its tables.
 if [ -e "$exec_root/netns/gateway-sbox" ]; then touch "$exec_root/stop-containers"; fi
@@ -131,7 +131,7 @@ stop_gateway
 unmount_below "$exec_root"
 unmount_below "$data_root"
 nft delete table inet "$table" 2>/dev/null || true
-for name in $bridges; do forget_bridge "$name"; done
+for name in $bridges; do remove_bridge "$name"; done
 delete "$exec_root" "$exec_root/data-root"
 rm -f "$socket"
 if [ "${PURGE:-}" = 1 ]; then

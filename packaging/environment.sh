@@ -1,21 +1,21 @@
 #!/usr/bin/env bash
-# Make .venv with Skep and the pinned packages of constraints.txt; quick when nothing changed.
-#   environment.sh run    what the daemon needs
-#   environment.sh dev    also what tests and lint need
+# Create .venv with Skep and the pinned packages of constraints.txt; quick when nothing changed.
+#   environment.sh run    the daemon's dependencies
+#   environment.sh dev    also the dependencies of tests and lint
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 purpose=${1:-run}
 venv=.venv
 
-is_fit() { # a Python that is new enough and can make environments
+is_usable_python() { # a Python that is new enough and can create virtual environments
     "$1" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null
 }
 
 find_python() {
     local name
     for name in "${PYTHON:-}" python3 python3.13 python3.12 python3.11 /usr/bin/python3; do
-        if [ -n "$name" ] && command -v "$name" >/dev/null && is_fit "$name"; then
+        if [ -n "$name" ] && command -v "$name" >/dev/null && is_usable_python "$name"; then
             echo "$name"
             return
         fi
@@ -37,7 +37,7 @@ install_python() {
     return 1
 }
 
-stamp() { # what the environment was made from
+stamp() { # a fingerprint of the environment's inputs
     cat pyproject.toml constraints.txt | sha256sum | cut -c1-16
 }
 

@@ -6,11 +6,11 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 only=${1:-}
-take() { # take SUITE NAME PACKAGE...: unless it is there
+unpack() { # unpack SUITE NAME PACKAGE...: skipped if already unpacked
     [ "${only:-$2}" = "$2" ] || return 0
     [ -d "build/builders/$2" ] || packaging/take_packages.sh "$1" "build/builders/$2" "${@:3}" ||
         echo "Without $2: it cannot be downloaded." >&2
 }
-take sid docker-newest docker.io containerd
-take trixie docker-26.1 docker.io containerd
-take bookworm buildah buildah netavark aardvark-dns
+unpack sid docker-newest docker.io containerd
+unpack trixie docker-26.1 docker.io containerd
+unpack bookworm buildah buildah netavark aardvark-dns

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Generate the stubs of protos/skep/v1 and protos/buildkit, beside their .proto files; of the latter
-# the messages alone: grpcio does not serve them.
+# Generate the stubs of protos/skep/v1 and protos/buildkit, beside their .proto files; for BuildKit
+# only the messages, because grpcio does not serve its services.
 #   protos.sh            write them
-#   protos.sh --check    exit 1 unless the committed ones are what would be written
+#   protos.sh --check    exit 1 if the committed stubs are out of date
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

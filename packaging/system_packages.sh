@@ -4,19 +4,19 @@
 #   system_packages.sh cluster   also for `make cluster`
 #   system_packages.sh test      also for the tests; a missing one is only reported
 #   system_packages.sh bench     also for the benchmarks
-# Installs through apt as root; elsewhere it says which packages to install.
+# Installs through apt as root; otherwise prints which packages to install.
 set -euo pipefail
 
 purpose=${1:-run}
 missing=()
 
-need() { # need PACKAGE TEST...: note the package unless the test command succeeds
+need() { # need PACKAGE TEST...: record the package as missing unless the test command succeeds
     local package=$1
     shift
     "$@" >/dev/null 2>&1 || missing+=("$package")
 }
 has() { command -v "$1"; }
-has_library() { # some ldconfig is only on root's path
+has_library() { # on some systems ldconfig is only on root's PATH
     /sbin/ldconfig -p | grep -F "$1"
 }
 is_static_busybox() { [ -x /bin/busybox ] && ! ldd /bin/busybox 2>/dev/null | grep -F '=>'; }
@@ -61,7 +61,7 @@ fi
 if [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
     echo "Installing: ${missing[*]}"
     export DEBIAN_FRONTEND=noninteractive
-    # A registry or web server that a package would start is not wanted running.
+    # Do not leave a registry or web server running that its package started.
     policy=/usr/sbin/policy-rc.d
     if [ ! -e "$policy" ]; then
         printf '#!/bin/sh\nexit 101\n' >"$policy"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# take_packages.sh SUITE FOLDER PACKAGE...: unpack packages of a Debian suite into a folder, installing
-# nothing. It has an apt directory of its own, so that the system's lists stay as they are.
+# take_packages.sh SUITE FOLDER PACKAGE...: unpack packages of a Debian suite into a directory, installing
+# nothing. It uses a private apt directory, so the system's package lists are unchanged.
 # With SOURCES=1, each PACKAGE is a source package, whose upstream files go to FOLDER/PACKAGE.
 set -euo pipefail
 
@@ -26,17 +26,17 @@ Acquire::IndexTargets::deb::DEP-11::DefaultEnabled "false";
 APT::Sandbox::User "$(id -un)";
 END
 
-take_programs() {
+unpack_binaries() {
     apt-get download -q "$@" || return
     for package in ./*.deb; do dpkg -x "$package" "$apt/tree" || return; done
 }
 
-take_sources() {
+unpack_sources() {
     apt-get source -q --only-source --tar-only --download-only "$@" || return
     mkdir "$apt/tree"
     for package; do
         mkdir "$package" && tar -C "$package" -xf "$package"_*.orig.tar.?z || return
-        top=("$package"/*) # most archives have one folder around their files
+        top=("$package"/*) # most archives have a single top-level directory
         [ "${#top[@]}" = 1 ] || top=("$package")
         mv "${top[0]}" "$apt/tree/$package"
     done
@@ -46,7 +46,7 @@ take_sources() {
     cd "$apt/files"
     export APT_CONFIG=$apt/apt.conf
     apt-get update -q || exit
-    if [ -n "${SOURCES:-}" ]; then take_sources "$@"; else take_programs "$@"; fi
+    if [ -n "${SOURCES:-}" ]; then unpack_sources "$@"; else unpack_binaries "$@"; fi
 ) >"$apt/log" 2>&1 || { tail -3 "$apt/log" >&2; exit 1; }
 mkdir -p "$(dirname "$folder")"
 rm -rf "$folder"

@@ -17,7 +17,7 @@ if [ "$(id -u)" -ne 0 ]; then
     exit 1
 fi
 
-answers() { curl -sf --max-time 5 --unix-socket "$socket" http://skep/_ping >/dev/null; }
+is_responding() { curl -sf --max-time 5 --unix-socket "$socket" http://skep/_ping >/dev/null; }
 
 start_service() {
     local unit program=${PWD//%/%%}/.venv/bin/skep
@@ -30,28 +30,28 @@ start_service() {
 
 start_in_background() {
     mkdir -p "$state"
-    # A descriptor per client and more per container; what the limit allows at most.
+    # Raise the open file limit: each client takes a descriptor, and each container several.
     ulimit -n "$(ulimit -Hn)"
-    # shellcheck disable=SC2086 # flags are words
+    # shellcheck disable=SC2086 # the flags must be split
     setsid nohup .venv/bin/skep daemon --host "unix://$socket" ${SKEP_FLAGS:-} \
         >>"$log" 2>&1 </dev/null &
     echo $! >"$pidfile"
 }
 
-if answers; then
+if is_responding; then
     echo "A node answers on $socket already."
 else
     if [ "${SYSTEMD:-}" = 1 ]; then start_service; else start_in_background; fi
     for _ in $(seq 100); do
-        answers && break
+        is_responding && break
         if [ -z "${SYSTEMD:-}" ] && ! kill -0 "$(cat "$pidfile")" 2>/dev/null; then
-            echo "The daemon ended. Its last words:" >&2
+            echo "The daemon exited. The end of its log:" >&2
             tail -n 20 "$log" >&2
             exit 1
         fi
         sleep 0.1
     done
-    answers || {
+    is_responding || {
         echo "The daemon does not answer on $socket; see $log" >&2
         exit 1
     }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Restart the running node with the version that is checked out here; its containers go on running.
+# Restart the running node with the version that is checked out here; its containers keep running.
 # The daemon keeps running if `skep upgrade --check` finds an obstacle.
-#   TO=COMMIT                 check that version out first, to take the node back for example
+#   TO=COMMIT                 check that version out first, for example to downgrade
 #   SKEP_SOCKET, SKEP_STATE   as for up.sh
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -16,8 +16,8 @@ fail() {
     exit 1
 }
 
-ask() { curl -sf --max-time 5 --unix-socket "$socket" "http://skep$1"; }
-answers() { ask /_ping >/dev/null; }
+api() { curl -sf --max-time 5 --unix-socket "$socket" "http://skep$1"; }
+is_responding() { api /_ping >/dev/null; }
 is_service() { [ "$socket" = /run/skep.sock ] && [ -e /etc/systemd/system/skep.service ]; }
 is_alive() { grep -qs . "/proc/$1/cmdline"; } # a zombie has no command line
 check() { .venv/bin/skep upgrade --check --host "unix://$socket" "$@"; }
@@ -27,15 +27,15 @@ install() {
 }
 
 read_command() { # the daemon's directory, environment and command line
-    local pid variables words
+    local pid variables args
     pid=$(cat "$pidfile") || fail "The daemon was not started by make up: restart it yourself."
-    is_alive "$pid" && mapfile -d '' -t words <"/proc/$pid/cmdline"
-    [[ " ${words[*]:-} " == *" daemon "* ]] || fail "Process $pid of $pidfile is no daemon of Skep."
+    is_alive "$pid" && mapfile -d '' -t args <"/proc/$pid/cmdline"
+    [[ " ${args[*]:-} " == *" daemon "* ]] || fail "Process $pid of $pidfile is no daemon of Skep."
     mapfile -d '' -t variables <"/proc/$pid/environ"
-    command=(env -i -C "$(readlink "/proc/$pid/cwd")" "${variables[@]}" "${words[@]}")
+    command=(env -i -C "$(readlink "/proc/$pid/cwd")" "${variables[@]}" "${args[@]}")
 }
 
-restart() { # fails if the new daemon ends, or does not answer within two minutes
+restart() { # fails if the new daemon exits, or does not respond within two minutes
     local pid
     if is_service; then
         systemctl restart skep.service
@@ -49,7 +49,7 @@ restart() { # fails if the new daemon ends, or does not answer within two minute
     pid=$!
     echo "$pid" >"$pidfile"
     for _ in $(seq 1200); do
-        answers && return
+        is_responding && return
         kill -0 "$pid" 2>/dev/null || break
         sleep 0.1
     done
@@ -66,7 +66,7 @@ check_older() { # an older version cannot check itself against newer data
     return "$code"
 }
 
-switch_to() { # on a branch that follows the present one, so that `git pull` leads forward again
+switch_to() { # on a branch with the current upstream, so that `git pull` upgrades again
     local upstream
     upstream=$(git rev-parse -q --abbrev-ref '@{upstream}' 2>/dev/null || git branch --show-current)
     git checkout -q -B installed "$1"
@@ -82,7 +82,7 @@ switch_back() { # to a branch ("" for none) and its commit
     install
 }
 
-change_to() {
+upgrade_to() {
     local target branch commit is_older=
     target=$(git rev-parse -q --verify "$1^{commit}") || fail "There is no commit $1."
     branch=$(git branch --show-current)
@@ -103,18 +103,18 @@ change_to() {
     fi
 }
 
-main() { # read as a whole: the version that is checked out may have no such file
-    answers || fail "No node answers on $socket: start it with make up."
+main() { # a function, so that bash parses it before a checkout changes or removes this file
+    is_responding || fail "No node answers on $socket: start it with make up."
     is_service || read_command
     install
     if [ -n "${TO:-}" ]; then
-        change_to "$TO"
+        upgrade_to "$TO"
     else
         check
         restart || fail "The daemon did not start; see its log."
     fi
     .venv/bin/skep version
-    if [[ $(ask /info) == *'"LocalNodeState":"locked"'* ]]; then
+    if [[ $(api /info) == *'"LocalNodeState":"locked"'* ]]; then
         echo "This manager is locked: run docker -H unix://$socket swarm unlock"
     fi
     exit

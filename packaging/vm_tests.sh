@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Run tests in a small virtual machine with Debian's kernel: for what this machine's kernel lacks
+# Run tests in a small virtual machine with Debian's kernel: for features that the host's kernel lacks
 # (IPsec ESP, cgroup v2, other interfaces). Installs nothing: packages that are missing are
-# downloaded and unpacked below $VM_CACHE. The machine sees this one's root directory, read-only,
-# below a layer in memory; it has no network but its own.
+# downloaded and unpacked below $VM_CACHE. The guest sees the host's root directory, read-only,
+# under an in-memory overlay; it has no external network.
 #   vm_tests.sh [ARGS...]       pytest with these arguments; encrypted networks without any
-#   vm_tests.sh --shell 'CMD'   a command of bash in place of pytest
+#   vm_tests.sh --shell 'CMD'   a bash command instead of pytest
 #   VM_CACHE    where packages go, build/vm by default
-#   VM_CPUS     2     VM_MEMORY   3G     VM_LIMIT    seconds until it is given up, 1800
-#   VM_ACCEL    kvm or tcg; kvm where the processor says that it has it. tcg is 10-20 times slower.
+#   VM_CPUS     2     VM_MEMORY   3G     VM_LIMIT    timeout in seconds, 1800
+#   VM_ACCEL    kvm or tcg; kvm if the CPU supports it. tcg is 10-20 times slower.
 # Needs Debian or Ubuntu, root, and busybox-static.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -19,20 +19,20 @@ memory=${VM_MEMORY:-3G}
 limit=${VM_LIMIT:-1800}
 default_tests=(tests/integration/node/test_overlay_encryption.py tests/integration/cluster/test_encrypted_networks.py)
 
-complain() {
+fail() {
     echo "$*" >&2
     exit 1
 }
 
 check_machine() {
-    [ "$(id -u)" -eq 0 ] || complain "The machine's root directory is this one's: it needs root."
+    [ "$(id -u)" -eq 0 ] || fail "The machine's root directory is this one's: it needs root."
     command -v apt-get >/dev/null && command -v dpkg >/dev/null ||
-        complain "Packages are taken from Debian or Ubuntu, by apt-get and dpkg."
-    command -v busybox >/dev/null || complain "Missing: busybox-static"
+        fail "Packages are taken from Debian or Ubuntu, by apt-get and dpkg."
+    command -v busybox >/dev/null || fail "Missing: busybox-static"
     case $repository in
-        /tmp/* | /run/*) complain "In the machine $repository would be hidden by a fresh directory." ;;
+        /tmp/* | /run/*) fail "In the machine $repository would be hidden by a fresh directory." ;;
     esac
-    [ -x .venv/bin/python ] || complain "Missing: .venv (packaging/environment.sh dev)"
+    [ -x .venv/bin/python ] || fail "Missing: .venv (packaging/environment.sh dev)"
 }
 
 unpack() { # unpack TARGET PACKAGE...: download packages and unpack them there
@@ -54,7 +54,7 @@ fetch_kernel() {
     package=$(apt-cache depends linux-image-amd64 | sed -n 's/.*Depends: \(linux-image-[0-9].*\)/\1/p')
     rm -rf "$cache/kernel"
     unpack "$cache/kernel" "$package"
-    # On systems with one /usr the modules are there.
+    # With a merged /usr, the modules are under /usr.
     [ -d "$cache/kernel/lib/modules" ] || mv "$cache/kernel/usr/lib" "$cache/kernel/lib"
     version=$(basename "$cache"/kernel/lib/modules/*)
     (cd "$cache/kernel" && busybox depmod -b "$cache/kernel" "$version")
@@ -66,7 +66,7 @@ fetch_qemu() {
     if [ ! -e "$cache/qemu/.whole" ]; then
         echo "Fetching qemu"
         rm -rf "$cache/qemu"
-        # shellcheck disable=SC2046 # names of packages are words
+        # shellcheck disable=SC2046 # the package names must be split
         unpack "$cache/qemu" $(apt-get install -s --no-install-recommends qemu-system-x86 |
             awk '/^Inst/ { print $2 }')
         touch "$cache/qemu/.whole"
@@ -83,7 +83,7 @@ qemu() {
     fi
 }
 
-make_first_root() { # what mounts the real root: busybox, the modules it takes, and a script
+make_initramfs() { # busybox, kernel modules, and a script that mounts the real root
     local root=$cache/first modules=$cache/kernel/lib/modules/$version module
     rm -rf "$root"
     mkdir -p "$root/bin" "$root/lib/modules/$version"
@@ -122,7 +122,7 @@ INIT
     (cd "$root" && find . | busybox cpio -o -H newc 2>/dev/null | gzip -1 >"$cache/first.gz")
 }
 
-write_start() { # the first process on the real root; standard input says what it runs
+write_init() { # the first process on the real root; it runs the commands from standard input
     shared=$(mktemp -d "$cache/run-XXXXXX")
     trap 'rm -rf "$shared"' EXIT
     cat >"$shared/start" <<'START'
@@ -136,7 +136,7 @@ ln -sf pts/ptmx /dev/ptmx
 mount -t tmpfs -o mode=1777 shm /dev/shm
 chmod 1777 /tmp
 mount -t cgroup2 cgroup2 /sys/fs/cgroup
-# As systemd does: controllers for all groups below, and nobody in the topmost.
+# As systemd does: enable controllers for child cgroups, and keep the root cgroup empty.
 echo '+cpu +cpuset +io +memory +pids' >/sys/fs/cgroup/cgroup.subtree_control
 mkdir /sys/fs/cgroup/system.slice
 echo $$ >/sys/fs/cgroup/system.slice/cgroup.procs
@@ -164,10 +164,10 @@ accelerator() {
 }
 
 # For an emulated machine; together they halve the time that Python takes to start.
-#   erms, fsrm off      a copy by one instruction is emulated byte by byte
-#   mitigations         leaks of speculation, which nothing here does
+#   erms, fsrm off      `rep movsb` is emulated byte by byte
+#   mitigations         unnecessary, because the emulator does not execute speculatively
 #   tsc                 the only clock that is read without leaving the guest
-#   no_timer_check      where this machine is busy, an emulated timer is late, not missing
+#   no_timer_check      on a busy host, an emulated timer is late, not missing
 emulated_cpu=max,erms=off,fsrm=off
 emulated_kernel="mitigations=off clocksource=tsc tsc=reliable no_timer_check"
 
@@ -192,17 +192,17 @@ check_machine
 fetch_kernel
 fetch_qemu
 version=$(basename "$cache"/kernel/lib/modules/*)
-make_first_root
-# Here it takes seconds, there minutes.
+make_initramfs
+# This takes seconds on the host, and minutes in the guest.
 .venv/bin/python -m compileall -q process api protos pki engine manager agent tests || true
 docker=$(packaging/docker_cli.sh || true)
 if [ "${1:-}" = --shell ]; then
-    write_start <<<"cd '$repository'; $2"
+    write_init <<<"cd '$repository'; $2"
 else
     [ $# -gt 0 ] || set -- "${default_tests[@]}"
     patience=1
     [ "$(accelerator)" = tcg ] && patience=10
-    write_start <<<"cd '$repository'; export PATH=$(dirname "${docker:-/bin/docker}"):\$PATH
+    write_init <<<"cd '$repository'; export PATH=$(dirname "${docker:-/bin/docker}"):\$PATH
 export SKEP_TEST_PATIENCE=${SKEP_TEST_PATIENCE:-$patience}
 .venv/bin/pytest -p no:cacheprovider -o timeout=$((120 * patience)) $(printf '%q ' "$@")"
 fi

@@ -5,13 +5,13 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-here() { # the name of this system
+host_system() { # the name of this system
     # shellcheck disable=SC1091
     . /etc/os-release
     echo "$ID$VERSION_ID"
 }
 
-target=${1:-$(here)}
+target=${1:-$(host_system)}
 case $target in
     debian12*) python=3.11 ;;
     debian13*) python=3.13 ;;
@@ -48,7 +48,7 @@ add_skep() { # as a wheel would install it, without the wheel
     git rev-parse --short=7 HEAD >"$site/process/revision" 2>/dev/null || true
 }
 
-add_packages() { # the pinned ones that the daemon needs
+add_packages() { # the daemon's pinned dependencies
     if [ "$machine" = "$(uname -m)" ] &&
         [ "$(.venv/bin/python -c 'import sys; print("%d.%d" % sys.version_info[:2])')" = "$python" ]; then
         .venv/bin/python packaging/deb/collect.py skep-engine "$site"
@@ -96,7 +96,7 @@ add_files() {
     .venv/bin/skep completion bash >"$root/usr/share/bash-completion/completions/skep"
 }
 
-control() {
+write_control() {
     mkdir -p "$root/DEBIAN"
     sed -e "s/@VERSION@/$version~$target/" -e "s/@ARCHITECTURE@/$architecture/" \
         -e "s/@PYTHON@/$python/g" -e "s/@NEXT@/$next/" \
@@ -110,7 +110,7 @@ add_packages
 add_skep
 make_environment
 add_files
-control
+write_control
 mkdir -p dist
 dpkg-deb --root-owner-group -Zzstd -z9 --build "$root" "dist/$name" >/dev/null
 echo "dist/$name"
