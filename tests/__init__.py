@@ -1,1 +1,1 @@
-"""Skep's tests; docs/development.md describes the folders."""
+"""Skep's tests; docs/development.md describes the directories."""

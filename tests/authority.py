@@ -1,4 +1,4 @@
-"""An authority for tests: issues whatever a test asks for, wrong things too."""
+"""A CA for tests, which issues any certificate, including invalid ones."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Issued:
     key: ec.EllipticCurvePrivateKey
 
     def credentials(self, *roots: x509.Certificate) -> Credentials:
-        """Return what a peer with this certificate shows, trusting the roots."""
+        """Return credentials with this certificate that trust `roots`."""
         return Credentials(to_pem(*roots), to_pem(self.certificate), key_to_pem(self.key))
 
 
@@ -56,7 +56,7 @@ class Authority:
         )
 
     def issue(self, identity: Identity, valid_for: timedelta = DAY) -> Issued:
-        """Return a node's certificate; valid_for below zero makes one that is expired."""
+        """Return a node's certificate; a negative `valid_for` gives an expired one."""
         return self.issue_to(identity.subject(), identity.role, valid_for)
 
     def issue_to(

@@ -7,9 +7,9 @@ from pathlib import Path
 
 
 def make_certificates(directory: Path) -> Path:
-    """Make ca.pem, and {server,client}{,-key}.pem for 127.0.0.1, in the directory; return it.
+    """Create ca.pem, and {server,client}{,-key}.pem for 127.0.0.1; return the directory.
 
-    Beside them are issuing.pem, an authority by ca.pem, and below{,-key}.pem by issuing.pem.
+    Also create issuing.pem, an intermediate CA under ca.pem, and below{,-key}.pem, which it signs.
     """
 
     def openssl(*arguments: str) -> None:
@@ -20,7 +20,7 @@ def make_certificates(directory: Path) -> Path:
             "-days", "2")  # fmt: skip
     (directory / "ext").write_text("subjectAltName=IP:127.0.0.1\n")
     (directory / "authority").write_text("basicConstraints=critical,CA:TRUE\n")
-    for name, by, extensions in (
+    for name, issuer, extensions in (
         ("server", "ca", "ext"),
         ("client", "ca", "ext"),
         ("issuing", "ca", "authority"),
@@ -28,6 +28,7 @@ def make_certificates(directory: Path) -> Path:
     ):
         openssl("req", *key, "-keyout", f"{name}-key.pem", "-out", f"{name}.csr",
                 "-subj", f"/CN={name}")  # fmt: skip
-        openssl("x509", "-req", "-in", f"{name}.csr", "-CA", f"{by}.pem", "-CAkey", f"{by}-key.pem",
-                "-CAcreateserial", "-out", f"{name}.pem", "-extfile", extensions)  # fmt: skip
+        openssl("x509", "-req", "-in", f"{name}.csr", "-CA", f"{issuer}.pem", "-CAkey",
+                f"{issuer}-key.pem", "-CAcreateserial", "-out", f"{name}.pem",
+                "-extfile", extensions)  # fmt: skip
     return directory

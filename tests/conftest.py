@@ -1,4 +1,4 @@
-"""What holds for every test."""
+"""Settings for all tests: the Hypothesis profile, the order of tests, and soak skips."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ settings.register_profile(
 )
 settings.load_profile("skep")
 
-# Daemons and managers are started by the hundred: what Python compiles for one is kept for all.
+# Tests start hundreds of daemons and managers, which should share cached bytecode.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
 _LONGEST_FIRST = (
@@ -39,12 +39,12 @@ _LONGEST_FIRST = (
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Begin with what takes longest, so that no process of xdist is alone with it in the end."""
+    """Run the slowest directories first, so that xdist workers finish at about the same time."""
     here = Path(__file__).parent
-    place = {here / name: number for number, name in enumerate(_LONGEST_FIRST)}
+    rank = {here / name: number for number, name in enumerate(_LONGEST_FIRST)}
     for item in items if IS_LONG else ():
         item.add_marker(pytest.mark.timeout(0), append=False)
     for item in items:
         if item.get_closest_marker("soak") and not os.environ.get("SKEP_SOAK"):
             item.add_marker(pytest.mark.skip(reason="takes minutes: make test-soak"))
-    items.sort(key=lambda item: place.get(item.path.parent, len(place)))
+    items.sort(key=lambda item: rank.get(item.path.parent, len(rank)))

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-_FOLDER = Path(__file__).parents[1] / "build/docker-plugins"
+_DIRECTORY = Path(__file__).parents[1] / "build/docker-plugins"
 
-# Folders for DOCKER_CONFIG, one for each version.
-CONFIGS = sorted(path.parent for path in _FOLDER.glob("*/cli-plugins"))
+# Directories for DOCKER_CONFIG, one for each version.
+CONFIGS = sorted(path.parent for path in _DIRECTORY.glob("*/cli-plugins"))
 
 needs_plugins = pytest.mark.skipif(
     not CONFIGS, reason="needs docker's plugins: packaging/docker_plugins.sh"

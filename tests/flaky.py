@@ -14,14 +14,14 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from xml.etree import ElementTree
 
-# It ends with its parent, also after kill -9.
+# The loop exits with its parent, also after kill -9.
 _BUSY_LOOP = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: pass"
 _TESTS_FAILED = 1
 
 
 @contextmanager
 def cpu_load(processes: int) -> Iterator[None]:
-    """Keep this many processes busy."""
+    """Run this many busy processes during the block."""
     with ExitStack() as stack:
         for _ in range(processes):
             process = stack.enter_context(subprocess.Popen([sys.executable, "-c", _BUSY_LOOP]))
@@ -33,11 +33,11 @@ def run_once(arguments: Sequence[str], log: Path) -> set[str]:
     """Run pytest with its output in `log`; return the tests that failed."""
     report = log.with_suffix(".xml")
     with log.open("wb") as output:
-        done = subprocess.run(
+        result = subprocess.run(
             [sys.executable, "-m", "pytest", f"--junit-xml={report}", *arguments],
             stdout=output, stderr=subprocess.STDOUT, check=False,
         )  # fmt: skip
-    if done.returncode not in {0, _TESTS_FAILED}:
+    if result.returncode not in {0, _TESTS_FAILED}:
         sys.exit(f"pytest could not run the tests: see {log}")
     return {
         f"{case.get('classname')}::{case.get('name')}"

@@ -1,6 +1,6 @@
-"""A kill -9 at every stage of a change to files: a child runs the change and dies at the n-th step.
+"""Test crash safety: a child process runs a change to files, and is killed at its n-th step.
 
-A step is a call that changes the file system; the child ends before it, with no clean-up at all.
+A step is a call that changes the file system. The child dies before the call, with no cleanup.
 """
 
 from __future__ import annotations
@@ -12,15 +12,15 @@ _STEPS = ("replace", "rename", "open", "fsync", "mkdir", "rmdir", "unlink", "wri
 
 
 def killed_at_every_stage(change: Callable[[], None]) -> Iterator[int]:
-    """Run the change again and again, killed one step later each time; yield the step's number.
+    """Run the change repeatedly, killed one step later each time; yield the step's number.
 
-    Ends after the first run that came to its end. What each run left is for the caller to check.
+    Stops after the first run that completes. The caller checks the files that each run leaves.
     """
     for step in range(1, 200):
         if not _is_killed(change, step):
             return
         yield step
-    raise AssertionError("the change has no end")
+    raise AssertionError("the change takes too many steps")
 
 
 def _is_killed(change: Callable[[], None], step: int) -> bool:
@@ -41,18 +41,18 @@ def _is_killed(change: Callable[[], None], step: int) -> bool:
 
 
 def _arm(step: int) -> None:
-    """Have this process killed when it is about to take its n-th step."""
-    left = step
+    """Patch `os` to kill this process just before its n-th step."""
+    remaining = step
 
-    def counted(call: Callable[..., object]) -> Callable[..., object]:
-        def take(*arguments: object, **named: object) -> object:
-            nonlocal left
-            left -= 1
-            if left == 0:
+    def wrap(call: Callable[..., object]) -> Callable[..., object]:
+        def wrapper(*arguments: object, **keywords: object) -> object:
+            nonlocal remaining
+            remaining -= 1
+            if remaining == 0:
                 os.kill(os.getpid(), 9)
-            return call(*arguments, **named)
+            return call(*arguments, **keywords)
 
-        return take
+        return wrapper
 
     for name in _STEPS:
-        setattr(os, name, counted(getattr(os, name)))
+        setattr(os, name, wrap(getattr(os, name)))

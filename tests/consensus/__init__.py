@@ -1,1 +1,1 @@
-"""Consensus as real processes on a real disk: killed, frozen, cut off, out of space."""
+"""Consensus tests with real processes and disks: kills, freezes, partitions and full disks."""

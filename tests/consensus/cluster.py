@@ -1,4 +1,4 @@
-"""Members as processes on the loopback, and clients of them."""
+"""A cluster of raft members that run as processes, and their clients."""
 
 from __future__ import annotations
 
@@ -23,76 +23,83 @@ from tests.consensus.member import CLUSTER
 from tests.integration.cluster.lan import Lan
 from tests.ports import free_port
 
-_WAIT_S = 30.0
+_TIMEOUT_S = 30.0
 
 
-class Refused(Exception):
-    """A member answered with an error; the first argument names its class."""
+class RequestFailed(Exception):
+    """A member returned an error; the first argument is the name of its class."""
 
 
-class Client:
-    """One connection to one member; requests go one after another."""
+class MemberClient:
+    """A connection to one member, with one request at a time."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
 
-    async def ask(self, op: str, **given: Any) -> dict[str, Any]:
-        """Return a member's answer. Errors: Refused; OSError when it is lost in the middle."""
+    async def request(self, op: str, **fields: Any) -> dict[str, Any]:
+        """Return the response. Errors: RequestFailed; OSError if the connection is lost."""
         if self._streams is None:
             self._streams = await asyncio.open_unix_connection(self._path)
         reader, writer = self._streams
-        writer.write(json.dumps({"op": op, **given}).encode() + b"\n")
+        writer.write(json.dumps({"op": op, **fields}).encode() + b"\n")
         await writer.drain()
         line = await reader.readline()
         if not line.endswith(b"\n"):
             self.close()
             raise ConnectionResetError("the member is gone")
-        answer: dict[str, Any] = json.loads(line)
-        if "error" in answer:
-            raise Refused(answer["error"], answer["message"])
-        return answer
+        response: dict[str, Any] = json.loads(line)
+        if "error" in response:
+            raise RequestFailed(response["error"], response["message"])
+        return response
 
     def close(self) -> None:
-        """End the connection."""
+        """Close the connection."""
         if self._streams is not None:
             self._streams[1].close()
             self._streams = None
 
 
-class Node:
-    """A member: its folder, its ports, and its process while there is one."""
+class MemberProcess:
+    """A member's directory, addresses and process."""
 
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         socket_path: Path,
         address: str,
         *,
-        inside: str,
+        namespace: str,
         settings: dict[str, Any],
     ) -> None:
-        """Make one. inside: the network namespace that it is to run in, or ""."""
-        self.folder = folder
-        self.name = folder.name
+        """`namespace` is the network namespace to run in, or ""."""
+        self.directory = directory
+        self.name = directory.name
         self.socket = socket_path
         self.address = address
-        self._inside = ("ip", "netns", "exec", inside) if inside else ()
+        self._netns_prefix = ("ip", "netns", "exec", namespace) if namespace else ()
         self._settings = settings
         self.process: subprocess.Popen[bytes] | None = None
 
     @property
     def pid(self) -> int:
-        """The process."""
+        """The process ID."""
         assert self.process is not None
         return self.process.pid
 
     def start(self, *options: str) -> None:
-        """Start the process; it may take a while until it answers."""
-        command = [*self._inside, sys.executable, "-m", "tests.consensus.member"]
-        command += ["--folder", str(self.folder), "--node", self.name, "--address", self.address]
+        """Start the process without waiting until it is ready."""
+        command = [*self._netns_prefix, sys.executable, "-m", "tests.consensus.member"]
+        command += [
+            "--directory",
+            str(self.directory),
+            "--node",
+            self.name,
+            "--address",
+            self.address,
+        ]
         command += ["--clients", str(self.socket), "--settings", json.dumps(self._settings)]
-        with (self.folder / "log").open("ab") as log:
+        with (self.directory / "log").open("ab") as log:
             self.process = subprocess.Popen([*command, *options], stdout=log, stderr=log)
 
     def signal(self, number: signal.Signals) -> None:
@@ -100,108 +107,110 @@ class Node:
         os.kill(self.pid, number)
 
     def kill(self) -> None:
-        """Kill it, and wait for its end; fine if it has ended."""
+        """Kill the process, if it still runs, and reap it."""
         if self.process is not None:
             self.process.kill()
             self.process.wait()
 
-    async def ask(self, op: str, **given: Any) -> dict[str, Any]:
-        """Ask over a connection of its own."""
-        client = Client(self.socket)
+    async def request(self, op: str, **fields: Any) -> dict[str, Any]:
+        """Send a request over a new connection."""
+        client = MemberClient(self.socket)
         try:
-            return await client.ask(op, **given)
+            return await client.request(op, **fields)
         finally:
             client.close()
 
     async def status(self) -> dict[str, Any] | None:
-        """Return what it tells about itself; None if it does not answer."""
+        """Return the member's status, or None if it does not respond."""
         try:
             async with asyncio.timeout(1):
-                return await self.ask("status")
+                return await self.request("status")
         except (OSError, TimeoutError):
             return None
 
-    def said(self) -> str:
-        """Return what it printed."""
-        return (self.folder / "log").read_text()
+    def read_log(self) -> str:
+        """Return the process's output."""
+        return (self.directory / "log").read_text()
 
 
-class Cluster:
-    """Members of one consensus; each in a host of a network if there is one."""
+class ProcessCluster:
+    """The members of one raft cluster; with a `lan`, each runs on its own host."""
 
-    def __init__(self, folder: Path, lan: Lan | None = None, **settings: Any) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path, lan: Lan | None = None, **settings: Any) -> None:
+        self._directory = directory
         self._sockets = Path(tempfile.mkdtemp(prefix="skep-members-"))  # their paths must be short
         self.authority = Authority()
         self._lan = lan
         self._settings = settings
-        self.nodes: list[Node] = []
+        self.nodes: list[MemberProcess] = []
 
-    def add(self, folder: Path | None = None) -> Node:
-        """Make a member with a certificate, in a folder of its own; it is not started."""
+    def add(self, directory: Path | None = None) -> MemberProcess:
+        """Create a member's directory and certificate, without starting it."""
         number = len(self.nodes)
-        folder = folder or self._folder / f"node{number}"
-        folder.mkdir(exist_ok=True)
-        shown = self.credentials(Identity(folder.name, CertificateRole.MANAGER, CLUSTER))
+        directory = directory or self._directory / f"node{number}"
+        directory.mkdir(exist_ok=True)
+        credentials = self.credentials(Identity(directory.name, CertificateRole.MANAGER, CLUSTER))
         for file, content in zip(
-            ("root.crt", "node.crt", "node.key"), (shown.roots, shown.chain, shown.key), strict=True
+            ("root.crt", "node.crt", "node.key"),
+            (credentials.roots, credentials.chain, credentials.key),
+            strict=True,
         ):
-            (folder / file).write_bytes(content)
-        node = Node(
-            folder,
-            self._sockets / folder.name,
+            (directory / file).write_bytes(content)
+        node = MemberProcess(
+            directory,
+            self._sockets / directory.name,
             f"{self._lan.address(number)}:2377" if self._lan else f"127.0.0.1:{free_port()}",
-            inside=self._lan.namespace(number) if self._lan else "",
+            namespace=self._lan.namespace(number) if self._lan else "",
             settings=self._settings,
         )
         self.nodes.append(node)
         return node
 
     def credentials(self, identity: Identity, authority: Authority | None = None) -> Credentials:
-        """Return what a node shows that trusts this cluster, issued by its authority or another."""
+        """Return credentials that trust this cluster, issued by its CA or by `authority`."""
         issued = (authority or self.authority).issue(identity)
         return issued.credentials(self.authority.certificate)
 
-    async def begin(self, count: int) -> None:
-        """Start a cluster of so many voters."""
+    async def bootstrap(self, count: int) -> None:
+        """Start a cluster of `count` voters."""
         first = self.add()
-        first.start("--begin")
-        await until(lambda: leads(first), "the first member to lead")
+        first.start("--bootstrap")
+        await wait_until(lambda: is_leader(first), "the first member to lead")
         for _ in range(1, count):
             node = self.add()
             node.start("--join", first.address)
-        await self.whole()
+        await self.wait_until_formed()
 
-    async def whole(self) -> None:
-        """Return when everyone is a voter and knows everyone."""
-        await until(self._is_whole, "all to be voters")
+    async def wait_until_formed(self) -> None:
+        """Wait until every member is a voter, and knows the leader and all other voters."""
+        await wait_until(self._is_formed, "all to be voters")
 
-    async def leader(self, *among: Node) -> Node:
-        """Return the member that leads, once one does."""
-        found: list[Node] = []
+    async def leader(self, *among: MemberProcess) -> MemberProcess:
+        """Wait for a leader, and return it."""
+        leaders: list[MemberProcess] = []
 
-        async def is_led() -> bool:
+        async def has_leader() -> bool:
             for node in among or self.nodes:
-                if await leads(node):
-                    found.append(node)
+                if await is_leader(node):
+                    leaders.append(node)
                     return True
             return False
 
-        await until(is_led, "a leader")
-        return found[-1]
+        await wait_until(has_leader, "a leader")
+        return leaders[-1]
 
-    async def followers(self) -> list[Node]:
-        """Return those that do not lead."""
+    async def followers(self) -> list[MemberProcess]:
+        """Return all members except the leader."""
         leader = await self.leader()
         return [node for node in self.nodes if node is not leader]
 
-    def end(self) -> None:
-        """Kill everyone."""
+    def stop(self) -> None:
+        """Kill all members."""
         for node in self.nodes:
             node.kill()
         shutil.rmtree(self._sockets)
 
-    async def _is_whole(self) -> bool:
+    async def _is_formed(self) -> bool:
         for node in self.nodes:
             status = await node.status()
             if status is None or not status["is_voter"] or not status["leader"]:
@@ -212,48 +221,50 @@ class Cluster:
 
 
 @asynccontextmanager
-async def running(
-    folder: Path, count: int, lan: Lan | None = None, **settings: Any
-) -> AsyncIterator[Cluster]:
-    """Lend a cluster of so many voters."""
-    cluster = Cluster(folder, lan, **settings)
+async def running_cluster(
+    directory: Path, count: int, lan: Lan | None = None, **settings: Any
+) -> AsyncIterator[ProcessCluster]:
+    """Yield a cluster of `count` voters."""
+    cluster = ProcessCluster(directory, lan, **settings)
     try:
-        await cluster.begin(count)
+        await cluster.bootstrap(count)
         yield cluster
     except BaseException:
         for node in cluster.nodes:
-            print(f"--- {node.name}", node.said()[-3000:], sep="\n")  # noqa: T201 - for who looks at the failure
+            print(f"--- {node.name}", node.read_log()[-3000:], sep="\n")  # noqa: T201 - shown on failure
         raise
     finally:
-        cluster.end()
+        cluster.stop()
 
 
-async def leads(node: Node) -> bool:
-    """Tell whether a member leads."""
+async def is_leader(node: MemberProcess) -> bool:
+    """Return whether a member is the leader."""
     status = await node.status()
     return status is not None and bool(status["is_leader"])
 
 
-async def until(
-    condition: Callable[[], Awaitable[bool]], what: str, limit_s: float = _WAIT_S
+async def wait_until(
+    condition: Callable[[], Awaitable[bool]], description: str, timeout_s: float = _TIMEOUT_S
 ) -> None:
-    """Return when a condition holds; fail if that takes too long."""
-    deadline = time.monotonic() + limit_s
+    """Poll until the condition holds; fail after the timeout."""
+    deadline = time.monotonic() + timeout_s
     while not await condition():
-        assert time.monotonic() < deadline, f"waited {limit_s} s for {what}"
+        assert time.monotonic() < deadline, f"waited {timeout_s} s for {description}"
         await asyncio.sleep(0.02)
 
 
-async def write(nodes: Sequence[Node], key: str, value: int, limit_s: float = _WAIT_S) -> None:
+async def write(
+    nodes: Sequence[MemberProcess], key: str, value: int, timeout_s: float = _TIMEOUT_S
+) -> None:
     """Write through the leader, trying until the write is acknowledged."""
-    began = time.monotonic()
-    while time.monotonic() < began + limit_s:
+    start_s = time.monotonic()
+    while time.monotonic() < start_s + timeout_s:
         for node in nodes:
             try:
-                async with asyncio.timeout(limit_s):
-                    await node.ask("write", key=key, value=value)
-            except (OSError, Refused):
+                async with asyncio.timeout(timeout_s):
+                    await node.request("write", key=key, value=value)
+            except (OSError, RequestFailed):
                 continue
             return
         await asyncio.sleep(0.005)
-    raise AssertionError(f"no write was acknowledged within {limit_s} s")
+    raise AssertionError(f"no write was acknowledged within {timeout_s} s")

@@ -1,6 +1,6 @@
-"""What a raft log should hold after so many steps: the same steps on every run.
+"""A deterministic model of a raft log's content after each step of a writer.
 
-A step's number is written along as the vote of its hard state, so that a log tells how far it came.
+Each step stores its number as the vote of the hard state, so a log shows its last step.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ _PIECES = 3
 
 
 @dataclass(frozen=True)
-class Model:
-    """The content of a log; a snapshot is its meta, and pieces that follow from it."""
+class LogModel:
+    """The content of a log. A snapshot's pieces are derived from its metadata."""
 
     step: int = 0
     start: EntryId = field(default_factory=lambda: EntryId(term=0, index=0))
@@ -30,7 +30,7 @@ class Model:
 
     @property
     def hard_state(self) -> HardState:
-        """What tells the step; terms only rise, and everything is committed that can be."""
+        """The hard state, which records the step in its term and vote."""
         return HardState(term=self.step, vote=self.step, commit=self.start.index)
 
     def term(self, index: int) -> int:
@@ -38,45 +38,45 @@ class Model:
         offset = index - self.start.index
         return self.entries[offset - 1].term if offset else self.start.term
 
-    def compacted(self, index: int) -> Model:
-        """Return it without the entries up to one."""
+    def compacted(self, index: int) -> LogModel:
+        """Return the model without the entries up to `index`."""
         start = EntryId(index=index, term=self.term(index))
         return replace(self, start=start, entries=self.entries[index - self.start.index :])
 
 
-def next_kind(model: Model) -> str:
-    """Return what the step after this model does."""
-    chance = random.Random(model.step).random()
-    if chance < 0.7 or model.last < 20:
+def next_kind(model: LogModel) -> str:
+    """Return the kind of the next step."""
+    roll = random.Random(model.step).random()
+    if roll < 0.7 or model.last < 20:
         return "append"
-    if chance < 0.8:
+    if roll < 0.8:
         return "receive"
-    return "snapshot" if chance < 0.95 else "reseal"
+    return "snapshot" if roll < 0.95 else "reseal"
 
 
-def after(model: Model) -> Model:
+def next_model(model: LogModel) -> LogModel:
     """Return the content after one more step."""
-    chance = random.Random(model.step)
+    rng = random.Random(model.step)
     step = model.step + 1
     match next_kind(model):
         case "append":
-            kept = len(model.entries) - chance.randint(0, min(3, len(model.entries)))
+            retained = len(model.entries) - rng.randint(0, min(3, len(model.entries)))
             new = tuple(
-                Entry(term=step, index=model.start.index + kept + n, data=chance.randbytes(200))
-                for n in range(1, chance.randint(2, 6))
+                Entry(term=step, index=model.start.index + retained + n, data=rng.randbytes(200))
+                for n in range(1, rng.randint(2, 6))
             )
-            return replace(model, step=step, entries=model.entries[:kept] + new)
+            return replace(model, step=step, entries=model.entries[:retained] + new)
         case "receive":
             meta = SnapshotMeta(index=model.last + 5, term=step)
             start = EntryId(index=meta.index, term=step)
-            return Model(step=step, start=start, entries=(), snapshot=meta)
+            return LogModel(step=step, start=start, entries=(), snapshot=meta)
         case "reseal":
             return replace(model, step=step)
         case _:
             index = max(model.last - 8, model.snapshot.index, model.start.index)
             meta = SnapshotMeta(index=index, term=model.term(index))
-            kept = max(index - 4, model.start.index)
-            return replace(model.compacted(kept), step=step, snapshot=meta)
+            retained = max(index - 4, model.start.index)
+            return replace(model.compacted(retained), step=step, snapshot=meta)
 
 
 def pieces(meta: SnapshotMeta) -> list[bytes]:
@@ -84,18 +84,18 @@ def pieces(meta: SnapshotMeta) -> list[bytes]:
     return [random.Random(f"{meta.index} {n}").randbytes(9000) for n in range(_PIECES)]
 
 
-def at(step: int) -> Model:
+def model_at(step: int) -> LogModel:
     """Return the content after a number of steps."""
-    model = Model()
-    for model in walk():
+    model = LogModel()
+    for model in iter_models():
         if model.step == step:
             return model
     raise AssertionError(model)
 
 
-def walk() -> Iterator[Model]:
+def iter_models() -> Iterator[LogModel]:
     """Yield the content after 0, 1, 2, ... steps."""
-    model = Model()
+    model = LogModel()
     while True:
         yield model
-        model = after(model)
+        model = next_model(model)

@@ -1,6 +1,6 @@
-"""A process that writes a raft log step by step, to be killed.
+"""A process that writes a raft log step by step until it is killed.
 
-It goes on where the log ends, and prints a step's number once that is acknowledged.
+It resumes at the end of the log, and prints each step's number once the step is acknowledged.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pathlib import Path
 from manager.adapters.raft_log import SqliteRaftStorage, create_log, has_log, open_log
 from manager.core.raft.messages import SnapshotMeta
 from manager.ports.log import StoredSnapshot, WriteBatch
-from tests.consensus.log_model import Model, after, at, next_kind, pieces
+from tests.consensus.log_model import LogModel, model_at, next_kind, next_model, pieces
 from tests.fakes.cipher import OneKeyCipher
 
 
@@ -25,14 +25,18 @@ async def stage(log: SqliteRaftStorage, meta: SnapshotMeta) -> StoredSnapshot:
     return StoredSnapshot(meta=meta, pieces=len(pieces(meta)), handle=handle)
 
 
-async def advance(log: SqliteRaftStorage, before: Model, model: Model, old_handle: int) -> int:
+async def advance(
+    log: SqliteRaftStorage, before: LogModel, model: LogModel, old_handle: int
+) -> int:
     """Do one step; return the handle of the snapshot afterwards."""
     match next_kind(before):
         case "append":
-            kept = 0
-            while before.entries[:kept] == model.entries[:kept] and kept <= len(before.entries):
-                kept += 1
-            await log.write(WriteBatch(model.entries[kept - 1 :], model.hard_state))
+            common = 0
+            while before.entries[:common] == model.entries[:common] and common <= len(
+                before.entries
+            ):
+                common += 1
+            await log.write(WriteBatch(model.entries[common - 1 :], model.hard_state))
             return old_handle
         case "receive":
             snapshot = await stage(log, model.snapshot)
@@ -56,11 +60,11 @@ async def main(path: Path, count: int) -> None:
     if not await has_log(path):
         await create_log(path, OneKeyCipher(), 1)
     log, stored = await open_log(path, OneKeyCipher())
-    model, handle = at(stored.hard_state.vote), stored.snapshot.handle
+    model, handle = model_at(stored.hard_state.vote), stored.snapshot.handle
     for _ in range(count):
-        following = after(model)
-        handle = await advance(log, model, following, handle)
-        model = following
+        successor = next_model(model)
+        handle = await advance(log, model, successor, handle)
+        model = successor
         os.write(1, b"%d\n" % model.step)
     await log.close()
 

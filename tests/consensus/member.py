@@ -1,6 +1,6 @@
-"""One member of a consensus of registers as a process, for tests: python -m tests.consensus.member.
+"""A raft member that replicates registers: python -m tests.consensus.member.
 
-It speaks mutual TLS with its peers, and JSON lines with clients on a unix socket: one request at a
+It uses mutual TLS with its peers, and JSON lines with clients on a unix socket: one request at a
 time on each connection, {"op": "write" | "swap" | "read" | "status" | ...}.
 """
 
@@ -49,39 +49,39 @@ CLUSTER = "registers"
 _RAFT_IDS = 1 << 63
 
 
-def credentials(folder: Path) -> Credentials:
-    """Return what this member shows and trusts."""
+def read_credentials(directory: Path) -> Credentials:
+    """Read this member's credentials."""
     return Credentials(
-        *((folder / name).read_bytes() for name in ("root.crt", "node.crt", "node.key"))
+        *((directory / name).read_bytes() for name in ("root.crt", "node.crt", "node.key"))
     )
 
 
-async def join(client: MembershipClient, through: str, raft_id: int, address: str) -> None:
-    """Ask the leader to let this member in, until it does."""
+async def join(client: MembershipClient, peer_address: str, raft_id: int, address: str) -> None:
+    """Request membership from the leader, and retry until it succeeds."""
     while True:
         try:
-            leader = next(each for each in await client.list(through) if each.is_leader)
+            leader = next(member for member in await client.list(peer_address) if member.is_leader)
             await client.join(leader.address, raft_id, address)
         except (SkepError, StopIteration) as error:
-            sys.stderr.write(f"not let in yet: {error}\n")
+            sys.stderr.write(f"not admitted yet: {error}\n")
             await asyncio.sleep(0.2)
         else:
             return
 
 
-async def opened(
+async def open_or_create_log(
     options: argparse.Namespace, local_member: MemberAddress
 ) -> tuple[SqliteRaftStorage, StoredLog, bool]:
-    """Return the log, what is in it, and whether the member is new."""
-    path = options.folder / "raft.db"
+    """Return the log, its content, and whether the member has yet to join."""
+    path = options.directory / "raft.db"
     cipher = OneKeyCipher()
-    is_new = (options.begin or options.join) and not await has_log(path)
+    is_new = (options.bootstrap or options.join) and not await has_log(path)
     if is_new:
         await create_log(path, cipher, random.randrange(1, _RAFT_IDS))
     log, stored = await open_log(path, cipher)
     if options.force:
         await force_new_cluster(log, stored, local_member)
-    elif options.begin and stored.is_empty:
+    elif options.bootstrap and stored.is_empty:
         await bootstrap_cluster(log, stored, local_member)
     else:
         return log, stored, stored.is_empty
@@ -90,43 +90,43 @@ async def opened(
     return log, stored, False
 
 
-class Clients:
-    """Answers the requests of clients."""
+class ClientServer:
+    """Serves client requests."""
 
     def __init__(self, consensus: Consensus, registers: Registers) -> None:
         self._consensus = consensus
         self._registers = registers
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Answer one connection's requests in turn."""
+        """Serve one connection's requests in order."""
         try:
             while line := await reader.readline():
                 request = json.loads(line)
                 try:
-                    answer = await self._answer(**request)
+                    response = await self._handle(**request)
                 except SkepError as error:
-                    answer = {"error": type(error).__name__, "message": error.message}
-                writer.write(json.dumps(answer).encode() + b"\n")
+                    response = {"error": type(error).__name__, "message": error.message}
+                writer.write(json.dumps(response).encode() + b"\n")
                 await writer.drain()
         except ConnectionError:
             pass
         finally:
             writer.close()
 
-    async def _answer(self, op: str, **given: Any) -> dict[str, Any]:
+    async def _handle(self, op: str, **fields: Any) -> dict[str, Any]:
         match op:
             case "write" | "swap":
-                ballast = os.urandom(given.pop("ballast", 0))
-                index = await self._propose(Command(**given, ballast=ballast))
+                ballast = os.urandom(fields.pop("ballast", 0))
+                index = await self._propose(Command(**fields, ballast=ballast))
                 return {"done": self._registers.outcome(index), "index": index}
             case "read":
                 await self._consensus.read_barrier()
-                return {"value": self._registers.values.get(given["key"], 0)}
+                return {"value": self._registers.values.get(fields["key"], 0)}
             case "transfer":
                 await self._consensus.membership.transfer_leadership()
             case "remove":
-                await self._consensus.membership.remove(given["raft_id"])
-            case "dump":
+                await self._consensus.membership.remove(fields["raft_id"])
+            case "snapshot":
                 await self._consensus.take_snapshot()
             case "status":
                 return self._status()
@@ -153,68 +153,70 @@ class Clients:
         }
 
 
-async def serve_peers(consensus: Consensus, shown: Credentials, address: str) -> grpc.aio.Server:
+async def serve_peers(
+    consensus: Consensus, credentials: Credentials, address: str
+) -> grpc.aio.Server:
     """Serve the other members."""
-    trust = Trust((load_certificate(shown.roots),))
-    guard = AuthInterceptor(CLUSTER, FakeNodeLookup(), trust)
-    server = grpc.aio.server(interceptors=[guard], options=SERVER_OPTIONS)
+    trust = Trust((load_certificate(credentials.roots),))
+    interceptor = AuthInterceptor(CLUSTER, FakeNodeLookup(), trust)
+    server = grpc.aio.server(interceptors=[interceptor], options=SERVER_OPTIONS)
     add_RaftServicer_to_server(RaftService(consensus.inbound), server)
     add_MembershipServicer_to_server(MembershipService(consensus.membership, lambda: 1), server)
-    server.add_secure_port(address, ServerTLS(shown, trust).credentials())
+    server.add_secure_port(address, ServerTLS(credentials, trust).credentials())
     await server.start()
     return server
 
 
 async def main(options: argparse.Namespace) -> None:
-    """Take part until killed, or until consensus must stop."""
+    """Run until killed, or until consensus fails."""
     address = options.address
     local_member = MemberAddress(options.node, address)
-    shown = credentials(options.folder)
-    open_to = partial(open_channel, credentials=shown)
-    log, stored, is_new = await opened(options, local_member)
+    credentials = read_credentials(options.directory)
+    connect = partial(open_channel, credentials=credentials)
+    log, stored, is_new = await open_or_create_log(options, local_member)
     registers = Registers()
     consensus = Consensus(
         local_member=local_member,
         log=log,
         stored=stored,
-        transport=GrpcRaftTransport(stored.raft_id, address, open_to),
+        transport=GrpcRaftTransport(stored.raft_id, address, connect),
         machine=registers,
         clock=SystemClock(),
         random_below=random.randrange,
         settings=msgspec.convert(json.loads(options.settings), ConsensusSettings),
     )
     async with asyncio.TaskGroup() as group:
-        running = group.create_task(consensus.run())
+        consensus_task = group.create_task(consensus.run())
         await consensus.wait_started()
-        server = await serve_peers(consensus, shown, address)
+        server = await serve_peers(consensus, credentials, address)
         if is_new:
-            await join(MembershipClient(open_to), options.join, stored.raft_id, address)
-        clients = Clients(consensus, registers)
+            await join(MembershipClient(connect), options.join, stored.raft_id, address)
+        clients = ClientServer(consensus, registers)
         options.clients.unlink(missing_ok=True)
         try:
             async with await asyncio.start_unix_server(clients.serve, options.clients):
-                await running
+                await consensus_task
         finally:
             await server.stop(None)
             await log.close()
 
 
-def parse(arguments: list[str]) -> argparse.Namespace:
+def parse_args(arguments: list[str]) -> argparse.Namespace:
     """Return the options."""
     parser = argparse.ArgumentParser()
-    parser.add_argument("--folder", type=Path, required=True)
+    parser.add_argument("--directory", type=Path, required=True)
     parser.add_argument("--node", required=True)
     parser.add_argument("--address", required=True)
     parser.add_argument("--clients", type=Path, required=True)
-    parser.add_argument("--begin", action="store_true")
+    parser.add_argument("--bootstrap", action="store_true")
     parser.add_argument("--join", default="")
     parser.add_argument("--force", action="store_true")
     parser.add_argument("--settings", default="{}")
     return parser.parse_args(arguments)
 
 
-def stop(error: BaseException) -> NoReturn:
-    """End as a member that must not go on; its log may be on a full disk too."""
+def exit_with_error(error: BaseException) -> NoReturn:
+    """Print the error, unless the disk is full, and exit with 3."""
     with suppress(OSError):
         traceback.print_exception(error)
         sys.stderr.flush()
@@ -223,11 +225,11 @@ def stop(error: BaseException) -> NoReturn:
 
 if __name__ == "__main__":
     try:
-        uvloop.run(main(parse(sys.argv[1:])))
+        uvloop.run(main(parse_args(sys.argv[1:])))
     except (SkepError, AssertionError) as error:
-        stop(error)
+        exit_with_error(error)
     except BaseExceptionGroup as errors:
-        # what else fails while it stops makes it no other stop
+        # Further errors during shutdown do not change the exit code.
         if errors.subgroup((SkepError, AssertionError)) is None:
             raise
-        stop(errors)
+        exit_with_error(errors)

@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable, Iterator
 
 import msgspec
 
-_PIECE = 1000
+_KEYS_PER_PIECE = 1000
 
 
 class Command(msgspec.Struct, frozen=True, array_like=True):
-    """Set a register; if `expected` is given, only where that is its value. 0 means never set."""
+    """Set a register, if `expected` is None or its current value. An unset register is 0."""
 
     key: str
     value: int
@@ -19,11 +19,11 @@ class Command(msgspec.Struct, frozen=True, array_like=True):
 
 
 _decoder = msgspec.msgpack.Decoder(Command)
-_pieces = msgspec.msgpack.Decoder(dict[str, int])
+_piece_decoder = msgspec.msgpack.Decoder(dict[str, int])
 
 
 class Registers:
-    """Fulfils `StateMachine`."""
+    """Implements `StateMachine`."""
 
     def __init__(self) -> None:
         self.values: dict[str, int] = {}
@@ -34,32 +34,32 @@ class Registers:
         command = _decoder.decode(data)
         assert index > self.index
         self.index = index
-        is_done = command.expected in {None, self.values.get(command.key, 0)}
-        if is_done:
+        is_applied = command.expected in {None, self.values.get(command.key, 0)}
+        if is_applied:
             self.values[command.key] = command.value
-        self._outcomes[index] = is_done
+        self._outcomes[index] = is_applied
         self._outcomes.pop(index - 10_000, None)
 
     def outcome(self, index: int) -> bool:
-        """Tell whether the command of an index, applied lately, changed its register."""
+        """Return whether the recent command at `index` changed its register."""
         return self._outcomes[index]
 
     def snapshot(self) -> Iterator[bytes]:
-        return _encoded(dict(self.values))
+        return _encode_pieces(dict(self.values))
 
     def load(self, pieces: Iterable[bytes]) -> Callable[[int], None]:
         values: dict[str, int] = {}
         for piece in pieces:
-            values.update(_pieces.decode(piece))
+            values.update(_piece_decoder.decode(piece))
 
-        def become(index: int) -> None:
+        def install(index: int) -> None:
             self.values, self.index = values, index
 
-        return become
+        return install
 
 
-def _encoded(values: dict[str, int]) -> Iterator[bytes]:
+def _encode_pieces(values: dict[str, int]) -> Iterator[bytes]:
     keys = list(values)
-    for start in range(0, max(len(keys), 1), _PIECE):
-        chosen = keys[start : start + _PIECE]
-        yield msgspec.msgpack.encode({key: values[key] for key in chosen})
+    for start in range(0, max(len(keys), 1), _KEYS_PER_PIECE):
+        batch = keys[start : start + _KEYS_PER_PIECE]
+        yield msgspec.msgpack.encode({key: values[key] for key in batch})

@@ -1,8 +1,9 @@
-"""Faults at random for as long as wanted: python -m tests.consensus.soak --seed 7 --seconds 300.
+"""Inject random faults: python -m tests.consensus.soak --seed 7 --seconds 300.
 
-Three members in hosts of their own are killed, frozen, cut off one way or both, made to dump and to
-hand over, under load. The history must be linearizable, and all must agree in the end. The seed
-chooses faults and moments; processes and kernel add their own chance, so a run is not repeatable.
+Three members on separate hosts run under load. They are killed, frozen, partitioned in one or both
+directions, and told to take snapshots and to transfer leadership. The history must be linearizable,
+and all members must agree at the end. The seed chooses faults and delays; process scheduling adds
+randomness, so a run is not repeatable.
 """
 
 from __future__ import annotations
@@ -20,93 +21,93 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
 
-from tests.consensus.cluster import Cluster, Refused, running
-from tests.consensus.test_faults import hand_over, kill_everyone, loaded
+from tests.consensus.cluster import ProcessCluster, RequestFailed, running_cluster
+from tests.consensus.test_faults import kill_all_members, transfer_leadership, under_load
 from tests.consensus.workload import Workload
 from tests.integration.cluster.lan import Lan
 
-_LONGEST_S = 3.0
+_MAX_FAULT_S = 3.0
 
 
-class Misfortune:
-    """What happens, drawn from a seed."""
+class FaultInjector:
+    """Injects faults chosen by a seed."""
 
-    def __init__(self, seed: int, lan: Lan, cluster: Cluster, workload: Workload) -> None:
-        self._chance = random.Random(seed)
+    def __init__(self, seed: int, lan: Lan, cluster: ProcessCluster, workload: Workload) -> None:
+        self._rng = random.Random(seed)
         self._lan = lan
         self._cluster = cluster
         self._workload = workload
-        self.happened: Counter[str] = Counter()
+        self.counts: Counter[str] = Counter()
 
-    async def strike(self) -> None:
-        """Let one thing happen, and end; what it leaves is not always waited for."""
+    async def inject(self) -> None:
+        """Inject and undo one fault; half of the time, also wait for the cluster to recover."""
         faults: list[Callable[[], Awaitable[None]]] = [
-            self.cut, self.cut, self.kill, self.kill, self.freeze, self.dump, self.kill_all,
-            self.hand_over,
+            self.partition, self.partition, self.kill, self.kill, self.freeze, self.snapshot,
+            self.kill_all, self.transfer,
         ]  # fmt: skip
-        fault = self._chance.choice(faults)
-        self.happened[fault.__name__] += 1
+        fault = self._rng.choice(faults)
+        self.counts[fault.__name__] += 1
         await fault()
-        if self._chance.random() < 0.5:
-            await self._cluster.whole()
+        if self._rng.random() < 0.5:
+            await self._cluster.wait_until_formed()
 
-    async def cut(self) -> None:
+    async def partition(self) -> None:
         leader = self._cluster.nodes.index(await self._cluster.leader())
-        one = self._chance.choice([leader, self._chance.randrange(3)])
-        others = [each for each in range(3) if each != one]
-        match self._chance.randrange(3):
+        victim = self._rng.choice([leader, self._rng.randrange(3)])
+        others = [index for index in range(3) if index != victim]
+        match self._rng.randrange(3):
             case 0:
-                self._lan.partition(one)
+                self._lan.partition(victim)
             case 1:
-                self._lan.cut(one, to=others)
+                self._lan.cut(victim, to=others)
             case _:
-                self._lan.cut(*others, to=[one])
+                self._lan.cut(*others, to=[victim])
         await self._pause()
         self._lan.heal()
-        await self._cluster.whole()
+        await self._cluster.wait_until_formed()
 
     async def kill(self) -> None:
-        node = self._chance.choice(self._cluster.nodes)
+        node = self._rng.choice(self._cluster.nodes)
         node.kill()
         await self._pause()
         node.start()
 
     async def freeze(self) -> None:
-        node = self._chance.choice(self._cluster.nodes)
+        node = self._rng.choice(self._cluster.nodes)
         node.signal(signal.SIGSTOP)
         await self._pause()
         node.signal(signal.SIGCONT)
 
-    async def dump(self) -> None:
+    async def snapshot(self) -> None:
         for node in self._cluster.nodes:
-            with suppress(OSError, Refused):
-                await node.ask("dump")
+            with suppress(OSError, RequestFailed):
+                await node.request("snapshot")
 
     async def kill_all(self) -> None:
-        await kill_everyone(self._cluster, self._workload)
+        await kill_all_members(self._cluster, self._workload)
 
-    async def hand_over(self) -> None:
-        await hand_over(self._cluster, self._workload)
+    async def transfer(self) -> None:
+        await transfer_leadership(self._cluster, self._workload)
 
     async def _pause(self) -> None:
-        await asyncio.sleep(self._chance.uniform(0, _LONGEST_S))
+        await asyncio.sleep(self._rng.uniform(0, _MAX_FAULT_S))
 
 
-async def soak(folder: Path, seed: int, seconds: float) -> str:
-    """Run for so long; return what happened."""
+async def soak(directory: Path, seed: int, seconds: float) -> str:
+    """Inject faults for `seconds`; return a summary."""
     lan = Lan(f"soak{os.getpid()}", 3)
     lan.build()
     try:
         async with (
-            running(folder, 3, lan, snapshot_entries=40, trailing_entries=10) as cluster,
-            loaded(cluster, seed=seed) as workload,
+            running_cluster(directory, 3, lan, snapshot_entries=40, trailing_entries=10) as cluster,
+            under_load(cluster, seed=seed) as workload,
         ):
-            misfortune = Misfortune(seed, lan, cluster, workload)
+            injector = FaultInjector(seed, lan, cluster, workload)
             end_s = time.monotonic() + seconds
             while time.monotonic() < end_s:
-                await misfortune.strike()
-            await cluster.whole()
-        return f"{len(workload.history)} operations, {dict(misfortune.happened)}"
+                await injector.inject()
+            await cluster.wait_until_formed()
+        return f"{len(workload.history)} operations, {dict(injector.counts)}"
     finally:
         lan.destroy()
 
@@ -118,9 +119,9 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=120)
     options = parser.parse_args()
     sys.stdout.write(f"seed {options.seed}\n")
-    with tempfile.TemporaryDirectory(prefix="skep-soak-") as folder:
-        done = asyncio.run(soak(Path(folder), options.seed, options.seconds))
-    sys.stdout.write(f"linearizable: {done}\n")
+    with tempfile.TemporaryDirectory(prefix="skep-soak-") as directory:
+        summary = asyncio.run(soak(Path(directory), options.seed, options.seconds))
+    sys.stdout.write(f"linearizable: {summary}\n")
 
 
 if __name__ == "__main__":

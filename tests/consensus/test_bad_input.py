@@ -1,4 +1,4 @@
-"""What strangers, workers, former members and garbage do to a member: nothing."""
+"""A member is unaffected by input from unknown peers, workers and removed members, and garbage."""
 
 from __future__ import annotations
 
@@ -26,7 +26,14 @@ from protos.errors import translate_rpc_errors
 from protos.skep.v1.raft_pb2 import Greeting, RaftMessage, SnapshotChunk, StepRequest
 from protos.skep.v1.raft_pb2_grpc import RaftStub
 from tests.authority import Authority
-from tests.consensus.cluster import Cluster, Node, Refused, running, until, write
+from tests.consensus.cluster import (
+    MemberProcess,
+    ProcessCluster,
+    RequestFailed,
+    running_cluster,
+    wait_until,
+    write,
+)
 from tests.consensus.member import CLUSTER
 
 STRANGER = Identity("stranger", CertificateRole.MANAGER, CLUSTER)
@@ -34,30 +41,32 @@ EXPIRED = timedelta(minutes=-1)
 
 
 @pytest_asyncio.fixture
-async def cluster(tmp_path: Path) -> AsyncIterator[Cluster]:
-    """Lend a cluster of one, and see that it goes on afterwards as if nothing had been."""
-    async with running(tmp_path, 1) as lent:
-        before = await lent.nodes[0].status()
-        yield lent
-        after = await lent.nodes[0].status()
+async def cluster(tmp_path: Path) -> AsyncIterator[ProcessCluster]:
+    """Yield a single-member cluster; afterwards check that its term is unchanged and it works."""
+    async with running_cluster(tmp_path, 1) as started:
+        before = await started.nodes[0].status()
+        yield started
+        after = await started.nodes[0].status()
         assert before is not None
         assert after is not None
         assert before["term"] == after["term"]
-        await write(lent.nodes, "a", 1)
+        await write(started.nodes, "a", 1)
 
 
-async def greeting(node: Node, **changed: Any) -> Greeting:
+async def make_greeting(node: MemberProcess, **overrides: Any) -> Greeting:
     """Return the greeting of an unknown member to a node."""
     status = await node.status()
     assert status is not None
     return Greeting(
-        **{"sender": 4711, "receiver": status["raft_id"], "address": "127.0.0.1:1"} | changed
+        **{"sender": 4711, "receiver": status["raft_id"], "address": "127.0.0.1:1"} | overrides
     )
 
 
-async def step(node: Node, shown: Credentials, requests: Iterable[StepRequest]) -> None:
-    """Send a stream of requests. Errors: what the node says to them."""
-    async with open_channel(node.address, shown) as channel:
+async def send_steps(
+    node: MemberProcess, credentials: Credentials, requests: Iterable[StepRequest]
+) -> None:
+    """Send a stream of requests, and raise the node's error if it returns one."""
+    async with open_channel(node.address, credentials) as channel:
         with translate_rpc_errors():
             await RaftStub(channel).Step(iter(requests), timeout=10)
 
@@ -78,119 +87,135 @@ async def step(node: Node, shown: Credentials, requests: Iterable[StepRequest]) 
     ids=["another root", "another cluster", "a worker", "expired"],
 )
 async def test_wrong_certificates_are_refused(
-    cluster: Cluster,
+    cluster: ProcessCluster,
     identity: Identity,
     authority: Authority | None,
     valid_for: timedelta,
     error: type[SkepError],
 ) -> None:
     issued = (authority or cluster.authority).issue(identity, valid_for)
-    shown = issued.credentials(cluster.authority.certificate)
-    hello = StepRequest(greeting=await greeting(cluster.nodes[0]))
+    credentials = issued.credentials(cluster.authority.certificate)
+    hello = StepRequest(greeting=await make_greeting(cluster.nodes[0]))
 
     with pytest.raises(error):
-        await step(cluster.nodes[0], shown, [hello])
+        await send_steps(cluster.nodes[0], credentials, [hello])
 
 
-async def test_stream_must_begin_with_a_greeting_for_this_member(cluster: Cluster) -> None:
-    node, shown = cluster.nodes[0], cluster.credentials(STRANGER)
+async def test_stream_must_begin_with_a_greeting_for_this_member(cluster: ProcessCluster) -> None:
+    node, credentials = cluster.nodes[0], cluster.credentials(STRANGER)
     vote = RaftMessage(kind="RAFT_MESSAGE_KIND_VOTE", to=1, sender=4711, term=99)
 
     with pytest.raises(InvalidArgument, match="must begin with a greeting"):
-        await step(node, shown, [StepRequest(messages=[vote])])
+        await send_steps(node, credentials, [StepRequest(messages=[vote])])
     with pytest.raises(WrongMember):
-        await step(node, shown, [StepRequest(greeting=await greeting(node, receiver=12))])
+        await send_steps(
+            node, credentials, [StepRequest(greeting=await make_greeting(node, receiver=12))]
+        )
 
 
-async def test_member_speaks_only_for_itself(cluster: Cluster) -> None:
-    node, shown = cluster.nodes[0], cluster.credentials(STRANGER)
-    hello = await greeting(node)
+async def test_member_cannot_send_messages_as_another_member(cluster: ProcessCluster) -> None:
+    node, credentials = cluster.nodes[0], cluster.credentials(STRANGER)
+    hello = await make_greeting(node)
     other = RaftMessage(kind="RAFT_MESSAGE_KIND_VOTE", to=hello.receiver, sender=1, term=99)
 
     with pytest.raises(InvalidArgument, match="wrong sender"):
-        await step(node, shown, [StepRequest(greeting=hello), StepRequest(messages=[other])])
+        await send_steps(
+            node, credentials, [StepRequest(greeting=hello), StepRequest(messages=[other])]
+        )
     with pytest.raises(Forbidden, match="is not node stranger"):
-        await step(node, shown, [StepRequest(greeting=await greeting(node, sender=hello.receiver))])
+        await send_steps(
+            node,
+            credentials,
+            [StepRequest(greeting=await make_greeting(node, sender=hello.receiver))],
+        )
 
 
 @pytest.mark.parametrize("kind", [0, 20, 21, 22, 23, 77])
-async def test_messages_of_no_kind_for_others_are_refused(cluster: Cluster, kind: int) -> None:
-    """The storage workers' answers above all: they would acknowledge what is not written."""
-    node, shown = cluster.nodes[0], cluster.credentials(STRANGER)
-    hello = await greeting(node)
-    odd = RaftMessage(to=hello.receiver, sender=hello.sender, term=99, index=99)
-    odd.kind = kind  # type: ignore[assignment]  # an open enum: any number travels
+async def test_unknown_and_local_message_kinds_are_refused(
+    cluster: ProcessCluster, kind: int
+) -> None:
+    """A forged storage response, in particular, would acknowledge unwritten entries."""
+    node, credentials = cluster.nodes[0], cluster.credentials(STRANGER)
+    hello = await make_greeting(node)
+    invalid = RaftMessage(to=hello.receiver, sender=hello.sender, term=99, index=99)
+    invalid.kind = kind  # type: ignore[assignment]  # an open enum: any number can be sent
 
     with pytest.raises(InvalidArgument):
-        await step(node, shown, [StepRequest(greeting=hello), StepRequest(messages=[odd])])
+        await send_steps(
+            node, credentials, [StepRequest(greeting=hello), StepRequest(messages=[invalid])]
+        )
 
 
-async def test_answers_of_who_is_no_member_count_for_nothing(cluster: Cluster) -> None:
-    node, shown = cluster.nodes[0], cluster.credentials(STRANGER)
-    hello = await greeting(node)
+async def test_responses_from_a_non_member_are_ignored(cluster: ProcessCluster) -> None:
+    node, credentials = cluster.nodes[0], cluster.credentials(STRANGER)
+    hello = await make_greeting(node)
     replies = [
         RaftMessage(kind=kind, to=hello.receiver, sender=hello.sender, term=term, index=2**62)  # type: ignore[arg-type]  # numbers by design
         for kind in (3, 5, 7, 10, 14)
         for term in (0, 1, 2)
     ]
 
-    await step(node, shown, [StepRequest(greeting=hello), StepRequest(messages=replies)])
+    await send_steps(
+        node, credentials, [StepRequest(greeting=hello), StepRequest(messages=replies)]
+    )
 
 
-async def test_garbage_ends_the_stream_alone(cluster: Cluster) -> None:
-    shown = cluster.credentials(STRANGER)
-    async with open_channel(cluster.nodes[0].address, shown) as channel:
+async def test_garbage_fails_only_its_stream(cluster: ProcessCluster) -> None:
+    credentials = cluster.credentials(STRANGER)
+    async with open_channel(cluster.nodes[0].address, credentials) as channel:
         for method in ("Step", "SendSnapshot"):
             call = channel.stream_unary(f"/skep.v1.Raft/{method}", lambda raw: raw, lambda raw: raw)
             with pytest.raises(grpc.aio.AioRpcError):
                 await call(iter([b"\xff\x00garbage" * 100]), timeout=10)
 
 
-async def test_oversized_message_is_refused(cluster: Cluster) -> None:
-    node, shown = cluster.nodes[0], cluster.credentials(STRANGER)
-    hello = await greeting(node)
+async def test_oversized_message_is_refused(cluster: ProcessCluster) -> None:
+    node, credentials = cluster.nodes[0], cluster.credentials(STRANGER)
+    hello = await make_greeting(node)
     huge = RaftMessage(kind="RAFT_MESSAGE_KIND_VOTE", context=bytes(100 << 20))
 
     with pytest.raises((InvalidArgument, Internal)):
-        await step(node, shown, [StepRequest(greeting=hello), StepRequest(messages=[huge])])
+        await send_steps(
+            node, credentials, [StepRequest(greeting=hello), StepRequest(messages=[huge])]
+        )
 
 
-async def test_oversized_entry_is_refused_before_it_is_proposed(cluster: Cluster) -> None:
-    with pytest.raises(Refused, match="ProposalTooLarge"):
-        await cluster.nodes[0].ask("write", key="a", value=1, ballast=100 << 20)
+async def test_oversized_entry_is_refused_before_it_is_proposed(cluster: ProcessCluster) -> None:
+    with pytest.raises(RequestFailed, match="ProposalTooLarge"):
+        await cluster.nodes[0].request("write", key="a", value=1, ballast=100 << 20)
 
 
-@pytest.mark.parametrize("told", [0, 3])
-async def test_half_a_snapshot_leaves_nothing(cluster: Cluster, told: int) -> None:
-    """The stream ends early, or says that there were more pieces than arrived."""
-    node, shown = cluster.nodes[0], cluster.credentials(STRANGER)
-    hello = await greeting(node)
+@pytest.mark.parametrize("piece_count", [0, 3])
+async def test_incomplete_snapshot_is_discarded(cluster: ProcessCluster, piece_count: int) -> None:
+    """The stream ends early, or announces more pieces than it sent."""
+    node, credentials = cluster.nodes[0], cluster.credentials(STRANGER)
+    hello = await make_greeting(node)
     message = RaftMessage(
         kind="RAFT_MESSAGE_KIND_SNAPSHOT", to=hello.receiver, sender=hello.sender, term=99
     )
     message.snapshot.index, message.snapshot.term = 10**6, 99
     chunks = [SnapshotChunk(greeting=hello, message=message), SnapshotChunk(piece=b"half")]
-    chunks += [SnapshotChunk(pieces=told)] if told else []
+    chunks += [SnapshotChunk(pieces=piece_count)] if piece_count else []
 
-    async with open_channel(node.address, shown) as channel:
+    async with open_channel(node.address, credentials) as channel:
         with pytest.raises(InvalidArgument), translate_rpc_errors():
             await RaftStub(channel).SendSnapshot(iter(chunks), timeout=10)
 
 
-async def test_removed_member_is_told_and_heard_no_more(tmp_path: Path) -> None:
-    async with running(tmp_path, 3) as cluster:
+async def test_removed_member_is_notified_and_rejected(tmp_path: Path) -> None:
+    async with running_cluster(tmp_path, 3) as cluster:
         leader = await cluster.leader()
         removed = (await cluster.followers())[0]
         status = await removed.status()
         assert status is not None
-        await leader.ask("remove", raft_id=status["raft_id"])
-        hello = await greeting(leader, sender=status["raft_id"])
+        await leader.request("remove", raft_id=status["raft_id"])
+        hello = await make_greeting(leader, sender=status["raft_id"])
 
-        async def knows_it() -> bool:
-            now = await removed.status()
-            return now is not None and now["removed"]
+        async def is_notified() -> bool:
+            current = await removed.status()
+            return current is not None and current["removed"]
 
-        await until(knows_it, "the removed member to be told")
+        await wait_until(is_notified, "the removed member to be told")
         with pytest.raises(MemberRemoved):
-            await step(leader, cluster.credentials(STRANGER), [StepRequest(greeting=hello)])
+            await send_steps(leader, cluster.credentials(STRANGER), [StepRequest(greeting=hello)])
         await write([leader], "a", 1)

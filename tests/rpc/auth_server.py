@@ -1,4 +1,4 @@
-"""A guarded gRPC server on the loopback, whose methods answer who called."""
+"""A loopback gRPC server behind `AuthInterceptor`, whose methods return the caller's identity."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ METHODS = {
 
 
 class _Methods(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # generic in stubs alone
-    """The methods of the table, and one that has no row in it."""
+    """Serves the methods of `METHODS`, and unlisted ones, except /t/Absent."""
 
     def service(self, handler_call_details: Any) -> grpc.RpcMethodHandler[bytes, bytes] | None:
-        async def who(_request: bytes, _context: object) -> bytes:
+        async def get_role(_request: bytes, _context: object) -> bytes:
             return str(caller().role).encode()
 
-        async def thrice(_request: bytes, _context: object) -> AsyncIterator[bytes]:
+        async def stream_node_id(_request: bytes, _context: object) -> AsyncIterator[bytes]:
             for _ in range(3):
                 yield caller().node_id.encode()
 
@@ -51,75 +51,77 @@ class _Methods(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # generic in 
 
         match handler_call_details.method:
             case "/t/Stream":
-                return grpc.unary_stream_rpc_method_handler(thrice)
+                return grpc.unary_stream_rpc_method_handler(stream_node_id)
             case "/t/Raise":
                 return grpc.unary_unary_rpc_method_handler(fail)
             case "/t/Absent":
                 return None
-        return grpc.unary_unary_rpc_method_handler(who)
+        return grpc.unary_unary_rpc_method_handler(get_role)
 
 
 @dataclass
-class Door:
-    """The server, and all that a test changes of it."""
+class AuthServer:
+    """The server's address, and the state that tests change."""
 
     root: Authority
     token: JoinToken
     credentials: Credentials
     trust: Trust
     members: FakeNodeLookup
-    guard: AuthInterceptor
+    interceptor: AuthInterceptor
     tls: ServerTLS
     address: str = ""
     now: datetime | None = None
 
-    def change(self, trust: Trust, credentials: Credentials | None = None) -> None:
-        """Let the server trust, and show, something else from now on."""
+    def set_trust(self, trust: Trust, credentials: Credentials | None = None) -> None:
+        """Replace the server's trusted roots, and optionally its credentials."""
         self.credentials = credentials or self.credentials
         self.trust = trust
-        self.guard.set_trust(trust)
+        self.interceptor.set_trust(trust)
         self.tls.update(self.credentials, trust)
 
     async def call(self, credentials: Credentials, method: str = "/t/All") -> str:
-        """Call over a connection of its own; the answer is the caller's role."""
+        """Call a method over a new connection; return the caller's role."""
         async with open_channel(self.address, credentials) as channel:
-            return await ask(channel, method)
+            return await call_method(channel, method)
 
 
-def _same(message: bytes) -> bytes:
+def _identity(message: bytes) -> bytes:
     return message
 
 
-async def ask(channel: grpc.aio.Channel, method: str = "/t/All") -> str:
+async def call_method(channel: grpc.aio.Channel, method: str = "/t/All") -> str:
     """Call over an open channel."""
     with translate_rpc_errors():
-        answer: bytes = await channel.unary_unary(method, _same, _same)(b"", timeout=5)
-    return answer.decode()
+        response: bytes = await channel.unary_unary(method, _identity, _identity)(b"", timeout=5)
+    return response.decode()
 
 
-async def ask_stream(channel: grpc.aio.Channel) -> list[str]:
-    """Call the method that answers three times who calls."""
+async def call_stream(channel: grpc.aio.Channel) -> list[str]:
+    """Call the method that streams the caller's node ID three times."""
     with translate_rpc_errors():
-        call = channel.unary_stream("/t/Stream", _same, _same)(b"", timeout=5)
-        return [each.decode() async for each in call]
+        call = channel.unary_stream("/t/Stream", _identity, _identity)(b"", timeout=5)
+        return [message.decode() async for message in call]
 
 
 @asynccontextmanager
-async def opened(root: Authority | None = None) -> AsyncIterator[Door]:
-    """Lend a door that is served."""
+async def auth_server(root: Authority | None = None) -> AsyncIterator[AuthServer]:
+    """Yield a running server."""
     root = root or Authority()
     token = new_join_token(to_der(root.certificate))
     credentials = root.issue(MANAGER).credentials(root.certificate)
     trust = Trust((root.certificate,), (derive_join_ca(token),))
     members = FakeNodeLookup()
-    guard = AuthInterceptor(CLUSTER, members, trust, METHODS, lambda: door.now or datetime.now(UTC))
+    interceptor = AuthInterceptor(
+        CLUSTER, members, trust, METHODS, lambda: server.now or datetime.now(UTC)
+    )
     tls = ServerTLS(credentials, trust)
-    door = Door(root, token, credentials, trust, members, guard, tls)
-    server = grpc.aio.server(interceptors=[guard], options=SERVER_OPTIONS)
-    server.add_generic_rpc_handlers([_Methods()])
-    door.address = f"127.0.0.1:{server.add_secure_port('127.0.0.1:0', tls.credentials())}"
-    await server.start()
+    server = AuthServer(root, token, credentials, trust, members, interceptor, tls)
+    grpc_server = grpc.aio.grpc_server(interceptors=[interceptor], options=SERVER_OPTIONS)
+    grpc_server.add_generic_rpc_handlers([_Methods()])
+    server.address = f"127.0.0.1:{grpc_server.add_secure_port('127.0.0.1:0', tls.credentials())}"
+    await grpc_server.start()
     try:
-        yield door
+        yield server
     finally:
-        await server.stop(None)
+        await grpc_server.stop(None)

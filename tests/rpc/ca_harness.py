@@ -1,6 +1,6 @@
-"""Managers that answer for a cluster's authority over real gRPC, and nodes that join them.
+"""Managers that serve a cluster's CA over real gRPC, and nodes that join them.
 
-The store is one in memory: what managers agree on is not the question here.
+The store is in memory, because consensus is not under test here.
 """
 
 from __future__ import annotations
@@ -44,77 +44,77 @@ from tests.fakes.leadership import FakeLeadership
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 
 
-class Managers:
-    """The cluster, as its managers see it."""
+class CaCluster:
+    """The managers' shared state, and their servers."""
 
     def __init__(self, cluster: SmallCluster, directory: Path) -> None:
         self.cluster = cluster
         self.env = cluster.env
         self.directory = directory
         self.leader = ""
-        self.servers: list[Server] = []
+        self.servers: list[CaServer] = []
 
     @property
-    def object(self) -> Cluster:
-        """The cluster's object of now."""
+    def record(self) -> Cluster:
+        """The current cluster object."""
         return next(iter(self.env.store.view().clusters))
 
     @property
     def members(self) -> list[Node]:
-        """The nodes that are known."""
+        """The nodes in the store."""
         return list(self.env.store.view().nodes)
 
     def is_removed(self, node_id: str) -> bool:
-        """Tell whether a node was removed."""
-        return node_id in self.object.removed_nodes
+        """Return whether a node was removed."""
+        return node_id in self.record.removed_nodes
 
     def is_worker(self, node_id: str) -> bool:
-        """Tell whether a node is known as a worker."""
+        """Return whether a node is a worker."""
         node = self.env.store.view().nodes.get(node_id)
         return node is not None and node.role is NodeRole.WORKER
 
     def trust(self) -> Trust:
-        """Return whom managers trust now."""
-        root = self.object.root
+        """Return the roots and join CAs that managers currently trust."""
+        root = self.record.root
         tokens = (root.worker_token, root.manager_token)
         return Trust(
-            tuple(load_certificate(each.encode()) for each in trusted_roots(root)),
-            tuple(derive_join_ca(parse_join_token(each)) for each in tokens),
+            tuple(load_certificate(pem.encode()) for pem in trusted_roots(root)),
+            tuple(derive_join_ca(parse_join_token(token)) for token in tokens),
         )
 
     async def credentials(self, identity: Identity) -> Credentials:
-        """Return a certificate by the root that signs now."""
+        """Return credentials issued by the current signing root."""
         key = new_key()
         chain = await sign(
             self.env.issuer,
             self.env.external_issuer,
-            self.object.root,
-            self.object.spec.CAConfig,
+            self.record.root,
+            self.record.spec.CAConfig,
             new_csr(key),
             identity,
         )
         return Credentials(self.trust().roots_pem(), chain, key_to_pem(key))
 
     async def rotate(self, config: CAConfig | None = None) -> None:
-        """Do what `docker swarm ca --rotate` does."""
-        present = self.object
-        forced = replace(present.spec.CAConfig, ForceRotate=present.spec.CAConfig.ForceRotate + 1)
-        spec = replace(present.spec, CAConfig=config or forced)
-        await update_swarm(self.env, present.meta.version_index, spec, Rotations())
+        """Rotate the root, like `docker swarm ca --rotate`."""
+        current = self.record
+        forced = replace(current.spec.CAConfig, ForceRotate=current.spec.CAConfig.ForceRotate + 1)
+        spec = replace(current.spec, CAConfig=config or forced)
+        await update_swarm(self.env, current.meta.version_index, spec, Rotations())
 
     async def rotate_tokens(self) -> None:
-        """Do what `docker swarm join-token --rotate` does, for both."""
-        present = self.object
+        """Rotate both tokens, like `docker swarm join-token --rotate`."""
+        current = self.record
         both = Rotations(worker_token=True, manager_token=True)
-        await update_swarm(self.env, present.meta.version_index, present.spec, both)
+        await update_swarm(self.env, current.meta.version_index, current.spec, both)
 
 
-class Server:
-    """A manager's port. renew gives it a certificate by the root of now, as its agent would."""
+class CaServer:
+    """One manager's gRPC server."""
 
-    def __init__(self, managers: Managers, number: int, *, is_leader: bool) -> None:
+    def __init__(self, managers: CaCluster, number: int, *, is_leader: bool) -> None:
         self._managers = managers
-        self.identity = Identity(f"m{number}", CertificateRole.MANAGER, managers.object.id)
+        self.identity = Identity(f"m{number}", CertificateRole.MANAGER, managers.record.id)
         self.leadership = FakeLeadership(is_leader=is_leader)
         self.address = ""
         self.trusted: tuple[x509.Certificate, ...] = ()
@@ -124,8 +124,8 @@ class Server:
         trust = self._managers.trust()
         self._credentials = await self._managers.credentials(self.identity)
         self._tls = ServerTLS(self._credentials, trust)
-        self._guard = AuthInterceptor(self.identity.cluster_id, self._managers, trust)
-        server = grpc.aio.server(interceptors=[self._guard], options=SERVER_OPTIONS)
+        self._interceptor = AuthInterceptor(self.identity.cluster_id, self._managers, trust)
+        server = grpc.aio.server(interceptors=[self._interceptor], options=SERVER_OPTIONS)
         leader = GrpcLeaderCA(lambda: self._credentials)
         add_CAServicer_to_server(CAService(self._managers.env, self.leadership, leader), server)
         port = server.add_secure_port("127.0.0.1:0", self._tls.credentials())
@@ -133,89 +133,91 @@ class Server:
         await server.start()
         stack.push_async_callback(server.stop, None)
 
-    async def follow(self) -> None:
-        """Show and trust what the cluster says now."""
+    async def sync(self) -> None:
+        """Renew the certificate and update the trusted roots, as the manager's agent would."""
         self._credentials = await self._managers.credentials(self.identity)
         trust = self._managers.trust()
-        self._guard.set_trust(trust)
+        self._interceptor.set_trust(trust)
         self._tls.update(self._credentials, trust)
         self.trusted = trust.roots
 
 
 @asynccontextmanager
-async def managers(directory: Path, number: int = 1) -> AsyncIterator[Managers]:
-    """Lend so many managers; the first leads, and sees rotations through."""
+async def ca_cluster(directory: Path, number: int = 1) -> AsyncIterator[CaCluster]:
+    """Yield `number` managers; the first is the leader, and runs the rotation loop."""
     async with AsyncExitStack() as stack:
         cluster = await stack.enter_async_context(small_cluster(managers=0))
-        lent = Managers(cluster, directory)
-        for each in range(1, number + 1):
-            server = Server(lent, each, is_leader=each == 1)
+        harness = CaCluster(cluster, directory)
+        for index in range(1, number + 1):
+            server = CaServer(harness, index, is_leader=index == 1)
             await server.serve(stack)
-            lent.servers.append(server)
-        lent.leader = lent.servers[0].address
-        for server in lent.servers[1:]:
-            server.leadership.set_leader(is_leader=False, leader_address=lent.leader)
+            harness.servers.append(server)
+        harness.leader = harness.servers[0].address
+        for server in harness.servers[1:]:
+            server.leadership.set_leader(is_leader=False, leader_address=harness.leader)
         loops = [
-            asyncio.create_task(RootRotationLoop(lent.env.store, lent.env.issuer).run()),
-            asyncio.create_task(_follow(lent)),
+            asyncio.create_task(RootRotationLoop(harness.env.store, harness.env.issuer).run()),
+            asyncio.create_task(_sync_servers(harness)),
         ]
         try:
-            yield lent
+            yield harness
         finally:
             for loop in loops:
                 loop.cancel()
             await asyncio.wait(loops)
 
 
-async def _follow(lent: Managers) -> None:
-    with lent.env.store.watch(WatchFilter(CLUSTERS)) as news:
-        async for _ in news:
-            for server in lent.servers:
-                await server.follow()
+async def _sync_servers(harness: CaCluster) -> None:
+    with harness.env.store.watch(WatchFilter(CLUSTERS)) as events:
+        async for _ in events:
+            for server in harness.servers:
+                await server.sync()
 
 
-class Joiner:
-    """A node: its directory and the daemon's part of its certificate."""
+class JoiningNode:
+    """A node's directory and certificate handling, without the rest of the daemon."""
 
-    def __init__(self, lent: Managers, name: str) -> None:
-        self._managers = lent
-        self.directory = lent.directory / name
-        self.certificates = self._new()
-        self._running: list[asyncio.Task[None]] = []
+    def __init__(self, harness: CaCluster, name: str) -> None:
+        self._managers = harness
+        self.directory = harness.directory / name
+        self.certificates = self._new_certificates()
+        self._tasks: list[asyncio.Task[None]] = []
 
-    def _new(self) -> NodeCertificates:
+    def _new_certificates(self) -> NodeCertificates:
         async def no_unlock_key() -> str:
             raise AssertionError
 
         store = DiskCertificates(self.directory)
-        return NodeCertificates(store, GrpcCaClient(), no_unlock_key, _Now(), lambda: 0.5)
+        return NodeCertificates(store, GrpcCaClient(), no_unlock_key, _RealClock(), lambda: 0.5)
 
     async def join(self, token: str, address: str = "") -> None:
-        """Join by a token."""
+        """Join with a token."""
         await self.certificates.join([address or self._managers.leader], token, "active")
 
-    async def show(self) -> None:
-        """Tell the managers what it holds, as a session does when it begins."""
-        told = self.certificates.tls_info()
+    async def report_tls_info(self) -> None:
+        """Store the node's TLS info, as the start of a session does."""
+        tls_info = self.certificates.tls_info()
 
         def change(tx: Transaction) -> None:
             node = tx.nodes.need(self.certificates.node_id)
-            tx.nodes.update(replace(node, description=replace(node.description, TLSInfo=told)))
+            tx.nodes.update(replace(node, description=replace(node.description, TLSInfo=tls_info)))
 
         await self._managers.env.store.update(change)
 
-    async def attend(self) -> None:
-        """Be told what a session tells, and tell what it would, until cancelled."""
-        with self._managers.env.store.watch(WatchFilter(CLUSTERS), WatchFilter(NODES)) as news:
+    async def run_session(self) -> None:
+        """Simulate a session's exchange of roots and TLS info until cancelled."""
+        with self._managers.env.store.watch(WatchFilter(CLUSTERS), WatchFilter(NODES)) as events:
             while True:
-                await self._hear()
-                changing = asyncio.ensure_future(self.certificates.changed())
-                hearing = asyncio.ensure_future(anext(news))
-                await asyncio.wait({changing, hearing}, return_when=asyncio.FIRST_COMPLETED)
-                changing.cancel()
-                hearing.cancel()
+                await self._apply_cluster_state()
+                certificate_changed = asyncio.ensure_future(self.certificates.changed())
+                store_changed = asyncio.ensure_future(anext(events))
+                await asyncio.wait(
+                    {certificate_changed, store_changed}, return_when=asyncio.FIRST_COMPLETED
+                )
+                certificate_changed.cancel()
+                store_changed.cancel()
 
-    async def _hear(self) -> None:
+    async def _apply_cluster_state(self) -> None:
         node = self._managers.env.store.view().nodes.get(self.certificates.node_id)
         if node is None:
             return
@@ -223,27 +225,27 @@ class Joiner:
         if node.certificate.state is IssuanceState.RENEW:
             self.certificates.request_renewal()
         if node.description.TLSInfo != self.certificates.tls_info():
-            await self.show()
+            await self.report_tls_info()
 
     def start(self, address: str = "") -> None:
-        """Be up: keep the certificate valid, and a session."""
+        """Start certificate renewal and the session."""
         addresses = [address or self._managers.leader]
-        self._running = [
+        self._tasks = [
             asyncio.create_task(self.certificates.run_renewal(lambda: addresses)),
-            asyncio.create_task(self.attend()),
+            asyncio.create_task(self.run_session()),
         ]
 
     async def stop(self) -> None:
-        """Be down."""
-        for task in self._running:
+        """Stop certificate renewal and the session."""
+        for task in self._tasks:
             task.cancel()
-        await asyncio.gather(*self._running, return_exceptions=True)
-        self._running = []
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        self._tasks = []
 
     async def restart(self) -> None:
-        """Come back as a new process would."""
+        """Reload the certificates from disk and start, as a new process would."""
         await self.stop()
-        self.certificates = self._new()
+        self.certificates = self._new_certificates()
         await self.certificates.load()
         self.start()
 
@@ -255,9 +257,9 @@ class Joiner:
 
 
 @asynccontextmanager
-async def joiners(lent: Managers, *names: str) -> AsyncIterator[list[Joiner]]:
-    """Lend nodes that have joined nothing yet."""
-    nodes = [Joiner(lent, name) for name in names]
+async def joining_nodes(harness: CaCluster, *names: str) -> AsyncIterator[list[JoiningNode]]:
+    """Yield nodes that have not joined yet."""
+    nodes = [JoiningNode(harness, name) for name in names]
     try:
         yield nodes
     finally:
@@ -266,13 +268,13 @@ async def joiners(lent: Managers, *names: str) -> AsyncIterator[list[Joiner]]:
                 await node.stop()
 
 
-class _Now:
-    """The time of day, and a sleep that really passes."""
+class _RealClock:
+    """Wall-clock time and real sleeps."""
 
     def now_ns(self) -> int:
         """Return nanoseconds since the epoch."""
         return time.time_ns()
 
     async def sleep(self, seconds: float) -> None:
-        """Return after so many seconds."""
+        """Sleep for `seconds`."""
         await asyncio.sleep(seconds)

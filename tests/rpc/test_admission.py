@@ -1,4 +1,4 @@
-"""A joining node learns the real reason when a manager turns it away halfway."""
+"""A joining node gets the real reason when a manager rejects it during the join."""
 
 import pytest
 
@@ -7,25 +7,25 @@ from manager.ports.outcomes import OutcomeUnknown
 from pki.certificates import CertificateRole
 from pki.join_channel import open_join_channel
 from pki.trust import Trust
-from tests.rpc.auth_server import ask, opened
+from tests.rpc.auth_server import auth_server, call_method
 
 
 @pytest.mark.parametrize("is_connected", [False, True])
 async def test_token_rotated_during_a_join_is_an_invalid_token(is_connected):
-    async def join(door):
-        async with open_join_channel(door.address, door.token) as channel:
+    async def join(server):
+        async with open_join_channel(server.address, server.token) as channel:
             if is_connected:
-                assert CertificateRole.JOIN == await ask(channel)
-            door.change(Trust(door.trust.roots, ()))
-            await ask(channel)
+                assert CertificateRole.JOIN == await call_method(channel)
+            server.set_trust(Trust(server.trust.roots, ()))
+            await call_method(channel)
 
-    async with opened() as door:
+    async with auth_server() as server:
         with pytest.raises(InvalidJoinToken):
-            await join(door)
+            await join(server)
 
 
 async def test_failure_with_a_valid_token_keeps_its_reason():
-    async with opened() as door:
+    async with auth_server() as server:
         with pytest.raises(OutcomeUnknown):
-            async with open_join_channel(door.address, door.token):
+            async with open_join_channel(server.address, server.token):
                 raise OutcomeUnknown

@@ -1,7 +1,7 @@
-"""The door of the managers' port, over real TLS: who gets in, and what they may call.
+"""Authentication and authorization on the managers' port, over real TLS.
 
-The proof that one port serves nodes and joining ones with client certificates demanded of all,
-and that roots, tokens and the server's certificate change without a restart.
+One port serves both members and joining nodes, and requires a client certificate from all. Roots,
+tokens and the server's certificate can change without a restart.
 """
 
 from __future__ import annotations
@@ -20,201 +20,221 @@ from pki.join import derive_join_ca, join_credentials
 from pki.tokens import new_join_token
 from pki.trust import Trust
 from tests.authority import DAY, Authority, name
-from tests.rpc.auth_server import CLUSTER, MANAGER, WORKER, Door, ask, ask_stream, opened
+from tests.rpc.auth_server import (
+    CLUSTER,
+    MANAGER,
+    WORKER,
+    AuthServer,
+    auth_server,
+    call_method,
+    call_stream,
+)
 
 
 @pytest_asyncio.fixture
-async def door() -> AsyncIterator[Door]:
-    """Lend a guarded server."""
-    async with opened() as lent:
-        yield lent
+async def server() -> AsyncIterator[AuthServer]:
+    """Yield a running server."""
+    async with auth_server() as instance:
+        yield instance
 
 
-def shown(door: Door, identity: Identity, valid_for: timedelta = DAY) -> Credentials:
-    """Return what a node of the cluster shows."""
-    return door.root.issue(identity, valid_for).credentials(door.root.certificate)
+def credentials_for(
+    server: AuthServer, identity: Identity, valid_for: timedelta = DAY
+) -> Credentials:
+    """Return credentials issued by the cluster's root."""
+    return server.root.issue(identity, valid_for).credentials(server.root.certificate)
 
 
 @pytest.mark.parametrize("identity", [MANAGER, WORKER])
-async def test_node_is_known_by_its_certificate(door: Door, identity: Identity) -> None:
-    assert identity.role == await door.call(shown(door, identity))
+async def test_node_is_identified_by_its_certificate(
+    server: AuthServer, identity: Identity
+) -> None:
+    assert identity.role == await server.call(credentials_for(server, identity))
 
 
-async def test_holder_of_a_token_may_join_and_no_more(door: Door) -> None:
-    joining = join_credentials(door.token, to_pem(door.root.certificate))
+async def test_join_token_allows_only_join_methods(server: AuthServer) -> None:
+    join_certificate = join_credentials(server.token, to_pem(server.root.certificate))
 
-    assert CertificateRole.JOIN == await door.call(joining)
+    assert CertificateRole.JOIN == await server.call(join_certificate)
     for method in ("/t/Nodes", "/t/Managers"):
         with pytest.raises(Forbidden):
-            await door.call(joining, method)
+            await server.call(join_certificate, method)
 
 
-async def test_holder_of_a_token_cannot_write_himself_a_role(door: Door) -> None:
-    """The token's authority signs whatever its holder likes; the subject must not count."""
+async def test_token_holder_cannot_forge_a_role(server: AuthServer) -> None:
+    """The holder can sign any subject with the token's CA, so the subject must be ignored."""
     holder = Authority("holder")
-    door.change(Trust((door.root.certificate,), (holder.certificate,)))
-    forged = holder.issue(MANAGER).credentials(door.root.certificate)
+    server.set_trust(Trust((server.root.certificate,), (holder.certificate,)))
+    forged = holder.issue(MANAGER).credentials(server.root.certificate)
 
-    assert CertificateRole.JOIN == await door.call(forged)
+    assert CertificateRole.JOIN == await server.call(forged)
     with pytest.raises(Forbidden):
-        await door.call(forged, "/t/Managers")
+        await server.call(forged, "/t/Managers")
 
 
 @pytest.mark.parametrize("method", ["/t/Managers", "/t/Unlisted"])
-async def test_worker_is_refused_where_its_role_has_no_right(door: Door, method: str) -> None:
+async def test_worker_cannot_call_manager_or_unlisted_methods(
+    server: AuthServer, method: str
+) -> None:
     with pytest.raises(Forbidden, match=f"swarm-worker may not call {method}"):
-        await door.call(shown(door, WORKER), method)
+        await server.call(credentials_for(server, WORKER), method)
 
 
-async def test_method_without_a_row_is_closed_to_managers_too(door: Door) -> None:
+async def test_unlisted_method_is_forbidden_for_managers_too(server: AuthServer) -> None:
     with pytest.raises(Forbidden):
-        await door.call(shown(door, MANAGER), "/t/Unlisted")
+        await server.call(credentials_for(server, MANAGER), "/t/Unlisted")
 
 
-async def test_absent_method_is_unsupported(door: Door) -> None:
+async def test_absent_method_is_unsupported(server: AuthServer) -> None:
     with pytest.raises(Unsupported):
-        await door.call(shown(door, MANAGER), "/t/Absent")
+        await server.call(credentials_for(server, MANAGER), "/t/Absent")
 
 
-async def test_certificate_of_another_root_ends_in_the_handshake(door: Door) -> None:
-    foreign = Authority("root").issue(MANAGER).credentials(door.root.certificate)
+async def test_certificate_of_another_root_fails_the_handshake(server: AuthServer) -> None:
+    foreign = Authority("root").issue(MANAGER).credentials(server.root.certificate)
 
     with pytest.raises(Unavailable):
-        await door.call(foreign)
+        await server.call(foreign)
 
 
-async def test_certificate_of_another_cluster_by_the_same_root_is_refused(door: Door) -> None:
+async def test_certificate_of_another_cluster_by_the_same_root_is_refused(
+    server: AuthServer,
+) -> None:
     other = Identity("manager1", CertificateRole.MANAGER, "cluster2")
 
     with pytest.raises(Unauthenticated, match="another cluster"):
-        await door.call(shown(door, other))
+        await server.call(credentials_for(server, other))
 
 
-async def test_certificate_that_names_no_node_is_refused(door: Door) -> None:
-    issued = door.root.issue_to(name(CN="node1"))
+async def test_certificate_that_names_no_node_is_refused(server: AuthServer) -> None:
+    issued = server.root.issue_to(name(CN="node1"))
 
     with pytest.raises(Unauthenticated):
-        await door.call(issued.credentials(door.root.certificate))
+        await server.call(issued.credentials(server.root.certificate))
 
 
-async def test_expired_certificate_ends_in_the_handshake(door: Door) -> None:
+async def test_expired_certificate_fails_the_handshake(server: AuthServer) -> None:
     with pytest.raises(Unavailable):
-        await door.call(shown(door, MANAGER, -DAY))
+        await server.call(credentials_for(server, MANAGER, -DAY))
 
 
-async def test_connection_does_not_outlive_its_certificate(door: Door) -> None:
-    async with open_channel(door.address, shown(door, WORKER)) as channel:
-        assert CertificateRole.WORKER == await ask(channel)
+async def test_connection_does_not_outlive_its_certificate(server: AuthServer) -> None:
+    async with open_channel(server.address, credentials_for(server, WORKER)) as channel:
+        assert CertificateRole.WORKER == await call_method(channel)
 
-        door.now = datetime.now(UTC) + 2 * DAY
+        server.now = datetime.now(UTC) + 2 * DAY
 
         with pytest.raises(Unauthenticated, match="expired"):
-            await ask(channel)
+            await call_method(channel)
 
 
-async def test_clock_that_jumps_and_comes_back_lets_nodes_in_again(door: Door) -> None:
-    async with open_channel(door.address, shown(door, WORKER)) as channel:
-        door.now = datetime.now(UTC) + 365 * DAY
+async def test_nodes_are_accepted_again_after_a_clock_jump_is_corrected(server: AuthServer) -> None:
+    async with open_channel(server.address, credentials_for(server, WORKER)) as channel:
+        server.now = datetime.now(UTC) + 365 * DAY
         with pytest.raises(Unauthenticated):
-            await ask(channel)
+            await call_method(channel)
 
-        door.now = None
+        server.now = None
 
-        assert CertificateRole.WORKER == await ask(channel)
+        assert CertificateRole.WORKER == await call_method(channel)
 
 
-async def test_rotated_token_is_refused_and_the_new_one_works(door: Door) -> None:
-    root = door.root.certificate
-    old, new = door.token, new_join_token(to_der(root))
-    assert CertificateRole.JOIN == await door.call(join_credentials(old, to_pem(root)))
+async def test_rotated_token_is_refused_and_the_new_one_works(server: AuthServer) -> None:
+    root = server.root.certificate
+    old, new = server.token, new_join_token(to_der(root))
+    assert CertificateRole.JOIN == await server.call(join_credentials(old, to_pem(root)))
 
-    door.change(Trust((root,), (derive_join_ca(new),)))
+    server.set_trust(Trust((root,), (derive_join_ca(new),)))
 
-    assert CertificateRole.JOIN == await door.call(join_credentials(new, to_pem(root)))
+    assert CertificateRole.JOIN == await server.call(join_credentials(new, to_pem(root)))
     with pytest.raises(Unavailable):
-        await door.call(join_credentials(old, to_pem(root)))
+        await server.call(join_credentials(old, to_pem(root)))
 
 
-async def test_rotated_token_is_refused_on_an_open_connection(door: Door) -> None:
-    root = door.root.certificate
-    async with open_channel(door.address, join_credentials(door.token, to_pem(root))) as channel:
-        assert CertificateRole.JOIN == await ask(channel)
+async def test_rotated_token_is_refused_on_an_open_connection(server: AuthServer) -> None:
+    root = server.root.certificate
+    async with open_channel(
+        server.address, join_credentials(server.token, to_pem(root))
+    ) as channel:
+        assert CertificateRole.JOIN == await call_method(channel)
 
-        door.change(Trust((root,), ()))
+        server.set_trust(Trust((root,), ()))
 
         with pytest.raises(Unauthenticated):
-            await ask(channel)
+            await call_method(channel)
 
 
-async def test_removed_node_is_refused_at_once(door: Door) -> None:
-    async with open_channel(door.address, shown(door, WORKER)) as channel:
-        assert CertificateRole.WORKER == await ask(channel)
+async def test_removed_node_is_refused_on_an_open_connection(server: AuthServer) -> None:
+    async with open_channel(server.address, credentials_for(server, WORKER)) as channel:
+        assert CertificateRole.WORKER == await call_method(channel)
 
-        door.members.removed.add(WORKER.node_id)
+        server.members.removed.add(WORKER.node_id)
 
         with pytest.raises(Forbidden, match="was removed"):
-            await ask(channel)
+            await call_method(channel)
 
 
-async def test_demoted_manager_has_a_workers_rights(door: Door) -> None:
-    """Its certificate says manager until it has fetched the next one."""
-    door.members.workers.add(MANAGER.node_id)
+async def test_demoted_manager_has_a_workers_rights(server: AuthServer) -> None:
+    """The certificate keeps the manager role until the node renews it."""
+    server.members.workers.add(MANAGER.node_id)
 
-    assert CertificateRole.WORKER == await door.call(shown(door, MANAGER))
+    assert CertificateRole.WORKER == await server.call(credentials_for(server, MANAGER))
     with pytest.raises(Forbidden):
-        await door.call(shown(door, MANAGER), "/t/Managers")
+        await server.call(credentials_for(server, MANAGER), "/t/Managers")
 
 
-async def test_server_changes_its_root_and_certificate_while_it_serves(door: Door) -> None:
-    old, new = door.root, Authority("next")
+async def test_server_changes_its_root_and_certificate_while_it_serves(server: AuthServer) -> None:
+    old, new = server.root, Authority("next")
     both = Trust((old.certificate, new.certificate))
-    async with open_channel(door.address, shown(door, WORKER)) as channel:
-        assert CertificateRole.WORKER == await ask(channel)
+    async with open_channel(server.address, credentials_for(server, WORKER)) as channel:
+        assert CertificateRole.WORKER == await call_method(channel)
 
-        door.change(both, new.issue(MANAGER).credentials(*both.roots))
+        server.set_trust(both, new.issue(MANAGER).credentials(*both.roots))
 
         renewed = new.issue(WORKER).credentials(new.certificate)
-        assert CertificateRole.WORKER == await door.call(renewed)
-        assert CertificateRole.WORKER == await ask(channel)  # the open connection goes on
+        assert CertificateRole.WORKER == await server.call(renewed)
+        assert CertificateRole.WORKER == await call_method(
+            channel
+        )  # the open connection stays usable
 
-        door.change(Trust((new.certificate,)))
+        server.set_trust(Trust((new.certificate,)))
 
         with pytest.raises(Unauthenticated):
-            await ask(channel)
+            await call_method(channel)
         with pytest.raises(Unavailable):
-            await door.call(old.issue(WORKER).credentials(*both.roots))
+            await server.call(old.issue(WORKER).credentials(*both.roots))
 
 
-async def test_client_talks_to_nobody_but_a_manager(door: Door) -> None:
-    """A worker's certificate is no manager's, even by the right root."""
-    door.change(door.trust, shown(door, WORKER))
-
-    with pytest.raises(Unavailable):
-        await door.call(shown(door, WORKER))
-
-
-async def test_client_refuses_a_manager_of_another_root(door: Door) -> None:
-    mine = door.root.issue(WORKER).credentials(Authority("root").certificate)
+async def test_client_refuses_a_server_with_a_worker_certificate(server: AuthServer) -> None:
+    """The certificate is refused even though the trusted root signed it."""
+    server.set_trust(server.trust, credentials_for(server, WORKER))
 
     with pytest.raises(Unavailable):
-        await door.call(mine)
+        await server.call(credentials_for(server, WORKER))
 
 
-async def test_stream_knows_its_caller_and_its_role_is_checked(door: Door) -> None:
-    async with open_channel(door.address, shown(door, MANAGER)) as channel:
-        assert ["manager1"] * 3 == await ask_stream(channel)
+async def test_client_refuses_a_manager_of_another_root(server: AuthServer) -> None:
+    credentials = server.root.issue(WORKER).credentials(Authority("root").certificate)
 
-    async with open_channel(door.address, shown(door, WORKER)) as channel:
+    with pytest.raises(Unavailable):
+        await server.call(credentials)
+
+
+async def test_stream_knows_its_caller_and_its_role_is_checked(server: AuthServer) -> None:
+    async with open_channel(server.address, credentials_for(server, MANAGER)) as channel:
+        assert ["manager1"] * 3 == await call_stream(channel)
+
+    async with open_channel(server.address, credentials_for(server, WORKER)) as channel:
         with pytest.raises(Forbidden):
-            await ask_stream(channel)
+            await call_stream(channel)
 
 
-async def test_error_is_raised_again_at_the_caller(door: Door) -> None:
+async def test_error_is_raised_again_at_the_caller(server: AuthServer) -> None:
     with pytest.raises(NoSuchNode) as raised:
-        await door.call(shown(door, MANAGER), "/t/Raise")
+        await server.call(credentials_for(server, MANAGER), "/t/Raise")
 
     assert NoSuchNode("n1").message == raised.value.message
 
 
-def test_cluster_of_the_tests_is_the_one_of_the_nodes() -> None:
+def test_fixture_identities_belong_to_the_fixture_cluster() -> None:
     assert CLUSTER == MANAGER.cluster_id == WORKER.cluster_id

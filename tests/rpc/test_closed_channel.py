@@ -23,7 +23,7 @@ CALLS = {
 
 
 class SilentManager(OverlayServicer):
-    """Receives calls and never answers."""
+    """Receives calls and never responds."""
 
     def __init__(self):
         self.is_called = asyncio.Event()
@@ -41,8 +41,12 @@ async def pending(request):
     authority, manager, server = Authority(), SilentManager(), grpc.aio.server()
     root = authority.certificate
     add_OverlayServicer_to_server(manager, server)
-    served = authority.issue(Identity("m1", CertificateRole.MANAGER, "c1")).credentials(root)
-    port = server.add_secure_port("127.0.0.1:0", ServerTLS(served, Trust((root,))).credentials())
+    server_credentials = authority.issue(Identity("m1", CertificateRole.MANAGER, "c1")).credentials(
+        root
+    )
+    port = server.add_secure_port(
+        "127.0.0.1:0", ServerTLS(server_credentials, Trust((root,))).credentials()
+    )
     await server.start()
     credentials = authority.issue(Identity("w1", CertificateRole.WORKER, "c1")).credentials(root)
     dispatcher = GrpcDispatchers().connect(f"127.0.0.1:{port}", credentials)

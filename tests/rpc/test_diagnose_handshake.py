@@ -1,4 +1,4 @@
-"""Looking for the reason of a broken session does no harm by itself."""
+"""Cancelling `diagnose_handshake` has no side effects."""
 
 from __future__ import annotations
 
@@ -23,41 +23,41 @@ CONTEXT = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 load_credentials(CONTEXT, ROOT.issue(MANAGER).credentials(ROOT.certificate))
 
 
-class Greeter(BaseRequestHandler):
-    """A manager's TLS, without anything behind it."""
+class HandshakeHandler(BaseRequestHandler):
+    """Completes a manager's TLS handshake, and serves nothing."""
 
     def handle(self) -> None:
-        """Shake hands, and wait for the end."""
+        """Complete the handshake, and wait until the client closes."""
         with suppress(OSError), CONTEXT.wrap_socket(self.request, server_side=True) as session:
             session.recv(1)
 
 
 @pytest.fixture
 def address() -> Iterator[str]:
-    """Lend a manager's port; it is served by other threads than the asking one."""
-    with ThreadingTCPServer(("127.0.0.1", 0), Greeter) as server:
-        serving = threading.Thread(target=server.serve_forever, args=(0.01,))
-        serving.start()
+    """Yield the address of a TLS server that runs in other threads."""
+    with ThreadingTCPServer(("127.0.0.1", 0), HandshakeHandler) as server:
+        thread = threading.Thread(target=server.serve_forever, args=(0.01,))
+        thread.start()
         yield f"127.0.0.1:{server.server_address[1]}"
         server.shutdown()
-        serving.join()
+        thread.join()
 
 
-def test_a_handshake_that_is_given_up_leaves_no_traceback_in_the_log(address: str) -> None:
-    """The daemon's event loop wrote one when a session ended meanwhile."""
-    mine = ROOT.issue(WORKER).credentials(ROOT.certificate)
+def test_cancelled_handshake_logs_no_traceback(address: str) -> None:
+    """The end of a session can cancel the diagnosis at any point of the handshake."""
+    credentials = ROOT.issue(WORKER).credentials(ROOT.certificate)
 
-    assert [] == uvloop.run(_give_up_often(address, mine))
+    assert [] == uvloop.run(_cancel_repeatedly(address, credentials))
 
 
-async def _give_up_often(address: str, mine: Credentials) -> list[str]:
-    """Return what the event loop complains of."""
-    complaints: list[str] = []
+async def _cancel_repeatedly(address: str, credentials: Credentials) -> list[str]:
+    """Cancel diagnoses after increasing delays; return the event loop's error messages."""
+    errors: list[str] = []
     loop = asyncio.get_running_loop()
-    loop.set_exception_handler(lambda _, told: complaints.append(str(told["message"])))
+    loop.set_exception_handler(lambda _, context: errors.append(str(context["message"])))
     for tenths_ms in range(100):
-        asking = asyncio.ensure_future(diagnose_handshake(address, mine))
-        await asyncio.wait({asking}, timeout=tenths_ms / 10_000)
-        asking.cancel()
-        await asyncio.wait({asking})
-    return complaints
+        diagnosis = asyncio.ensure_future(diagnose_handshake(address, credentials))
+        await asyncio.wait({diagnosis}, timeout=tenths_ms / 10_000)
+        diagnosis.cancel()
+        await asyncio.wait({diagnosis})
+    return errors

@@ -9,7 +9,7 @@ from manager.adapters.manager_client import ManagerClient
 
 async def test_name_is_resolved_again_after_a_lost_connection() -> None:
     before, after = grpc.aio.server(), grpc.aio.server()
-    ports = [each.add_insecure_port("127.0.0.1:0") for each in (before, after)]
+    ports = [server.add_insecure_port("127.0.0.1:0") for server in (before, after)]
     channels = []
 
     def open_channel(_: str) -> grpc.aio.Channel:

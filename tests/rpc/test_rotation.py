@@ -1,4 +1,4 @@
-"""Root rotation with real managers' ports and real nodes: nobody is left behind."""
+"""Root CA rotation over real gRPC: every node ends up on the new root."""
 
 from __future__ import annotations
 
@@ -17,60 +17,60 @@ from manager.adapters.issuer import LocalIssuer
 from manager.cluster.nodes.remove import remove_node
 from pki.handshake_errors import CertificateRejected, UntrustedManager, diagnose_handshake
 from tests.fakes.small_cluster import until
-from tests.rpc.ca_harness import Joiner, Managers, joiners, managers
+from tests.rpc.ca_harness import CaCluster, JoiningNode, ca_cluster, joining_nodes
 
 
 @pytest_asyncio.fixture
-async def cluster(tmp_path: Path) -> AsyncIterator[Managers]:
-    """Lend a cluster of two managers' ports."""
-    async with managers(tmp_path, 2) as lent:
-        yield lent
+async def cluster(tmp_path: Path) -> AsyncIterator[CaCluster]:
+    """Yield a cluster of two managers."""
+    async with ca_cluster(tmp_path, 2) as harness:
+        yield harness
 
 
 @pytest_asyncio.fixture
-async def nodes(cluster: Managers) -> AsyncIterator[list[Joiner]]:
-    """Lend three nodes that have joined and are up."""
+async def nodes(cluster: CaCluster) -> AsyncIterator[list[JoiningNode]]:
+    """Yield three running nodes that have joined."""
     async with AsyncExitStack() as stack:
-        lent = await stack.enter_async_context(joiners(cluster, "n1", "n2", "n3"))
-        for node in lent:
-            await node.join(cluster.object.root.worker_token)
+        members = await stack.enter_async_context(joining_nodes(cluster, "n1", "n2", "n3"))
+        for node in members:
+            await node.join(cluster.record.root.worker_token)
             node.start()
-        await until(lambda: all(has_told(cluster, node) for node in lent))
-        yield lent
+        await until(lambda: all(has_reported_tls_info(cluster, node) for node in members))
+        yield members
 
 
-def has_told(cluster: Managers, node: Joiner) -> bool:
-    """Tell whether the managers know what the node holds."""
+def has_reported_tls_info(cluster: CaCluster, node: JoiningNode) -> bool:
+    """Return whether the store has the node's current TLS info."""
     member = cluster.env.store.view().nodes.need(node.certificates.node_id)
     return member.description.TLSInfo == node.certificates.tls_info()
 
 
-def is_rotating(cluster: Managers) -> bool:
-    """Tell whether a rotation is under way."""
-    return cluster.object.root.rotation is not None
+def is_rotating(cluster: CaCluster) -> bool:
+    """Return whether a rotation is in progress."""
+    return cluster.record.root.rotation is not None
 
 
-def issuer_of(node: Joiner) -> bytes:
+def issuer_of(node: JoiningNode) -> bytes:
     """Return the key of the root that signed a node's certificate."""
     return node.certificates.tls_info().CertIssuerPublicKey
 
 
-async def finished(cluster: Managers) -> None:
-    """Wait for the end of the rotation, and for all managers to know."""
+async def wait_for_rotation(cluster: CaCluster) -> None:
+    """Wait until the rotation has completed, and all managers have the new root."""
     await until(lambda: not is_rotating(cluster))
     roots = cluster.trust().roots
     await until(lambda: all(server.trusted == roots for server in cluster.servers))
 
 
 async def test_all_nodes_renew_and_the_tokens_pin_the_new_root(
-    cluster: Managers, nodes: list[Joiner]
+    cluster: CaCluster, nodes: list[JoiningNode]
 ) -> None:
-    before = cluster.object.root
+    before = cluster.record.root
 
     await cluster.rotate()
-    await finished(cluster)
+    await wait_for_rotation(cluster)
 
-    after = cluster.object.root
+    after = cluster.record.root
     assert after.certificate != before.certificate
     assert after.digest == cluster.env.issuer.digest(after.certificate)
     assert not {after.worker_token, after.manager_token} & {
@@ -83,168 +83,174 @@ async def test_all_nodes_renew_and_the_tokens_pin_the_new_root(
     )
 
 
-async def test_token_works_until_the_end_and_no_longer(
-    cluster: Managers, nodes: list[Joiner]
+async def test_old_token_works_until_the_rotation_completes(
+    cluster: CaCluster, nodes: list[JoiningNode]
 ) -> None:
-    token = cluster.object.root.worker_token
+    token = cluster.record.root.worker_token
     await nodes[0].stop()
     await cluster.rotate()
     await until(lambda: 1 == len({issuer_of(node) for node in nodes[1:]} - {issuer_of(nodes[0])}))
 
-    async with joiners(cluster, "during", "after", "late") as (during, after, late):
+    async with joining_nodes(cluster, "during", "after", "late") as (during, after, late):
         await during.join(token)
         during.start()
         assert issuer_of(during) == issuer_of(nodes[1])
 
         await nodes[0].restart()
-        await finished(cluster)
+        await wait_for_rotation(cluster)
 
         with pytest.raises(FingerprintMismatch):
             await late.join(token)
-        await after.join(cluster.object.root.worker_token)
+        await after.join(cluster.record.root.worker_token)
         assert issuer_of(after) == issuer_of(during)
 
 
-async def test_node_that_was_down_comes_back_by_the_old_root_and_renews(
-    cluster: Managers, nodes: list[Joiner]
+async def test_node_that_was_down_reconnects_with_the_old_root_and_renews(
+    cluster: CaCluster, nodes: list[JoiningNode]
 ) -> None:
-    away, *others = nodes
-    await away.stop()
-    before = issuer_of(away)
+    offline, *others = nodes
+    await offline.stop()
+    before = issuer_of(offline)
 
     await cluster.rotate()
     await until(lambda: all(issuer_of(node) != before for node in others))
     assert is_rotating(cluster)
 
-    await away.restart()
-    await finished(cluster)
+    await offline.restart()
+    await wait_for_rotation(cluster)
 
-    assert issuer_of(away) == issuer_of(others[0])
+    assert issuer_of(offline) == issuer_of(others[0])
 
 
-async def test_node_removed_meanwhile_holds_nothing_up_and_is_told_the_way_out(
-    cluster: Managers, nodes: list[Joiner]
+async def test_removed_node_does_not_block_the_rotation_and_gets_a_diagnosis(
+    cluster: CaCluster, nodes: list[JoiningNode]
 ) -> None:
-    away = nodes[0]
-    await away.stop()
+    offline = nodes[0]
+    await offline.stop()
     await cluster.rotate()
 
-    await remove_node(cluster.env, away.certificates.node_id, force=True)
-    await finished(cluster)
+    await remove_node(cluster.env, offline.certificates.node_id, force=True)
+    await wait_for_rotation(cluster)
 
-    await away.certificates.load()
-    mine = away.certificates.credentials
-    assert mine is not None
-    found = await diagnose_handshake(cluster.leader, mine)
-    assert isinstance(found, UntrustedManager)
-    assert "root certificate was rotated while the node was away" in found.message
+    await offline.certificates.load()
+    credentials = offline.certificates.credentials
+    assert credentials is not None
+    error = await diagnose_handshake(cluster.leader, credentials)
+    assert isinstance(error, UntrustedManager)
+    assert "root certificate was rotated while the node was away" in error.message
 
 
-async def test_managers_refusal_is_told_from_no_answer(
-    cluster: Managers, nodes: list[Joiner], unused_tcp_port: int
+async def test_diagnosis_distinguishes_rejection_from_no_response(
+    cluster: CaCluster, nodes: list[JoiningNode], unused_tcp_port: int
 ) -> None:
-    mine = nodes[0].certificates.credentials
-    assert mine is not None
+    credentials = nodes[0].certificates.credentials
+    assert credentials is not None
     stranger = LocalIssuer().new_root()
     await cluster.rotate()
-    await finished(cluster)
+    await wait_for_rotation(cluster)
     now = cluster.trust().roots_pem()
 
-    told = await diagnose_handshake(cluster.leader, dataclasses.replace(mine, roots=now))
-    untold = await diagnose_handshake(f"127.0.0.1:{unused_tcp_port}", mine)
+    rejected = await diagnose_handshake(cluster.leader, dataclasses.replace(credentials, roots=now))
+    unreachable = await diagnose_handshake(f"127.0.0.1:{unused_tcp_port}", credentials)
     other = await diagnose_handshake(
-        cluster.leader, dataclasses.replace(mine, roots=stranger.certificate.encode())
+        cluster.leader, dataclasses.replace(credentials, roots=stranger.certificate.encode())
     )
     renewed = nodes[0].certificates.credentials
     assert renewed is not None
-    well = await diagnose_handshake(cluster.leader, renewed)
+    healthy = await diagnose_handshake(cluster.leader, renewed)
 
-    assert isinstance(told, CertificateRejected)
+    assert isinstance(rejected, CertificateRejected)
     assert isinstance(other, UntrustedManager)
-    assert (None, None) == (untold, well)
+    assert (None, None) == (unreachable, healthy)
 
 
-async def test_rotation_is_superseded_by_another(cluster: Managers, nodes: list[Joiner]) -> None:
-    """Nodes that are on the way to the root that was dropped are led on to the next."""
-    away, *others = nodes
-    await away.stop()
-    old = issuer_of(away)
+async def test_rotation_is_superseded_by_another(
+    cluster: CaCluster, nodes: list[JoiningNode]
+) -> None:
+    """Nodes that already moved to the superseded root move on to the next one."""
+    offline, *others = nodes
+    await offline.stop()
+    old = issuer_of(offline)
     await cluster.rotate()
-    dropped = cluster.object.root.rotation
+    dropped = cluster.record.root.rotation
     await until(lambda: all(issuer_of(node) != old for node in others))
     middle = issuer_of(others[0])
 
     await cluster.rotate()
     await until(lambda: all(issuer_of(node) not in (old, middle) for node in others))
-    await away.restart()
-    await finished(cluster)
+    await offline.restart()
+    await wait_for_rotation(cluster)
 
     assert dropped is not None
-    assert cluster.object.root.certificate not in (dropped.certificate,)
+    assert cluster.record.root.certificate not in (dropped.certificate,)
     assert 1 == len({issuer_of(node) for node in nodes})
 
 
-async def test_node_with_a_certificate_of_a_dropped_root_comes_back(
-    cluster: Managers, nodes: list[Joiner]
+async def test_node_with_a_certificate_of_a_superseded_root_recovers(
+    cluster: CaCluster, nodes: list[JoiningNode]
 ) -> None:
-    """It renewed in the first rotation, and was away when the second took its place."""
-    away, holding, _ = nodes
-    await holding.stop()
-    old = issuer_of(away)
+    """The node renewed during the first rotation, and was down when the second began."""
+    offline, blocker, _ = nodes
+    await blocker.stop()
+    old = issuer_of(offline)
     await cluster.rotate()
-    await until(lambda: issuer_of(away) != old)
-    await away.stop()
+    await until(lambda: issuer_of(offline) != old)
+    await offline.stop()
 
     await cluster.rotate()
-    await holding.restart()
+    await blocker.restart()
     assert is_rotating(cluster)
-    await away.restart()
-    await finished(cluster)
+    await offline.restart()
+    await wait_for_rotation(cluster)
 
     assert 1 == len({issuer_of(node) for node in nodes})
 
 
-async def test_rotation_is_taken_back(cluster: Managers, nodes: list[Joiner]) -> None:
-    """The present root is asked for again: all come back to it, and the tokens are as before."""
-    before = cluster.object.root
-    away, *others = nodes
-    old = issuer_of(away)
-    await away.stop()
+async def test_rotation_can_be_reverted(cluster: CaCluster, nodes: list[JoiningNode]) -> None:
+    """Rotating to the current root returns all nodes to it, and keeps the tokens."""
+    before = cluster.record.root
+    offline, *others = nodes
+    old = issuer_of(offline)
+    await offline.stop()
     await cluster.rotate()
     await until(lambda: all(issuer_of(node) != old for node in others))
 
-    wanted = replace(cluster.object.spec.CAConfig, SigningCACert=before.certificate)
-    await cluster.rotate(wanted)
+    config = replace(cluster.record.spec.CAConfig, SigningCACert=before.certificate)
+    await cluster.rotate(config)
     await until(lambda: all(issuer_of(node) == old for node in others))
 
     assert not is_rotating(cluster)
     assert (before.certificate, before.key, before.worker_token) == (
-        cluster.object.root.certificate,
-        cluster.object.root.key,
-        cluster.object.root.worker_token,
+        cluster.record.root.certificate,
+        cluster.record.root.key,
+        cluster.record.root.worker_token,
     )
 
 
-async def test_rotation_to_a_root_of_ones_own(cluster: Managers, nodes: list[Joiner]) -> None:
-    """It has the name that the present one has."""
-    mine = LocalIssuer().new_root()
+async def test_rotation_to_a_user_supplied_root(
+    cluster: CaCluster, nodes: list[JoiningNode]
+) -> None:
+    """The new root has the same subject as the current one."""
+    custom_root = LocalIssuer().new_root()
 
-    await cluster.rotate(CAConfig(SigningCACert=mine.certificate, SigningCAKey=mine.key))
-    await finished(cluster)
-
-    assert (mine.certificate, mine.key) == (
-        cluster.object.root.certificate,
-        cluster.object.root.key,
+    await cluster.rotate(
+        CAConfig(SigningCACert=custom_root.certificate, SigningCAKey=custom_root.key)
     )
-    assert "" == cluster.object.spec.CAConfig.SigningCAKey
+    await wait_for_rotation(cluster)
+
+    assert (custom_root.certificate, custom_root.key) == (
+        cluster.record.root.certificate,
+        cluster.record.root.key,
+    )
+    assert "" == cluster.record.spec.CAConfig.SigningCAKey
     assert 1 == len({issuer_of(node) for node in nodes})
 
 
-async def test_rotation_of_a_cluster_without_nodes_ends_at_once(tmp_path: Path) -> None:
-    async with managers(tmp_path) as cluster:
-        before = cluster.object.root.certificate
+async def test_rotation_without_nodes_completes_immediately(tmp_path: Path) -> None:
+    async with ca_cluster(tmp_path) as cluster:
+        before = cluster.record.root.certificate
 
         await cluster.rotate()
-        await finished(cluster)
+        await wait_for_rotation(cluster)
 
-        assert before != cluster.object.root.certificate
+        assert before != cluster.record.root.certificate

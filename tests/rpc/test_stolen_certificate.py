@@ -1,6 +1,6 @@
-"""What a thief of a worker's certificate gets by it: that node's own part, and nothing of others'.
+"""A stolen worker certificate gives access to that node's data, and to no other node's.
 
-Real gRPC with the real guard; the nodes besides the thief's only pretend.
+The tests use real gRPC and the real `AuthInterceptor`; the other nodes are simulated.
 """
 
 from __future__ import annotations
@@ -60,8 +60,8 @@ T = TypeVar("T")
 
 
 @dataclass
-class Bed:
-    """A cluster whose node w1 keeps a secret, and what whoever stole w2's certificate can call."""
+class Harness:
+    """A cluster whose node w1 has a secret, and a client with w2's stolen certificate."""
 
     cluster: ServiceCluster
     members: FakeNodeLookup
@@ -75,44 +75,46 @@ class Bed:
         return self.cluster.agents["w1"].session_id
 
     async def register(self) -> str:
-        """Begin a session of w2 and return its id."""
-        said = SessionRequest(description=NodeDescription(Hostname="host-w1"))
-        first = await anext(self.thief.session(said))
+        """Open a session of w2 and return its ID."""
+        request = SessionRequest(description=NodeDescription(Hostname="host-w1"))
+        first = await anext(self.thief.session(request))
         assert isinstance(first, SessionMessage)
         assert NodeRole.WORKER is first.role
         return first.session_id
 
 
 @pytest_asyncio.fixture
-async def bed() -> AsyncIterator[Bed]:
-    """Lend the cluster, its manager served on a port."""
+async def harness() -> AsyncIterator[Harness]:
+    """Yield the cluster, with its manager listening on a port."""
     async with AsyncExitStack() as stack:
         cluster = await stack.enter_async_context(service_cluster(workers=2))
-        service_id = await _serve_secret(cluster)
+        service_id = await _create_service_with_secret(cluster)
         await cluster.settle(lambda: len(cluster.running(service_id)) == 1)
         authority, members = Authority(), FakeNodeLookup()
         root = authority.certificate
         broker = LogBroker(cluster.store, cluster.clock, cluster.sessions)
-        guard = AuthInterceptor(CLUSTER, members, Trust((root,)))
-        server = grpc.aio.server(interceptors=[guard], options=SERVER_OPTIONS)
+        interceptor = AuthInterceptor(CLUSTER, members, Trust((root,)))
+        server = grpc.aio.server(interceptors=[interceptor], options=SERVER_OPTIONS)
         _add_services(server, cluster, broker)
-        shown = authority.issue(Identity("m1", CertificateRole.MANAGER, CLUSTER)).credentials(root)
-        tls = ServerTLS(shown, Trust((root,))).credentials()
+        credentials = authority.issue(Identity("m1", CertificateRole.MANAGER, CLUSTER)).credentials(
+            root
+        )
+        tls = ServerTLS(credentials, Trust((root,))).credentials()
         address = f"127.0.0.1:{server.add_secure_port('127.0.0.1:0', tls)}"
         await server.start()
         stack.push_async_callback(server.stop, None)
         stolen = authority.issue(Identity("w2", CertificateRole.WORKER, CLUSTER)).credentials(root)
         thief = GrpcDispatchers().connect(address, stolen)
         stack.push_async_callback(thief.close)
-        yield Bed(cluster, members, broker, cluster.running(service_id)[0], thief)
+        yield Harness(cluster, members, broker, cluster.running(service_id)[0], thief)
 
 
-async def _serve_secret(cluster: ServiceCluster) -> str:
-    """Make a service on w1 that has the secret; return its id."""
-    made = await create_contents(
+async def _create_service_with_secret(cluster: ServiceCluster) -> str:
+    """Create a service on w1 that uses the secret; return its ID."""
+    secret = await create_contents(
         cluster.cluster.env, SECRET, SecretSpec(Name="pw", Data=SECRET_DATA)
     )
-    reference = SecretReference(File=FileTarget(Name="pw"), SecretID=made.ID, SecretName="pw")
+    reference = SecretReference(File=FileTarget(Name="pw"), SecretID=secret.ID, SecretName="pw")
     task = TaskSpec(
         ContainerSpec=ContainerSpec(Image="busybox", Secrets=[reference]),
         Placement=Placement(Constraints=["node.id==w1"]),
@@ -135,15 +137,15 @@ def _add_services(server: grpc.aio.Server, cluster: ServiceCluster, broker: LogB
     )
 
 
-async def test_session_of_another_node_opens_nothing(bed: Bed) -> None:
-    session = bed.victims_session
-    thief = bed.thief
+async def test_session_id_of_another_node_is_rejected(harness: Harness) -> None:
+    session = harness.victims_session
+    thief = harness.thief
     calls: list[Awaitable[object]] = [
         thief.heartbeat(session, 5),
         _first(thief.assignments(session)),
         _first(thief.overlays(session)),
         _first(thief.listen_subscriptions(session)),
-        thief.update_task_status(session, {bed.task.id: TaskStatus(State=TaskState.FAILED)}),
+        thief.update_task_status(session, {harness.task.id: TaskStatus(State=TaskState.FAILED)}),
         thief.confirm_overlays(session, 1 << 40),
         thief.settle_overlays(session, 1.0),
         thief.attach(session, "container", "net", (), ()),
@@ -156,56 +158,58 @@ async def test_session_of_another_node_opens_nothing(bed: Bed) -> None:
             await call
 
 
-async def test_assignments_are_the_own_nodes_alone(bed: Bed) -> None:
-    """Nor does it help to call itself by the other's host name."""
-    session = await bed.register()
+async def test_node_receives_only_its_own_assignments(harness: Harness) -> None:
+    """Reporting the other node's hostname makes no difference."""
+    session = await harness.register()
 
-    first = await _first(bed.thief.assignments(session))
+    first = await _first(harness.thief.assignments(session))
 
     assert ([], True) == ([*first.items], first.is_complete)
 
 
-async def test_tasks_of_other_nodes_cannot_be_reported_on(bed: Bed) -> None:
-    session = await bed.register()
+async def test_tasks_of_other_nodes_cannot_be_reported_on(harness: Harness) -> None:
+    session = await harness.register()
 
     for state in (TaskState.RUNNING, TaskState.FAILED, TaskState.SHUTDOWN):
         with pytest.raises(Forbidden, match="is not assigned to node w2"):
-            await bed.thief.update_task_status(session, {bed.task.id: TaskStatus(State=state)})
+            await harness.thief.update_task_status(
+                session, {harness.task.id: TaskStatus(State=state)}
+            )
 
-    (task,) = bed.cluster.tasks(bed.task.service_id)
-    assert bed.task == task
+    (task,) = harness.cluster.tasks(harness.task.service_id)
+    assert harness.task == task
 
 
 @pytest.mark.parametrize("state", [TaskState.ORPHANED, TaskState.REMOVE, TaskState.NEW])
-async def test_states_that_no_node_sees_are_refused(bed: Bed, state: TaskState) -> None:
-    session = await bed.register()
+async def test_manager_only_task_states_are_refused(harness: Harness, state: TaskState) -> None:
+    session = await harness.register()
 
     with pytest.raises(InvalidArgument, match="does not report the state"):
-        await bed.thief.update_task_status(session, {bed.task.id: TaskStatus(State=state)})
+        await harness.thief.update_task_status(session, {harness.task.id: TaskStatus(State=state)})
 
 
-async def test_words_without_end_are_refused(bed: Bed) -> None:
-    """They would be kept by all managers."""
-    session = await bed.register()
-    words = TaskStatus(State=TaskState.FAILED, Err="x" * (1 << 19))
+async def test_oversized_task_status_is_refused(harness: Harness) -> None:
+    """Every manager would have to store the status."""
+    session = await harness.register()
+    status = TaskStatus(State=TaskState.FAILED, Err="x" * (1 << 19))
 
     with pytest.raises(InvalidArgument, match="262144 at most"):
-        await bed.thief.update_task_status(session, {"t": words})
+        await harness.thief.update_task_status(session, {"t": status})
 
 
-async def test_logs_that_others_are_asked_for_cannot_be_forged(bed: Bed) -> None:
-    listener = asyncio.create_task(_orders(bed))
-    selection = LogSelector(service_ids=frozenset({bed.task.service_id}))
-    reading = bed.broker.read(selection, LogOptions(follow=True))
+async def test_logs_of_another_nodes_subscription_cannot_be_forged(harness: Harness) -> None:
+    listener = asyncio.create_task(_first_subscription(harness))
+    selection = LogSelector(service_ids=frozenset({harness.task.service_id}))
+    reading = harness.broker.read(selection, LogOptions(follow=True))
     reader = asyncio.ensure_future(anext(reading))
-    order = await listener
+    subscription = await listener
 
     async def forged() -> AsyncIterator[PublishLogsMessage]:
         yield PublishLogsMessage(data=b"forged")
 
-    # Where the refusal meets a write, gRPC tells of the write.
+    # If the refusal races with a write, gRPC reports the failed write instead.
     with pytest.raises((NobodyReads, Internal)):
-        await bed.thief.publish_logs("any", order.reading_id, forged())
+        await harness.thief.publish_logs("any", subscription.reading_id, forged())
 
     assert not reader.done()
     reader.cancel()
@@ -213,17 +217,17 @@ async def test_logs_that_others_are_asked_for_cannot_be_forged(bed: Bed) -> None
         await reader
 
 
-async def test_stale_call_does_not_deafen_the_node_that_is_there(bed: Bed) -> None:
-    """A call of a session that has ended, on its way while the next one began."""
-    ended = await bed.register()
-    session = await bed.register()
-    stream = bed.thief.assignments(session)
+async def test_stale_call_does_not_close_the_current_assignment_stream(harness: Harness) -> None:
+    """A call from the previous session arrives after the next session has started."""
+    old_session = await harness.register()
+    session = await harness.register()
+    stream = harness.thief.assignments(session)
     await anext(stream)
 
     with pytest.raises(NoSession):
-        await _first(bed.thief.assignments(ended))
+        await _first(harness.thief.assignments(old_session))
 
-    await bed.cluster.create(
+    await harness.cluster.create(
         ServiceSpec(
             Name="here",
             TaskTemplate=TaskSpec(
@@ -233,22 +237,24 @@ async def test_stale_call_does_not_deafen_the_node_that_is_there(bed: Bed) -> No
         )
     )
     async with asyncio.timeout(10):
-        heard = await anext(stream)
-    assert ["here"] == [each.ServiceName for each in heard.items if isinstance(each, AssignedTask)]
+        message = await anext(stream)
+    assert ["here"] == [
+        item.ServiceName for item in message.items if isinstance(item, AssignedTask)
+    ]
 
 
-async def test_removed_node_is_shown_the_door(bed: Bed) -> None:
-    session = await bed.register()
-    bed.members.removed.add("w2")
+async def test_removed_node_is_refused(harness: Harness) -> None:
+    session = await harness.register()
+    harness.members.removed.add("w2")
 
     with pytest.raises(Forbidden, match="was removed"):
-        await bed.thief.heartbeat(session, 5)
+        await harness.thief.heartbeat(session, 5)
 
 
-async def _orders(bed: Bed) -> SubscriptionMessage:
-    """Return the first order that w1 hears."""
-    async for order in bed.broker.listen("w1", bed.victims_session):
-        return order
+async def _first_subscription(harness: Harness) -> SubscriptionMessage:
+    """Return the first log subscription that w1 receives."""
+    async for subscription in harness.broker.listen("w1", harness.victims_session):
+        return subscription
     raise AssertionError
 
 

@@ -1,7 +1,7 @@
-"""python -m tests.streams --minutes 60 --runs 10000 --seed 7: the soak, on a node of its own.
+"""python -m tests.streams --minutes 60 --runs 10000 --seed 7: run the soak test on a new node.
 
-Needs root, and a host whose ports are free for a manager. The seed and a run's number draw its
-command again (`--first`); processes and kernel add their own chance.
+Needs root, and free ports for a manager. The seed and a run's number (`--first`) reproduce its
+command; process scheduling adds randomness.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from tests.xdist_worker import PORT
 
 def main() -> int:
     """Run, print a line for each loss and a summary; 1 when something was lost."""
-    options = _options()
-    begin = time.monotonic()
+    options = _parse_args()
+    start_s = time.monotonic()
     with with_busybox(new_node()) as node:
         address = f"127.0.0.1:{PORT}"
         node.docker("swarm", "init", "--advertise-addr", address, "--listen-addr", address)
@@ -29,24 +29,24 @@ def main() -> int:
         try:
             soak = Soak(node, options.seed, options.pace, _print)
             numbers = range(options.first, options.first + options.runs)
-            asyncio.run(soak.run(numbers, begin + 60 * options.minutes, options.workers))
+            asyncio.run(soak.run(numbers, start_s + 60 * options.minutes, options.workers))
         finally:
             node.revive()
             node.docker("swarm", "leave", "--force", check=False)
     _print(
-        f"seed {options.seed}: {soak.ends.total()} runs in {time.monotonic() - begin:.0f} s, "
+        f"seed {options.seed}: {soak.ends.total()} runs in {time.monotonic() - start_s:.0f} s, "
         f"{dict(soak.ends)}; killed {dict(soak.faults)}; {len(soak.failures)} losses"
     )
     return int(bool(soak.failures))
 
 
-def _options() -> argparse.Namespace:
+def _parse_args() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="tests.streams", description=__doc__)
     parser.add_argument("--minutes", type=float, default=60)
     parser.add_argument("--runs", type=int, default=10000)
     parser.add_argument("--seed", type=int, default=random.randrange(10**6))
     parser.add_argument("--first", type=int, default=0, help="number of the first run")
-    parser.add_argument("--workers", type=int, default=4, help="commands side by side")
+    parser.add_argument("--workers", type=int, default=4, help="concurrent commands")
     parser.add_argument("--pace", type=float, default=2, help="mean seconds between faults, or 0")
     return parser.parse_args()
 

@@ -1,4 +1,4 @@
-"""The docker command as a process that is fed and listened to."""
+"""Run the docker CLI with given input, and capture its output."""
 
 from __future__ import annotations
 
@@ -9,22 +9,22 @@ from dataclasses import dataclass
 
 from tests.integration.node.node import TIMEOUT_SCALE, Node
 
-_LIMIT_S = 90.0
+_TIMEOUT_S = 90.0
 
 
 @dataclass(frozen=True)
-class End:
-    """How a client ended; `code` is None when it did not in time."""
+class ClientResult:
+    """A client's exit code and output; `code` is None after a timeout."""
 
     code: int | None
     stdout: bytes
     stderr: bytes
 
 
-async def docker(node: Node, *arguments: str, data: bytes = b"", lag_s: float = 0) -> End:
-    """Run the docker command to its end; input that it does not take is dropped.
+async def docker(node: Node, *arguments: str, data: bytes = b"", lag_s: float = 0) -> ClientResult:
+    """Run the docker CLI until it exits; input that it does not read is dropped.
 
-    lag_s: how long nobody reads what it prints.
+    lag_s: the delay before its output is read.
     """
     process = await asyncio.create_subprocess_exec(
         *("docker", "-H", node.url, *arguments),
@@ -34,20 +34,20 @@ async def docker(node: Node, *arguments: str, data: bytes = b"", lag_s: float = 
         env={**os.environ, "DOCKER_CONFIG": str(node.root / "cli")},
     )
     try:
-        async with asyncio.timeout(_LIMIT_S * TIMEOUT_SCALE):
-            feeding = asyncio.create_task(_feed(process.stdin, data))
+        async with asyncio.timeout(_TIMEOUT_S * TIMEOUT_SCALE):
+            feeder = asyncio.create_task(_feed(process.stdin, data))
             await asyncio.sleep(lag_s)
             stdout, stderr = await asyncio.gather(process.stdout.read(), process.stderr.read())
             await process.wait()
     except TimeoutError:
-        return End(None, b"", b"")
+        return ClientResult(None, b"", b"")
     finally:
-        feeding.cancel()
+        feeder.cancel()
         if process.returncode is None:
             with suppress(ProcessLookupError):
                 process.kill()
             await process.wait()
-    return End(process.returncode, stdout, stderr)
+    return ClientResult(process.returncode, stdout, stderr)
 
 
 async def _feed(stdin: asyncio.StreamWriter, data: bytes) -> None:

@@ -1,4 +1,4 @@
-"""kill -9 at random moments: of the daemon, of its manager, of monitors of containers and execs."""
+"""Kill the daemon, its manager, and the monitors of containers and execs at random times."""
 
 from __future__ import annotations
 
@@ -16,41 +16,41 @@ import msgspec
 from engine.adapters.runtime.pidfd import start_time
 from tests.integration.node.node import Node
 
-_LONGEST_DOWN_S = 1.0
+_MAX_DOWNTIME_S = 1.0
 
 
 class Faults:
-    """Kills processes of one node alone; `up` is set while its daemon answers."""
+    """Kills processes of one node; `up` is set while its daemon is running."""
 
     def __init__(self, node: Node, seed: int, pace_s: float) -> None:
         """pace_s: the mean time between two faults, 0 for none."""
         self._node = node
-        self._chance = random.Random(seed)
+        self._rng = random.Random(seed)
         self._pace_s = pace_s
         self.up = asyncio.Event()
         self.up.set()
-        self.happened: Counter[str] = Counter()
+        self.counts: Counter[str] = Counter()
         self.lost_monitors: Counter[str] = Counter()
 
     @asynccontextmanager
-    async def striking(self) -> AsyncIterator[None]:
-        """Kill now and then while the block runs; the daemon runs afterwards."""
-        over = asyncio.Event()
-        task = asyncio.create_task(self._strike(over))
+    async def injecting(self) -> AsyncIterator[None]:
+        """Kill processes at random during the block; the daemon is running afterwards."""
+        stop = asyncio.Event()
+        task = asyncio.create_task(self._inject(stop))
         try:
             yield
         finally:
-            over.set()
+            stop.set()
             await task
 
-    async def _strike(self, over: asyncio.Event) -> None:
+    async def _inject(self, stop: asyncio.Event) -> None:
         while self._pace_s:
             with suppress(TimeoutError):
-                async with asyncio.timeout(self._chance.expovariate(1 / self._pace_s)):
-                    await over.wait()
-            if over.is_set():
+                async with asyncio.timeout(self._rng.expovariate(1 / self._pace_s)):
+                    await stop.wait()
+            if stop.is_set():
                 return
-            match self._chance.choice(["daemon", "manager", "monitor", "monitor"]):
+            match self._rng.choice(["daemon", "manager", "monitor", "monitor"]):
                 case "daemon":
                     await self._kill_daemon()
                 case "manager":
@@ -58,46 +58,46 @@ class Faults:
                 case "monitor":
                     self._kill_monitor()
 
-    def seen_by(self, container_id: str) -> tuple[int, int]:
-        """Return what differs after a fault that a client of this container may notice."""
-        return self.happened["daemon"], self.lost_monitors[container_id]
+    def kill_counts(self, container_id: str) -> tuple[int, int]:
+        """Return how often the daemon and this container's monitors were killed."""
+        return self.counts["daemon"], self.lost_monitors[container_id]
 
     async def _kill_daemon(self) -> None:
-        self.happened["daemon"] += 1
+        self.counts["daemon"] += 1
         self.up.clear()
         self._node.kill()
-        await asyncio.sleep(self._chance.uniform(0, _LONGEST_DOWN_S))
+        await asyncio.sleep(self._rng.uniform(0, _MAX_DOWNTIME_S))
         await asyncio.to_thread(self._node.start)
         self.up.set()
 
     def _kill_manager(self) -> None:
-        for pid, words in processes_of(self._node):
-            if b"manager" in words:
+        for pid, args in processes_of(self._node):
+            if b"manager" in args:
                 os.kill(pid, signal.SIGKILL)
-                self.happened["manager"] += 1
+                self.counts["manager"] += 1
 
     def _kill_monitor(self) -> None:
         containers = self._node.root / "exec" / "containers"
-        found = sorted(
+        monitor_files = sorted(
             [*containers.glob("*/monitor.json"), *containers.glob("*/exec/*/monitor.json")]
         )
-        if not found:
+        if not monitor_files:
             return
-        chosen = self._chance.choice(found)
+        monitor_file = self._rng.choice(monitor_files)
         with suppress(OSError, msgspec.DecodeError):
-            identity = msgspec.json.decode(chosen.read_bytes())
+            identity = msgspec.json.decode(monitor_file.read_bytes())
             if start_time(identity["monitor_pid"]) == identity["monitor_start"]:
-                self.lost_monitors[chosen.relative_to(containers).parts[0]] += 1
-                self.happened["monitor"] += 1
+                self.lost_monitors[monitor_file.relative_to(containers).parts[0]] += 1
+                self.counts["monitor"] += 1
                 os.kill(identity["monitor_pid"], signal.SIGKILL)
 
 
 def processes_of(node: Node) -> Iterator[tuple[int, list[bytes]]]:
-    """Yield the processes whose command line names the node's directory, its daemon left out."""
+    """Yield the processes whose command line has the node's directory, except the daemon."""
     for entry in Path("/proc").iterdir():
         if not entry.name.isdecimal():
             continue
         with suppress(OSError):
-            words = (entry / "cmdline").read_bytes().split(b"\0")
-            if any(str(node.root).encode() in word for word in words) and b"agent" not in words:
-                yield int(entry.name), words
+            args = (entry / "cmdline").read_bytes().split(b"\0")
+            if any(str(node.root).encode() in word for word in args) and b"agent" not in args:
+                yield int(entry.name), args

@@ -1,4 +1,4 @@
-"""Runs commands side by side on a node that loses processes, and tells what was lost besides."""
+"""Run commands concurrently on a node whose processes are killed, and report lost data."""
 
 from __future__ import annotations
 
@@ -12,130 +12,144 @@ from pathlib import Path
 
 from tests.integration.node.node import Node, wait_until
 from tests.streams import verdict
-from tests.streams.client import End, docker
-from tests.streams.command import Command, draw
+from tests.streams.client import ClientResult, docker
+from tests.streams.command import Command, random_command
 from tests.streams.faults import Faults, processes_of
 
-_ROUND = 100
+_BATCH_SIZE = 100
 
 
 class Soak:
-    """Commands of one seed on one node; `failures` has a line for each that lost something."""
+    """Runs one seed's commands on one node; `failures` has a line for each loss."""
 
     def __init__(
-        self, node: Node, seed: int, pace_s: float, tell: Callable[[str], None] = lambda _: None
+        self,
+        node: Node,
+        seed: int,
+        pace_s: float,
+        on_failure: Callable[[str], None] = lambda _: None,
     ) -> None:
-        """pace_s: the mean time between two faults, 0 for none. tell: takes failures at once."""
+        """Prepare the run.
+
+        pace_s:      the mean time between two faults, 0 for none.
+        on_failure:  called immediately with each failure.
+        """
         self._node = node
         self._seed = seed
-        self._tell = tell
-        self._mark = f"SKEP_SOAK={node.name}"
+        self._on_failure = on_failure
+        self._marker = f"SKEP_SOAK={node.name}"
         self._faults = Faults(node, seed, pace_s)
-        self._empty = node.leftovers()
+        self._baseline = node.leftovers()
         self.ends: Counter[str] = Counter()
         self.failures: list[str] = []
 
     @property
     def faults(self) -> Counter[str]:
         """Return how often each kind of process was killed."""
-        return self._faults.happened
+        return self._faults.counts
 
     async def run(self, numbers: range, until_s: float, workers: int) -> None:
-        """Run the commands of these numbers, as far as there is time (`until_s` is monotonic)."""
-        rest = iter(numbers)
-        while time.monotonic() < until_s and (part := list(islice(rest, _ROUND))):
-            async with self._faults.striking(), asyncio.TaskGroup() as group:
-                shared = iter(part)
+        """Run the commands with these numbers, until the monotonic time `until_s`."""
+        remaining = iter(numbers)
+        while time.monotonic() < until_s and (batch := list(islice(remaining, _BATCH_SIZE))):
+            async with self._faults.injecting(), asyncio.TaskGroup() as group:
+                shared = iter(batch)
                 for _ in range(workers):
                     group.create_task(self._work(shared, until_s))
             await self._check_leftovers()
 
     async def _work(self, numbers: Iterator[int], until_s: float) -> None:
-        host = ""
+        container_id = ""
         for number in numbers:
             if time.monotonic() > until_s:
                 return
-            command = draw(self._seed, number, may_be_late=number % 2 == 1)
+            command = random_command(self._seed, number, may_be_late=number % 2 == 1)
             if number % 2:
-                host = await self._host(host)
-                lost = await self._exec(host, command)
+                container_id = await self._ensure_exec_container(container_id)
+                failure = await self._exec(container_id, command)
             else:
-                lost = await self._run(f"soak-{number}", command)
-            if lost:
-                self._fail(f"run {number}: {lost}; {command}")
+                failure = await self._run(f"soak-{number}", command)
+            if failure:
+                self._fail(f"run {number}: {failure}; {command}")
 
-    def _fail(self, what: str) -> None:
-        line = f"seed {self._seed} {what}"
+    def _fail(self, message: str) -> None:
+        line = f"seed {self._seed} {message}"
         self.failures.append(line)
-        self._tell(line)
+        self._on_failure(line)
 
-    async def _host(self, host: str) -> str:
-        """Return a running container for execs: this one, unless its monitor was killed."""
-        while not host or self._faults.lost_monitors[host]:
+    async def _ensure_exec_container(self, container_id: str) -> str:
+        """Return the container for execs, or a new one if its monitor was killed."""
+        while not container_id or self._faults.lost_monitors[container_id]:
             await self._faults.up.wait()
-            args = ("run", "-d", "-e", self._mark, "busybox", "sleep", "1000000")
+            args = ("run", "-d", "-e", self._marker, "busybox", "sleep", "1000000")
             started = await docker(self._node, *args)
-            # The identifier is printed for a container, too, whose start was not answered.
-            host = started.stdout.decode().strip() if started.code == 0 else ""
-        return host
+            # The CLI prints the ID even if the start was not acknowledged.
+            container_id = started.stdout.decode().strip() if started.code == 0 else ""
+        return container_id
 
-    async def _exec(self, host: str, command: Command) -> str:
+    async def _exec(self, container_id: str, command: Command) -> str:
         await self._faults.up.wait()
-        before = self._faults.seen_by(host)
-        end = await self._client(command, "exec", "-i", host)
-        after = self._faults.seen_by(host)
-        return verdict.of_client(
-            command, end, is_disturbed=before != after, is_killed=before[1] != after[1]
+        before = self._faults.kill_counts(container_id)
+        result = await self._run_client(command, "exec", "-i", container_id)
+        after = self._faults.kill_counts(container_id)
+        return verdict.check_client(
+            command, result, is_disturbed=before != after, is_killed=before[1] != after[1]
         )
 
     async def _run(self, name: str, command: Command) -> str:
         await self._faults.up.wait()
-        daemons = self._faults.happened["daemon"]
-        end = await self._client(command, "run", "-i", "--name", name, "-e", self._mark, "busybox")
-        found = (await self._ask("ps", "-aq", "--no-trunc", "--filter", f"name=^/{name}$")).stdout
-        ref = found.decode().strip()
-        is_cut = bool(self._faults.lost_monitors[ref])
-        disturbed = is_cut or daemons != self._faults.happened["daemon"]
-        lost = verdict.of_client(command, end, is_disturbed=disturbed)
+        daemon_kills = self._faults.counts["daemon"]
+        result = await self._run_client(
+            command, "run", "-i", "--name", name, "-e", self._marker, "busybox"
+        )
+        output = (
+            await self._query("ps", "-aq", "--no-trunc", "--filter", f"name=^/{name}$")
+        ).stdout
+        ref = output.decode().strip()
+        is_monitor_killed = bool(self._faults.lost_monitors[ref])
+        disturbed = is_monitor_killed or daemon_kills != self._faults.counts["daemon"]
+        failure = verdict.check_client(command, result, is_disturbed=disturbed)
         if ref:
-            lost = lost or await self._check_record(ref, command, end)
-            await self._ask("rm", "-f", ref)
-        elif end.code == command.code:
-            lost = lost or "the container is gone"
-        return lost
+            failure = failure or await self._check_container(ref, command, result)
+            await self._query("rm", "-f", ref)
+        elif result.code == command.code:
+            failure = failure or "the container is gone"
+        return failure
 
-    async def _check_record(self, ref: str, command: Command, end: End) -> str:
-        status = (await self._ask("inspect", "-f", "{{.State.Status}}", ref)).stdout.strip()
-        if status == b"created" and end.code != command.code:
-            return ""  # Its start was never answered.
-        code = int((await self._ask("wait", ref)).stdout)
-        log = await self._ask("logs", ref)
-        is_cut = bool(self._faults.lost_monitors[ref])
-        return verdict.of_record(command, end, code, log, is_cut=is_cut)
+    async def _check_container(self, ref: str, command: Command, result: ClientResult) -> str:
+        status = (await self._query("inspect", "-f", "{{.State.Status}}", ref)).stdout.strip()
+        if status == b"created" and result.code != command.code:
+            return ""  # The start was never acknowledged.
+        code = int((await self._query("wait", ref)).stdout)
+        log = await self._query("logs", ref)
+        is_monitor_killed = bool(self._faults.lost_monitors[ref])
+        return verdict.check_container(
+            command, result, code, log, is_monitor_killed=is_monitor_killed
+        )
 
-    async def _ask(self, *arguments: str) -> End:
-        """Return the answer of a daemon that was not killed over the question."""
+    async def _query(self, *arguments: str) -> ClientResult:
+        """Run a docker command, and repeat it if the daemon was killed meanwhile."""
         while True:
             await self._faults.up.wait()
-            before = self._faults.happened["daemon"]
-            end = await docker(self._node, *arguments)
-            if before == self._faults.happened["daemon"]:
-                assert end.code == 0, f"docker {' '.join(arguments)}: {end}"
-                return end
+            before = self._faults.counts["daemon"]
+            result = await docker(self._node, *arguments)
+            if before == self._faults.counts["daemon"]:
+                assert result.code == 0, f"docker {' '.join(arguments)}: {result}"
+                return result
 
-    async def _client(self, command: Command, *verb: str) -> End:
-        words = (*verb, "sh", "-c", command.script)
-        end = await docker(self._node, *words, data=command.input, lag_s=command.lag_s)
-        self.ends["whole" if end.code == command.code else "told of a fault"] += 1
-        return end
+    async def _run_client(self, command: Command, *docker_args: str) -> ClientResult:
+        args = (*docker_args, "sh", "-c", command.script)
+        result = await docker(self._node, *args, data=command.input, lag_s=command.lag_s)
+        self.ends["complete" if result.code == command.code else "interrupted"] += 1
+        return result
 
     async def _check_leftovers(self) -> None:
-        """Remove all containers; nothing may be left of them."""
+        """Remove all containers, and check that nothing of them remains."""
 
         def check() -> None:
             self._node.remove_containers()
             wait_until(
-                lambda: self._node.leftovers() == self._empty, f"{self._node.leftovers()} to go"
+                lambda: self._node.leftovers() == self._baseline, f"{self._node.leftovers()} to go"
             )
             wait_until(lambda: not self._processes(), f"the end of {self._processes()}")
 
@@ -146,9 +160,9 @@ class Soak:
 
     def _processes(self) -> list[int]:
         """Return monitors, and processes of containers."""
-        found = [pid for pid, words in processes_of(self._node) if b"manager" not in words]
+        pids = [pid for pid, args in processes_of(self._node) if b"manager" not in args]
         for entry in Path("/proc").glob("[0-9]*/environ"):
             with suppress(OSError):
-                if self._mark.encode() in entry.read_bytes().split(b"\0"):
-                    found.append(int(entry.parent.name))
-        return found
+                if self._marker.encode() in entry.read_bytes().split(b"\0"):
+                    pids.append(int(entry.parent.name))
+        return pids

@@ -1,4 +1,4 @@
-"""The guides say what the code does."""
+"""The documentation covers every configuration key, and its links work."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def test_every_decision_is_in_the_index() -> None:
     ]
 
 
-def test_links_between_guides_lead_somewhere() -> None:
+def test_relative_links_in_the_docs_resolve() -> None:
     for page in (*DOCS.rglob("*.md"), DOCS.parent / "README.md"):
         for target in re.findall(r"\]\((?!https?:)([^)#]+)\)", page.read_text()):
             assert (page.parent / target).exists(), f"{page}: {target}"

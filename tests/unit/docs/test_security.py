@@ -1,4 +1,4 @@
-"""The table of attacks names tests that are there."""
+"""Every test that tests/SECURITY.md names exists."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ ROOT = Path(__file__).parents[3]
 
 def test_every_named_test_exists() -> None:
     page = (ROOT / "tests/SECURITY.md").read_text()
-    named = []
+    references = []
     for file, name in re.findall(r"`(tests/[\w/]+\.py)?::(\w+)`", page):
-        named.append((file or named[-1][0], name))
+        references.append((file or references[-1][0], name))
 
     missing = [
         f"{file}::{name}"
-        for file, name in named
+        for file, name in references
         if not re.search(rf"^(async )?def {name}\(", (ROOT / file).read_text(), re.MULTILINE)
     ]
 
-    assert named
+    assert references
     assert [] == missing
