@@ -117,7 +117,7 @@ async def auth_server(root: Authority | None = None) -> AsyncIterator[AuthServer
     )
     tls = ServerTLS(credentials, trust)
     server = AuthServer(root, token, credentials, trust, members, interceptor, tls)
-    grpc_server = grpc.aio.grpc_server(interceptors=[interceptor], options=SERVER_OPTIONS)
+    grpc_server = grpc.aio.server(interceptors=[interceptor], options=SERVER_OPTIONS)
     grpc_server.add_generic_rpc_handlers([_Methods()])
     server.address = f"127.0.0.1:{grpc_server.add_secure_port('127.0.0.1:0', tls.credentials())}"
     await grpc_server.start()
