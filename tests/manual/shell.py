@@ -24,7 +24,7 @@ def home(host: Host) -> Path:
 
 
 def start(host: Host, commands: str) -> subprocess.Popen[str]:
-    """Start commands with `docker` and `skep` pointing at the host; the first failure ends them."""
+    """Start commands with `docker` and `skep` pointing at the host; stop at the first error."""
     namespace = f"/run/netns/{host.network.namespace(host.number)}"
     return subprocess.Popen(
         [
@@ -56,5 +56,5 @@ def finish(process: subprocess.Popen[str], exit_code: int = 0, timeout_s: float 
 
 
 def run(host: Host, commands: str, exit_code: int = 0, timeout_s: float = 100) -> str:
-    """Start commands and finish them."""
+    """Run commands to completion; return their output."""
     return finish(start(host, commands), exit_code, timeout_s)

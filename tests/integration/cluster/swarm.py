@@ -45,7 +45,7 @@ def create_swarm(hosts: Cluster, managers: int, heartbeat: str = "1s") -> None:
 
 
 def nodes(manager: Host) -> dict[str, dict[str, Any]]:
-    """Return `docker node ls` of a manager by host name, as the CLI prints it."""
+    """Return the rows of `docker node ls`, by hostname."""
     lines = manager.docker("node", "ls", "--format", "{{json .}}").stdout.splitlines()
     return {row["Hostname"]: row for row in map(json.loads, lines)}
 

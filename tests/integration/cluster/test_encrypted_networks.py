@@ -64,7 +64,7 @@ def test_traffic_stays_encrypted_during_key_rotation_and_ipsec_is_cleaned_up(
         with steady_load(netns, vip, 80, rate=20) as stats:
             set_key_rotation(manager, "5s")
             for host, old in zip(swarm, before, strict=True):
-                wait_until(lambda host=host, was=old: not was & list_spis(host), "all new keys", 60)  # type: ignore[misc] # bound
+                wait_until(lambda host=host, old=old: not old & list_spis(host), "all new keys", 60)  # type: ignore[misc] # bound
             set_key_rotation(manager, "12h")
 
     assert stats.lost == []

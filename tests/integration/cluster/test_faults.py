@@ -227,8 +227,10 @@ def test_stalled_log_readers_and_hung_pulls_block_nothing(swarm: Cluster) -> Non
     """Clients stop reading a long log, and a registry accepts a pull but never responds."""
     manager, *_, loud, other = swarm
     on = "--constraint=node.hostname=={}".format
-    create_service(manager, "loud", on(loud.hostname), *NO_NETWORK,
-          "busybox", "sh", "-c", "yes $(seq 30) | head -c 40000000; sleep 1000")  # fmt: skip
+    create_service(
+        manager, "loud", on(loud.hostname), *NO_NETWORK,
+        "busybox", "sh", "-c", "yes $(seq 30) | head -c 40000000; sleep 1000",
+    )  # fmt: skip
     (task,) = wait_for_tasks(manager, "loud", 1)
     log = Path(str(loud.inspect(task["Status"]["ContainerStatus"]["ContainerID"])["LogPath"]))
     wait_until(lambda: log.stat().st_size > 40_000_000, "the long log", 60)
@@ -243,7 +245,7 @@ def test_stalled_log_readers_and_hung_pulls_block_nothing(swarm: Cluster) -> Non
         port = silent.getsockname()[1]
 
         create_service(manager, "hung", on(other.hostname), *NO_NETWORK, "--no-resolve-image",
-              f"127.0.0.1:{port}/x:1")  # fmt: skip
+                       f"127.0.0.1:{port}/x:1")  # fmt: skip
         create_service(manager, "count", on(other.hostname), *NO_NETWORK, *PRINT_COUNTER)
         wait_until(lambda: "preparing" in task_states(manager, "/x:1"), "the pull to hang")
         wait_for_tasks(manager, "count", 1)

@@ -208,7 +208,7 @@ def test_old_certificate_is_served_and_doctor_warns_while_the_ca_is_down(swarm, 
     wait_for_problems(swarm, 0)
 
     pebble.stop()
-    # Another directory makes a renewal due at once.
+    # Another directory makes a renewal due immediately.
     manager.skep("cluster", "label", f"skep.acme.directory={pebble.directory}?again")
 
     wait_for_problems(swarm, 1)

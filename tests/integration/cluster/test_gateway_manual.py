@@ -89,7 +89,7 @@ def test_header_preview_and_sticky_clients_get_the_new_version_until_an_abort(sw
 
 
 def test_old_task_finishes_its_request_although_the_leader_is_killed(swarm):
-    """The task dies by its stop signal, so only the drain lets it answer."""
+    """The stop signal kills the task, so only the drain lets it finish the request."""
     leader = leader_of(swarm)
     other = next(host for host in swarm if host is not leader)
     shell.run(

@@ -151,7 +151,7 @@ def test_published_port_is_served_on_every_node(swarm: Cluster) -> None:
         wait_until(
             lambda address=address: (
                 served == {try_http_get(client, address, 8080) for _ in range(12)}
-            ),  # type: ignore[misc] # bound
+            ),
             f"all tasks behind {address}",
         )
     for address in ("127.0.0.1", "::1"):
@@ -223,7 +223,9 @@ def test_local_ingress_policy_routes_only_to_local_tasks(swarm: Cluster) -> None
     create_service(manager, "web", *labels, *placement, *CLIENT_IP_SERVER)
     wait_for_tasks(manager, "web", 1)
     wait_until(lambda: get_health(client, worker) == (200, 1), "the node with a task to be healthy")
-    wait_until(lambda: get_health(client, manager) == (503, 0), "a node without one to say so")
+    wait_until(
+        lambda: get_health(client, manager) == (503, 0), "the node without a task to be unhealthy"
+    )
     # A task without a health check is running before it listens.
     for address in (worker.address, worker.address6):
         wait_until(lambda address=address: bool(try_http_get(client, address, 8082)), "an answer")  # type: ignore[misc] # bound
@@ -436,16 +438,16 @@ def test_traffic_continues_while_an_agent_is_down_and_tables_resync(
 
     def has_converged() -> bool:
         """Return whether all tasks respond; a slow restart may have replaced the worker's task."""
-        hostnames, at = current_tasks()
-        if not at.is_file() or not (vips := resolve(at, "more")):
+        hostnames, worker_netns = current_tasks()
+        if not worker_netns.is_file() or not (vips := resolve(worker_netns, "more")):
             return False
         more = short_ids(wait_for_tasks(manager, "more", 1))
-        return {http_get(at, vips[0])} == more and {
-            http_get(at, vip) for _ in range(24)
+        return {http_get(worker_netns, vips[0])} == more and {
+            http_get(worker_netns, vip) for _ in range(24)
         } == hostnames
 
     assert during_outage == before
-    wait_until(has_converged, "the tables to be right", 40)
+    wait_until(has_converged, "the tables to converge", 40)
     wait_until_doctor_passes(swarm)
 
 

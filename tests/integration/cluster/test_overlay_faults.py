@@ -73,7 +73,7 @@ def test_networks_are_fully_connected_and_isolated(swarm: Cluster) -> None:
     for members in (plain, dual):
         wait_until(
             lambda members=members: find_unreachable(members, members, 5) == [], "all to be reached"
-        )  # type: ignore[misc] # bound
+        )
     assert {1, 2} == {len(peer.addresses) for peer in (*plain, *dual)}
     assert [] == find_reachable(plain, dual) + find_reachable(dual, plain)
     assert resolve(plain[0].netns, "dual") == resolve(dual[0].netns, "alone") == []
@@ -324,7 +324,7 @@ def test_stack_is_served_by_every_node_during_drain_and_node_failure(
         wait_until(
             lambda host=host: fetch_page(client, host) == EXPECTED_PAGE,
             f"the page by {host.hostname}",
-        )  # type: ignore[misc] # bound
+        )
 
     with poll_pages(client, swarm) as pollers:
         manager.docker("node", "update", "--availability", "drain", drained.hostname)

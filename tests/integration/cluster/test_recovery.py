@@ -156,10 +156,10 @@ def test_manager_with_a_full_disk_stops_and_recovers() -> None:
 
         full.free_disk()
         wait_for_managers(full, 3)
-        wait_until(lambda: written <= configs(full), "all that was written meanwhile")
+        wait_until(lambda: written <= configs(full), "the manager to catch up")
 
 
-def test_a_node_with_a_full_disk_gets_no_tasks_until_there_is_space() -> None:
+def test_node_with_a_full_disk_gets_no_tasks_until_space_is_freed() -> None:
     """The scheduler would otherwise prefer the empty node, which cannot run any task."""
     with hosts_on_a_lan(2) as hosts:
         manager, full = hosts

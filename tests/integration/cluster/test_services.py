@@ -234,7 +234,7 @@ def test_logs_come_from_all_nodes_with_their_hostnames(swarm: Cluster) -> None:
     first = swarm[0]
     follower = next(host for host in swarm if host is not leader_of(swarm))
     create_service(first, "talk", "--mode", "global", *NO_NETWORK, "busybox", "sh", "-c",
-          "echo hello; echo trouble >&2; trap exit TERM; sleep 1000 & wait")  # fmt: skip
+                   "echo hello; echo trouble >&2; trap exit TERM; sleep 1000 & wait")  # fmt: skip
     wait_for_tasks(first, "talk", 3)
 
     lines: list[str] = []
@@ -256,7 +256,7 @@ def test_logs_come_from_all_nodes_with_their_hostnames(swarm: Cluster) -> None:
 def test_followed_logs_include_new_tasks(swarm: Cluster) -> None:
     first = swarm[0]
     create_service(first, "talk", "--replicas", "1", *NO_NETWORK, "busybox", "sh", "-c",
-          "echo hello; trap exit TERM; sleep 1000 & wait")  # fmt: skip
+                   "echo hello; trap exit TERM; sleep 1000 & wait")  # fmt: skip
     wait_for_tasks(first, "talk", 1)
     with (first.root / "followed").open("wb") as out:
         reader = subprocess.Popen(

@@ -156,7 +156,7 @@ def test_task_status_has_the_reason_for_a_failure(swarm: Cluster) -> None:
         manager, "lost", "--restart-condition", "none", "--no-resolve-image", "127.0.0.1:1/x:y"
     )
     create_service(manager, "large", "--restart-condition", "none", "--limit-memory", "16M",
-          "busybox", "sh", "-c", "exec tail -c 100000000 /dev/zero")  # fmt: skip
+                   "busybox", "sh", "-c", "exec tail -c 100000000 /dev/zero")  # fmt: skip
 
     assert (
         "task: non-zero exit (7)" == wait_for_task_state(manager, "bad", "failed")["Status"]["Err"]

@@ -1,4 +1,4 @@
-"""Features are refused while a real manager of an earlier release is a member, whoever leads."""
+"""New features are refused while any manager runs an earlier release, regardless of the leader."""
 
 from __future__ import annotations
 
