@@ -21,7 +21,7 @@ from engine.builder.sources.http_download import ChecksumMismatch, HttpDownloade
 from engine.builder.sources.provider import GitCredentials, SourceLease
 from engine.builder.sources.source_cache import SourceCache
 from process.clock import SystemClock
-from tests.integration.node.builder.fileops_harness import listing, write_files
+from tests.integration.node.builder.fileops_harness import read_files, write_files
 from tests.integration.node.builder.servers import (
     CONTENT,
     FileServer,
@@ -167,8 +167,8 @@ async def test_remote_context_is_an_archive_or_a_dockerfile(
     site.content, site.etag = b"FROM busybox", '"2"'
     dockerfile = await sources.context(site.url("/context"), "my.Dockerfile", ignore_progress)
 
-    assert {"d": "/", "d/Dockerfile": "FROM scratch"} == listing(archive.tree.root)
-    assert {"my.Dockerfile": "FROM busybox"} == listing(dockerfile.tree.root)
+    assert {"d": "/", "d/Dockerfile": "FROM scratch"} == read_files(archive.tree.root)
+    assert {"my.Dockerfile": "FROM busybox"} == read_files(dockerfile.tree.root)
     contents = await sources.read(archive.tree, ["d/Dockerfile", ".dockerignore", "d"])
     assert {"d/Dockerfile": b"FROM scratch"} == contents
 
@@ -176,7 +176,7 @@ async def test_remote_context_is_an_archive_or_a_dockerfile(
 async def test_here_documents_are_files(sources: DiskSourceProvider) -> None:
     lease = await sources.inline(InlineFiles((("EOF", b"text"), ("*", b"star")), mode=0o755))
 
-    assert {"EOF": "text", "*": "star"} == listing(lease.tree.root)
+    assert {"EOF": "text", "*": "star"} == read_files(lease.tree.root)
     assert 0o755 == stat.S_IMODE((lease.tree.root / "EOF").stat().st_mode)
     lease.release()
     assert not lease.tree.root.exists()
@@ -199,7 +199,7 @@ async def checkout_files(sources: DiskSourceProvider, git_url: str) -> dict[str,
     """Return the files that a Git URL resolves to."""
     lease = await sources.clone(parse_git_url(git_url), GitCredentials())
     try:
-        return listing(lease.tree.root)
+        return read_files(lease.tree.root)
     finally:
         lease.release()
 

@@ -1,1 +1,1 @@
-"""Tests on real parts: runc, conmon, nftables, overlayfs; they need root."""
+"""Tests that use real runc, conmon, nftables and overlayfs. They need root."""

@@ -1,4 +1,4 @@
-"""Fixtures of the tests on real parts: one daemon for many tests, or one for a test alone."""
+"""Fixtures of the node tests: shared daemons, and daemons for a single test."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.integration.node.node import Node
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Skip these tests, with the reason, where the machine lacks a part of them."""
+    """Skip these tests, with a reason, if the host lacks root or a required binary."""
     missing = [
         name for name in ("docker", "runc", "conmon", "nft", "ip") if shutil.which(name) is None
     ]
@@ -35,14 +35,14 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def new_node(*flags: str) -> Node:
-    """Return a daemon that is not started yet, with names of its own."""
+    """Return an unstarted daemon with unique directory, bridge and table names."""
     name = secrets.token_hex(3)
     return Node(Path(tempfile.mkdtemp(prefix=f"skep-{name}-")), name, flags)
 
 
 @contextmanager
 def with_busybox(node: Node) -> Iterator[Node]:
-    """Start a daemon and load the busybox image; in the end take all of it away."""
+    """Start a daemon, load the busybox image, and destroy the daemon afterwards."""
     try:
         node.start()
         node.docker("load", stdin=busybox_archive())
@@ -53,14 +53,14 @@ def with_busybox(node: Node) -> Iterator[Node]:
 
 @pytest.fixture(scope="session")
 def shared_daemon() -> Iterator[Node]:
-    """Lend one daemon with the busybox image for the whole run."""
+    """Share one daemon with the busybox image across the test session."""
     with with_busybox(new_node()) as node:
         yield node
 
 
 @pytest.fixture
 def daemon(shared_daemon: Node) -> Iterator[Node]:
-    """Lend the shared daemon; what a test leaves in it is removed, with all its traces."""
+    """Yield the shared daemon, and remove the test's containers and volumes afterwards."""
     yield shared_daemon
     shared_daemon.remove_containers()
     shared_daemon.remove_volumes()
@@ -75,7 +75,7 @@ def _spare_daemon() -> Iterator[Node]:
 
 @pytest.fixture
 def killable_daemon(_spare_daemon: Node) -> Iterator[Node]:
-    """Lend a daemon to be killed and started again at will; its next test finds it empty."""
+    """Yield a daemon that the test may kill and restart, and empty it afterwards."""
     _spare_daemon.revive()
     yield _spare_daemon
     _spare_daemon.revive()
@@ -87,17 +87,17 @@ def killable_daemon(_spare_daemon: Node) -> Iterator[Node]:
 
 @pytest.fixture
 def fresh_daemon() -> Iterator[Node]:
-    """Lend a daemon to one test alone, whose images and networks it may change as it likes."""
+    """Yield a private daemon, whose images and networks the test may change."""
     with with_busybox(new_node()) as node:
         yield node
 
 
 @pytest.fixture
 def parent() -> Iterator[str]:
-    """Lend an interface of the host, an end of a pair."""
+    """Create a veth pair on the host, and yield the name of one end."""
     name = f"s{secrets.token_hex(3)}"
     run("ip", "link", "add", name, "type", "veth", "peer", "name", f"{name}p")
-    for each in (name, f"{name}p"):
-        run("ip", "link", "set", each, "up")
+    for link in (name, f"{name}p"):
+        run("ip", "link", "set", link, "up")
     yield name
     run("ip", "link", "del", name)

@@ -1,4 +1,4 @@
-"""What every hostile test ends with: the daemon is as well as before, and nothing is left."""
+"""Checks that the daemon is healthy and has leaked nothing, and raw clients of its socket."""
 
 from __future__ import annotations
 
@@ -15,28 +15,28 @@ ECHO = ("run", "--rm", "--network", "none", "busybox", "echo", "well")
 
 
 def resident_bytes(node: Node) -> int:
-    """Return the memory that the daemon has at present."""
+    """Return the daemon's resident set size."""
     assert node.process is not None
     pages = int(Path(f"/proc/{node.process.pid}/statm").read_text().split()[1])
     return pages * 4096
 
 
-def descriptors(node: Node) -> list[str]:
-    """Return what the daemon has open."""
+def list_descriptors(node: Node) -> list[str]:
+    """Return the targets of the daemon's open file descriptors."""
     assert node.process is not None
-    found = []
+    targets = []
     for entry in Path(f"/proc/{node.process.pid}/fd").iterdir():
         with suppress(OSError):
-            found.append(str(entry.readlink()))
-    return sorted(found)
+            targets.append(str(entry.readlink()))
+    return sorted(targets)
 
 
 @contextmanager
 def assert_stays_healthy(node: Node) -> Iterator[None]:
-    """Check that what happens inside leaves the daemon answering, running, tidy and small."""
+    """Assert that after the block the daemon responds, runs containers and has no leaks."""
     _warm_up(node)
     wait_until(lambda: not any(node.leftovers().values()), "the first container to be gone")
-    files = descriptors(node)
+    files = list_descriptors(node)
 
     yield
 
@@ -45,20 +45,20 @@ def assert_stays_healthy(node: Node) -> Iterator[None]:
     node.remove_containers()
     wait_until(lambda: not any(node.leftovers().values()), "all containers to be gone")
     try:
-        wait_until(lambda: len(descriptors(node)) <= len(files), "open files to be as before")
-    except AssertionError as late:
-        message = f"left open: {Counter(descriptors(node)) - Counter(files)}"
-        raise AssertionError(message) from late
+        wait_until(lambda: len(list_descriptors(node)) <= len(files), "open files to be as before")
+    except AssertionError as error:
+        message = f"left open: {Counter(list_descriptors(node)) - Counter(files)}"
+        raise AssertionError(message) from error
 
 
 def _warm_up(node: Node) -> None:
-    """Make the daemon open what it opens once and keeps, such as the watch on logs."""
-    box = node.docker("run", "-d", "busybox", "yes").stdout.strip()
+    """Make the daemon open its long-lived descriptors, such as the log watcher."""
+    container = node.docker("run", "-d", "busybox", "yes").stdout.strip()
     with connect(node) as connection:
-        target = f"/containers/{box}/logs?follow=1&stdout=1"
+        target = f"/containers/{container}/logs?follow=1&stdout=1"
         connection.sendall(f"GET {target} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
         assert connection.recv(4096)
-    node.docker("rm", "-f", box)
+    node.docker("rm", "-f", container)
 
 
 def connect(node: Node, timeout_s: float = 20) -> socket.socket:
@@ -70,7 +70,7 @@ def connect(node: Node, timeout_s: float = 20) -> socket.socket:
 
 
 def exchange(node: Node, request: bytes) -> bytes:
-    """Send raw bytes and return all that comes back until the daemon closes."""
+    """Send raw bytes, and return the response up to the daemon's close."""
     with connect(node) as connection:
         connection.sendall(request)
         received = b""

@@ -1,4 +1,4 @@
-"""Fresh Debian systems, Skep's package for them, and its image."""
+"""Builds minimal Debian systems, Skep's Debian package and Skep's image."""
 
 from __future__ import annotations
 
@@ -24,11 +24,15 @@ _MIRROR = "http://deb.debian.org/debian"
 
 
 def _run(*command: str | Path) -> str:
-    done = subprocess.run(
-        [str(each) for each in command], capture_output=True, text=True, check=False, cwd=REPOSITORY
+    result = subprocess.run(
+        [str(argument) for argument in command],
+        capture_output=True,
+        text=True,
+        check=False,
+        cwd=REPOSITORY,
     )
-    assert 0 == done.returncode, done.stdout[-2000:] + done.stderr[-2000:]
-    return done.stdout
+    assert 0 == result.returncode, result.stdout[-2000:] + result.stderr[-2000:]
+    return result.stdout
 
 
 @cache
@@ -38,14 +42,14 @@ def package_for(system: str) -> Path:
 
 
 def _base_system(release: str, package: Path) -> Path:
-    """Return an archive of a minimal system with what the package depends on."""
+    """Return a tar of a minimal system with the package's dependencies."""
     fields = _run("dpkg-deb", "--field", package, "Depends")
     return minimal_system(release, "systemd-sysv", *re.findall(r"[a-z][a-z0-9.+-]+", fields))
 
 
 @contextmanager
 def _directory_in_memory() -> Iterator[str]:
-    """Lend a directory in which dpkg does not wait for the disk after each package."""
+    """Yield a tmpfs directory, so that dpkg's fsync calls cost nothing."""
     with tempfile.TemporaryDirectory(dir=ROOTFS_CACHE) as directory:
         _run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", directory)
         try:
@@ -55,20 +59,20 @@ def _directory_in_memory() -> Iterator[str]:
 
 
 def minimal_system(release: str, *packages: str) -> Path:
-    """Return an archive of a minimal system with these packages; made once."""
+    """Return a cached tar of a minimal system with these packages."""
     if not shutil.which("debootstrap"):
         pytest.skip("needs debootstrap")
-    wanted = ",".join(packages)
-    archive = ROOTFS_CACHE / f"{release}-{hashlib.sha256(wanted.encode()).hexdigest()[:8]}.tar"
+    names = ",".join(packages)
+    archive = ROOTFS_CACHE / f"{release}-{hashlib.sha256(names.encode()).hexdigest()[:8]}.tar"
     if not archive.exists():
         ROOTFS_CACHE.mkdir(parents=True, exist_ok=True)
         with _directory_in_memory() as root:
-            made = subprocess.run(
-                ["debootstrap", "--variant=minbase", f"--include={wanted}", release, root, _MIRROR],
+            debootstrap = subprocess.run(
+                ["debootstrap", "--variant=minbase", f"--include={names}", release, root, _MIRROR],
                 capture_output=True, text=True, check=False,
             )  # fmt: skip
-            if made.returncode:
-                pytest.skip(f"no packages of Debian can be had here: {made.stdout[-200:]}")
+            if debootstrap.returncode:
+                pytest.skip(f"no packages of Debian can be had here: {debootstrap.stdout[-200:]}")
             _run("tar", "-C", root, "--exclude=./var/cache/apt/archives/*.deb", "-cf",
                  f"{archive}.part", ".")  # fmt: skip
         Path(f"{archive}.part").rename(archive)
@@ -77,7 +81,7 @@ def minimal_system(release: str, *packages: str) -> Path:
 
 @contextmanager
 def boot_debian(system: str, root: Path) -> Iterator[SystemdMachine]:
-    """Lend a fresh system with the package as /root/skep.deb, not installed yet."""
+    """Boot a fresh system that has the package, not yet installed, at /root/skep.deb."""
     package = package_for(system)
     root.mkdir()
     _run("tar", "-C", root, "-xf", _base_system(RELEASES[system], package))
@@ -92,7 +96,7 @@ def boot_debian(system: str, root: Path) -> Iterator[SystemdMachine]:
 
 
 def build_image(node: Node, name: str) -> None:
-    """Have a daemon build Skep's image, with a fresh Debian 12 in place of the public base."""
+    """Build Skep's image on `node`, with a local Debian 12 in place of the public base."""
     base = _base_system("bookworm", package_for("debian12"))
     node.docker("import", str(base), "debian:12-slim", timeout_s=300)
     with tempfile.TemporaryDirectory() as context:

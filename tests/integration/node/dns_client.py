@@ -1,4 +1,4 @@
-"""Questions asked from inside a network namespace, and a server outside that answers them."""
+"""A DNS client that queries from inside a network namespace, and a fake upstream server."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ RESOLVER = "127.0.0.11", 53
 
 
 def build_query(name: str, kind: int = A) -> bytes:
-    """Return a question as a client sends it."""
-    labels = b"".join(bytes([len(each)]) + each.encode() for each in name.split("."))
+    """Return a DNS query packet."""
+    labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
     head = struct.pack("!6H", 4711, 0x0100, 1, 0, 0, 0)
     return head + labels + b"\0" + struct.pack("!HH", kind, 1)
 
 
 def query_resolver(
-    namespace: str, *packets: bytes, tcp: bool = False, at_once: bool = False
+    namespace: str, *packets: bytes, tcp: bool = False, pipelined: bool = False
 ) -> list[bytes]:
-    """Send packets to the resolver of a namespace; return the answers, b"" for none in time.
+    """Send packets to a namespace's resolver, and return the responses (b"" on a timeout).
 
-    With `at_once` all are sent first, and the answers are in the order of their arrival.
+    With `pipelined`, all packets are sent first, and the responses are in order of arrival.
     """
     answers: list[bytes] = []
 
@@ -41,9 +41,9 @@ def query_resolver(
             client.connect(RESOLVER)
             for packet in packets:
                 client.sendall(len(packet).to_bytes(2) + packet if tcp else packet)
-                if not at_once:
+                if not pipelined:
                     answers.append(_receive(client, tcp=tcp))
-            if at_once:
+            if pipelined:
                 answers.extend(_receive(client, tcp=tcp) for _ in packets)
 
     thread = threading.Thread(target=work)
@@ -53,16 +53,16 @@ def query_resolver(
 
 
 def resolve_addresses(namespace: str, name: str) -> list[str]:
-    """Return the IPv4 addresses that the resolver of a namespace knows, in the order told."""
+    """Resolve a name in a namespace, and return its IPv4 addresses in response order."""
     (reply,) = query_resolver(namespace, build_query(name))
     count = struct.unpack_from("!H", reply, 6)[0]
-    # Each record of this kind ends in its length and the address, and has 16 bytes in all.
+    # An A record has 16 bytes, and ends with the address.
     ends = (len(reply) - 16 * (count - 1 - number) for number in range(count))
     return [socket.inet_ntoa(reply[end - 4 : end]) for end in ends]
 
 
 def send_to_resolver(namespace: str, *packets: bytes) -> None:
-    """Send packets to the resolver of a namespace, and wait for no answer."""
+    """Send packets to a namespace's resolver without waiting for responses."""
 
     def work() -> None:
         enter_network(Path(namespace))
@@ -87,26 +87,26 @@ def _receive(client: socket.socket, *, tcp: bool) -> bytes:
 class _UpstreamServer:
     def __init__(self, address: str) -> None:
         self.address = address
-        self.asked: list[str] = []
+        self.queries: list[str] = []
 
     def reply(self, packet: bytes, *, tcp: bool) -> bytes:
-        """Answer 192.0.2.1 to all; to names that begin with "big" many, which only TCP carries."""
+        """Answer with 192.0.2.1, or for "big…" names with more records than fit in UDP."""
         query = parse_query(packet)
         assert query is not None
-        self.asked.append(query.name)
-        many = 60 if query.name.startswith("big") else 1
-        addresses = [f"192.0.2.{number}" for number in range(1, many + 1)]
+        self.queries.append(query.name)
+        count = 60 if query.name.startswith("big") else 1
+        addresses = [f"192.0.2.{number}" for number in range(1, count + 1)]
         return pack_answer(query, addresses, limit=65535 if tcp else 512)
 
 
 def unused_address() -> str:
-    """Return a loopback address on which nobody serves names."""
+    """Return a random loopback address that has no DNS server."""
     return f"127.53.{secrets.randbelow(250) + 1}.{secrets.randbelow(250) + 1}"
 
 
 @contextmanager
 def run_upstream_server() -> Iterator[_UpstreamServer]:
-    """Serve names at port 53 of a loopback address of the host's, over UDP and TCP."""
+    """Run a DNS server on port 53 of a host loopback address, over UDP and TCP."""
     address = unused_address()
     state = _UpstreamServer(address)
 
@@ -125,7 +125,7 @@ def run_upstream_server() -> Iterator[_UpstreamServer]:
         socketserver.ThreadingUDPServer((address, 53), Datagram),
         socketserver.ThreadingTCPServer((address, 53), Stream),
     )
-    threads = [threading.Thread(target=each.serve_forever, args=(0.02,)) for each in servers]
+    threads = [threading.Thread(target=server.serve_forever, args=(0.02,)) for server in servers]
     for thread in threads:
         thread.start()
     try:

@@ -1,4 +1,4 @@
-"""A raw client of hijacked connections: attach and exec as they are on the wire."""
+"""A raw client for the hijacked connections of attach and exec."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.frame_decoder import FrameDecoder
 
 
 class HijackedClient:
-    """One upgraded connection; `status` is the answer's first line."""
+    """An upgraded connection. `status` is the status line of the response."""
 
     def __init__(self, path: Path, target: str, body: object = None, *, early: bytes = b"") -> None:
         self.socket = socket.socket(socket.AF_UNIX)
@@ -26,42 +26,42 @@ class HijackedClient:
         received = b""
         while b"\r\n\r\n" not in received:
             received += self.socket.recv(65536)
-        answer, _, self._rest = received.partition(b"\r\n\r\n")
-        self.status = answer.split(b"\r\n", 1)[0].decode()
+        response_head, _, self._rest = received.partition(b"\r\n\r\n")
+        self.status = response_head.split(b"\r\n", 1)[0].decode()
 
     def send(self, data: bytes) -> None:
-        """Type."""
+        """Write to the container's stdin."""
         self.socket.sendall(data)
 
     def end_input(self) -> None:
-        """Half-close."""
+        """Half-close the connection, which closes stdin."""
         self.socket.shutdown(socket.SHUT_WR)
 
-    def read_until(self, words: bytes) -> bytes:
-        """Return raw output up to and with `words`."""
+    def read_until(self, marker: bytes) -> bytes:
+        """Read raw output until it contains `marker`."""
         received = self._take_rest()
-        while words not in received:
+        while marker not in received:
             data = self.socket.recv(65536)
-            assert data, f"the stream ended before {words!r}: {received!r}"
+            assert data, f"the stream ended before {marker!r}: {received!r}"
             received += data
         return received
 
     def read_all(self) -> bytes:
-        """Return raw output to its end."""
+        """Read raw output until EOF."""
         parts = [self._take_rest()]
         while data := self.socket.recv(1 << 20):
             parts.append(data)
         return b"".join(parts)
 
     def read_frames(self) -> dict[Stream, bytes]:
-        """Return what each stream carried, to the end."""
-        found: dict[Stream, bytes] = {}
+        """Read until EOF, and return the demultiplexed output by stream."""
+        output: dict[Stream, bytes] = {}
         for stream, payload in FrameDecoder().feed(self.read_all()):
-            found[stream] = found.get(stream, b"") + payload
-        return found
+            output[stream] = output.get(stream, b"") + payload
+        return output
 
     def close(self) -> None:
-        """Vanish."""
+        """Close the connection without a handshake."""
         self.socket.close()
 
     def _take_rest(self) -> bytes:

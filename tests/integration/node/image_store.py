@@ -1,4 +1,4 @@
-"""An image store on real adapters in a directory of its own, without a daemon."""
+"""An image store on real adapters in a private directory, without a daemon."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.fakes.records import FakeRecords
 
 @dataclass
 class ImageStoreHarness:
-    """The environment of the verbs; `uses` is what containers would tell."""
+    """The environment of the image operations. `uses` simulates containers that use images."""
 
     root: Path
     records: FakeRecords = field(default_factory=FakeRecords)
@@ -62,7 +62,7 @@ class ImageStoreHarness:
         return [message.Action for message in self.events.history(None, None)]
 
     def on_disk(self) -> dict[str, list[str]]:
-        """Return what images leave on disk: blobs, layers, temporary files."""
+        """List the blobs, layers and temporary files on disk."""
         layers = self.root / "layers"
         return {
             "blobs": _names(self.root / "images" / "blobs" / "sha256"),
@@ -84,11 +84,11 @@ def _names(directory: Path) -> list[str]:
 
 async def stream_chunks(content: bytes, step: int = 65536) -> AsyncIterator[bytes]:
     """Yield the content as an upload would."""
-    for at in range(0, len(content), step):
-        yield content[at : at + step]
+    for offset in range(0, len(content), step):
+        yield content[offset : offset + step]
         await asyncio.sleep(0)
 
 
 def decode_lines(lines: bytes) -> list[dict[str, Any]]:
-    """Return JSON lines decoded."""
+    """Decode JSON lines."""
     return [msgspec.json.decode(line) for line in lines.splitlines()]

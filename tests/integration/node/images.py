@@ -1,4 +1,4 @@
-"""Image archives made on the spot from busybox-static, since nothing is pulled from outside."""
+"""Builds image archives from busybox-static, so that tests need no external registry."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class ImageFile:
 
 @dataclass(frozen=True)
 class ImageSpec:
-    """An image to be made: tags, layers base first, and the portable configuration."""
+    """An image to create: tags, layers (base first) and configuration."""
 
     tags: Sequence[str]
     layers: Sequence[bytes]
@@ -76,7 +76,7 @@ def make_layer(files: Sequence[ImageFile], directories: Sequence[str] = ()) -> b
 
 
 def docker_archive(images: Sequence[ImageSpec]) -> bytes:
-    """Return what `docker save` would write for such images: the archive that `load` takes."""
+    """Return an archive of the images in the format of `docker save` and `docker load`."""
     members: dict[str, bytes] = {}
     manifest = []
     for image in images:

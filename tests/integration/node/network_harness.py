@@ -1,4 +1,4 @@
-"""A networks environment on the real kernel, with names of its own, and what it leaves behind."""
+"""A networking environment on the real kernel, with a private bridge and firewall table."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ from tests.fakes.records import FakeRecords
 
 @dataclass
 class NetworkHarness:
-    """The environment, with records that outlive `restart`."""
+    """The networking environment, with records that survive `restart`."""
 
     root: Path
     settings: Settings
@@ -48,7 +48,7 @@ class NetworkHarness:
 
     @property
     def env(self) -> NetworksEnv:
-        """The environment of the verbs on networks and sandboxes."""
+        """The environment of the network and sandbox operations."""
         return self.overlay.networks
 
     def namespace(self, container_id: str) -> str:
@@ -56,27 +56,27 @@ class NetworkHarness:
         return self.env.links.namespace_path(container_id)
 
     def leftovers(self) -> dict[str, object]:
-        """Return what containers have in the kernel."""
+        """Return the bridge ports, namespaces and published ports of containers."""
         ports = run("ip", "-o", "link", "show", "master", self.settings.bridge).stdout
         netns = self.root / "netns"
         return {
             "ports": [line.split()[1] for line in ports.splitlines()],
-            "namespaces": sorted(each.name for each in netns.iterdir()) if netns.is_dir() else [],
+            "namespaces": sorted(path.name for path in netns.iterdir()) if netns.is_dir() else [],
             "published": self.published(),
         }
 
     def published(self) -> list[object]:
         """Return the elements of the publication maps."""
-        listed = run("nft", "-j", "list", "table", "inet", self.settings.firewall_table)
-        assert listed.returncode == 0, listed.stderr
-        items = json.loads(listed.stdout)["nftables"]
+        listing = run("nft", "-j", "list", "table", "inet", self.settings.firewall_table)
+        assert listing.returncode == 0, listing.stderr
+        items = json.loads(listing.stdout)["nftables"]
         maps = [item["map"] for item in items if "map" in item]
-        return [element for each in maps for element in each.get("elem", [])]
+        return [element for nft_map in maps for element in nft_map.get("elem", [])]
 
     async def restart(self, running: list[str]) -> None:
-        """Let the daemon be killed and started again, with these containers running."""
+        """Simulate a daemon crash and restart while these containers run."""
         self._drop_sockets()
-        self._end_firewall()
+        self._close_firewall()
         self.overlay = new_env(self.settings, self.records, self.root)
         await restore(self.env, running)
 
@@ -86,30 +86,34 @@ class NetworkHarness:
         assert isinstance(self.env.name_servers, DnsServers)
         self.env.name_servers.close_all()
 
-    def _end_firewall(self) -> None:
+    def _close_firewall(self) -> None:
         assert isinstance(self.env.firewall, Nftables)
         self.env.firewall.close()
 
     async def destroy(self) -> None:
-        """Take everything away; the next bed has links of the same names."""
+        """Remove all kernel objects, because the next harness reuses the link names."""
         self._drop_sockets()
         for key in await self.env.links.namespaces():
-            box = self.env.store.sandbox(key)
-            links = [each.link for each in box.endpoints if each.link] if box is not None else []
+            sandbox = self.env.store.sandbox(key)
+            links = (
+                [endpoint.link for endpoint in sandbox.endpoints if endpoint.link]
+                if sandbox is not None
+                else []
+            )
             await self.env.links.close_namespace(key, links)
-        for box in self.env.store.all_sandboxes():
-            self.env.store.unregister(box.container_id)
+        for sandbox in self.env.store.all_sandboxes():
+            self.env.store.unregister(sandbox.container_id)
         await shut_down(self.env)
         await self.env.firewall.allow_routing()
         for network in self.env.store.all():
             if network.bridge:
                 await self.env.links.remove_bridge(bridge_spec(network))
-        self._end_firewall()
+        self._close_firewall()
         shutil.rmtree(self.root)
 
 
 async def create_harness(**changes: object) -> NetworkHarness:
-    """Return a bed with a bridge and a table of its own, set up."""
+    """Return a harness whose bridge and firewall table are set up."""
     name = secrets.token_hex(3)
     root = Path(tempfile.mkdtemp(prefix=f"d-net-{name}-"))
     settings = Settings(
@@ -170,7 +174,7 @@ def request(
 
 
 def run(*command: str, stdin: str = "", timeout_s: float = 10) -> subprocess.CompletedProcess[str]:
-    """Run a program and return what it said."""
+    """Run a command and capture its output."""
     return subprocess.run(
         command, input=stdin, capture_output=True, text=True, timeout=timeout_s, check=False
     )

@@ -1,4 +1,4 @@
-"""A real daemon on directories, a bridge and a firewall table of its own, for tests and bench."""
+"""A real daemon with private directories, bridge and firewall table, for tests and benchmarks."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from docker.client import DockerClient
 
 from tests import xdist_worker
 
-# How many times longer than here things may take: more on an emulated machine.
+# The factor for all timeouts. It is raised on slow, emulated machines.
 TIMEOUT_SCALE = float(os.environ.get("SKEP_TEST_PATIENCE", "1"))
-# Where all takes longer, looking does too: it must not take the time of what is waited for.
+# Polling is slower there too, and must not starve the awaited work.
 _POLL_INTERVAL_S = 0.01 * TIMEOUT_SCALE
 
 
 def wait_until(condition: Callable[[], bool], what: str, timeout_s: float = 20.0) -> None:
-    """Return when the condition holds; fail naming `what` when it does not in time."""
+    """Wait until the condition holds. On a timeout, fail with a message that names `what`."""
     deadline = time.monotonic() + timeout_s * TIMEOUT_SCALE
     while not condition():
         if time.monotonic() > deadline:
@@ -35,7 +35,7 @@ def wait_until(condition: Callable[[], bool], what: str, timeout_s: float = 20.0
 
 
 def answers_ping(path: Path) -> bool:
-    """Tell whether a daemon answers at a socket."""
+    """Return whether a daemon answers at a socket."""
     try:
         with socket.socket(socket.AF_UNIX) as client:
             client.settimeout(5)
@@ -48,7 +48,7 @@ def answers_ping(path: Path) -> bool:
 
 @dataclass
 class Node:
-    """One `skep daemon`; `name` (at most 8 letters) makes its bridge and table unlike others'."""
+    """One `skep daemon`. `name` (at most 8 characters) makes its bridge and table unique."""
 
     root: Path
     name: str
@@ -56,7 +56,7 @@ class Node:
     process: subprocess.Popen[bytes] | None = field(default=None, init=False)
 
     def __post_init__(self) -> None:
-        """Make the configuration file, which must exist once it is named."""
+        """Create the configuration file, which `--config-file` requires to exist."""
         self.root.mkdir(parents=True, exist_ok=True)
         (self.root / "daemon.json").touch()
 
@@ -72,7 +72,7 @@ class Node:
 
     @property
     def log(self) -> Path:
-        """Where the daemon's own log goes."""
+        """The daemon's log file."""
         return self.root / "daemon.log"
 
     @property
@@ -99,9 +99,9 @@ class Node:
                 self.command,
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True,
             )  # fmt: skip
-        wait_until(self._answers, f"the daemon to answer; its log: {self.log}", 30)
+        wait_until(self._is_responding, f"the daemon to answer; its log: {self.log}", 30)
 
-    def _answers(self) -> bool:
+    def _is_responding(self) -> bool:
         assert self.process is not None
         if self.process.poll() is not None:
             message = f"the daemon ended: {self.log.read_text()[-3000:]}"
@@ -109,24 +109,24 @@ class Node:
         return answers_ping(self.socket)
 
     def is_running(self) -> bool:
-        """Tell whether the daemon's process is there."""
+        """Return whether the daemon process is running."""
         return self.process is not None and self.process.poll() is None
 
     def revive(self) -> None:
-        """Have it answer again, whatever moment a test ended at."""
+        """Make sure that the daemon responds, whatever state a test left it in."""
         if self.is_running():
-            wait_until(self._answers, f"the daemon to answer; its log: {self.log}", 30)
+            wait_until(self._is_responding, f"the daemon to answer; its log: {self.log}", 30)
         else:
             self.start()
 
     def kill(self) -> None:
-        """End the daemon as a crash would: SIGKILL."""
+        """Kill the daemon with SIGKILL, to simulate a crash."""
         assert self.process is not None
         self.process.kill()
         self.process.wait()
 
     def stop(self) -> None:
-        """End the daemon as an operator would: SIGTERM."""
+        """Stop the daemon with SIGTERM."""
         if self.process is None or self.process.poll() is not None:
             return
         self.process.send_signal(signal.SIGTERM)
@@ -146,7 +146,7 @@ class Node:
         environment: dict[str, str] | None = None,
     ) -> subprocess.CompletedProcess[str]:
         """Run the docker CLI against this daemon."""
-        done = subprocess.run(
+        completed = subprocess.run(
             ["docker", "-H", self.url, *args],
             input=stdin,
             capture_output=True,
@@ -155,17 +155,24 @@ class Node:
             env={**os.environ, "DOCKER_CONFIG": str(self.root / "cli"), **(environment or {})},
         )
         result = subprocess.CompletedProcess(
-            done.args, done.returncode, done.stdout.decode(), done.stderr.decode()
+            completed.args,
+            completed.returncode,
+            completed.stdout.decode(),
+            completed.stderr.decode(),
         )
-        if check and done.returncode != 0:
-            message = f"docker {' '.join(args)}: {done.returncode}: {result.stderr}{result.stdout}"
+        if check and completed.returncode != 0:
+            message = (
+                f"docker {' '.join(args)}: {completed.returncode}: {result.stderr}{result.stdout}"
+            )
             raise AssertionError(message)
         return result
 
     def inspect(self, ref: str) -> dict[str, object]:
         """Return `docker inspect` of one container."""
-        found: list[dict[str, object]] = json.loads(self.docker("container", "inspect", ref).stdout)
-        return found[0]
+        containers: list[dict[str, object]] = json.loads(
+            self.docker("container", "inspect", ref).stdout
+        )
+        return containers[0]
 
     def api(self) -> DockerClient:
         """Return a docker-py client."""
@@ -178,18 +185,18 @@ class Node:
             self.docker("rm", "-f", "-v", *ids)
 
     def remove_volumes(self) -> None:
-        """Remove every volume that no container has."""
-        every = "filters=%7B%22all%22%3A%5B%22true%22%5D%7D"
+        """Remove all unused volumes."""
+        query = "filters=%7B%22all%22%3A%5B%22true%22%5D%7D"
         with socket.socket(socket.AF_UNIX) as client:
             client.settimeout(60 * TIMEOUT_SCALE)
             client.connect(str(self.socket))
-            head = f"POST /volumes/prune?{every} HTTP/1.1\r\nHost: x\r\n"
+            head = f"POST /volumes/prune?{query} HTTP/1.1\r\nHost: x\r\n"
             client.sendall(f"{head}Connection: close\r\nContent-Length: 0\r\n\r\n".encode())
-            answer = b"".join(iter(lambda: client.recv(65536), b""))
-        assert b" 200 " in answer.partition(b"\r\n")[0], answer
+            response = b"".join(iter(lambda: client.recv(65536), b""))
+        assert b" 200 " in response.partition(b"\r\n")[0], response
 
     def destroy(self) -> None:
-        """Remove the containers, end the daemon and take away all that it made."""
+        """Remove the containers, stop the daemon, and delete all its resources."""
         try:
             if self.is_running() or self.leftovers()["bundles"]:
                 self.revive()
@@ -223,7 +230,7 @@ class Node:
         return sorted(point for point in points if point.startswith(f"{self.root}/"))
 
     def leftovers(self) -> dict[str, list[str]]:
-        """Return what a daemon without containers should not have: mounts, links, bundles."""
+        """Return the mounts, links and directories that only containers should hold."""
         links = subprocess.run(
             ["ip", "-o", "link", "show", "master", f"br-{self.name}"],
             capture_output=True, text=True, check=False,
@@ -237,10 +244,10 @@ class Node:
         }
 
     def await_nothing_left(self) -> None:
-        """Wait until nothing is left of the containers that were removed; tell what stays."""
-        until = time.monotonic() + 10 * TIMEOUT_SCALE
-        while any((left := self.leftovers()).values()):
-            assert time.monotonic() < until, left
+        """Wait until removed containers have released their resources; fail with the rest."""
+        deadline = time.monotonic() + 10 * TIMEOUT_SCALE
+        while any((leftovers := self.leftovers()).values()):
+            assert time.monotonic() < deadline, leftovers
             time.sleep(0.02)
 
 

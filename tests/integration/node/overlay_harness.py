@@ -1,4 +1,4 @@
-"""Nodes of an overlay network: engines' networks, each in a namespace, on one local network."""
+"""Overlay network nodes: one networking environment per namespace, on a simulated LAN."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ NET = "net1aaaaaaaaaaaaaaaaaaaaa"
 
 
 class OverlayNode:
-    """One node: a thread with an event loop in the namespace `number` of the network."""
+    """A node whose event loop runs in a thread inside namespace `number` of the LAN."""
 
     def __init__(self, lan: Lan, number: int) -> None:
         self.address = lan.address(number)
@@ -71,7 +71,7 @@ class OverlayNode:
         return future.result(60 * TIMEOUT_SCALE)
 
     def put_network(self, **changes: Any) -> None:
-        """Tell the node of the network."""
+        """Send the network's definition to the node."""
         self.run(put_overlay(self.overlay, network(self.address, **changes)))
 
     def start(self, name: str, *addresses: str, net: str = NET) -> None:
@@ -80,13 +80,13 @@ class OverlayNode:
         self.run(open_sandbox(self.env, _request(name, addresses, net)))
 
     def stop(self, name: str) -> None:
-        """Close it."""
+        """Close a container's sandbox."""
         self.run(close_sandbox(self.env, name))
 
     def set_members(
         self, changes: Mapping[str, Member | None], *, net: str = NET, is_complete: bool = False
     ) -> None:
-        """Tell the node of members."""
+        """Send changes of the network's members to the node."""
         self.run(set_members(self.overlay, net, changes, is_complete=is_complete))
 
     def set_services(
@@ -96,21 +96,21 @@ class OverlayNode:
         net: str = NET,
         is_complete: bool = False,
     ) -> None:
-        """Tell the node of services."""
+        """Send changes of the network's services to the node."""
         self.run(set_services(self.overlay, net, changes, is_complete=is_complete))
 
     def restart(self, running: list[str]) -> None:
-        """Let the daemon be killed and started again."""
+        """Simulate a daemon crash and restart."""
         self.run(self.harness.restart(running))
 
-    def boot(self) -> None:
-        """Let the host go down and up: of namespaces the files are left, where their disk is."""
-        for file in self.run(self._unplug()):
+    def reboot(self) -> None:
+        """Simulate a host reboot, which leaves the namespace files but not the namespaces."""
+        for file in self.run(self._close_namespaces()):
             Path(file).touch()
         self.restart([])
 
     def inside(self, name: str, work: Callable[[], T]) -> T:
-        """Run work in the network of a container."""
+        """Call `work` in a container's network namespace."""
         return in_namespace(Path(self.env.links.namespace_path(name)), work)
 
     def run_in_overlay(self, *command: str, net: str = NET) -> str:
@@ -118,11 +118,11 @@ class OverlayNode:
         return run("nsenter", f"--net={self.overlay.namespaces.path(net)}", *command)
 
     def run_on_host(self, *command: str, check: bool = True) -> str:
-        """Run a command in the network of the node itself."""
+        """Run a command in the node's host network namespace."""
         return run("nsenter", f"--net={self.netns_path}", *command, check=check)
 
     def destroy(self) -> None:
-        """Take everything away."""
+        """Remove the node's resources and stop its thread."""
         try:
             self.run(self._destroy())
         finally:
@@ -137,18 +137,18 @@ class OverlayNode:
         await restore(env.networks, [])
         return NetworkHarness(self._root, settings, records, env)
 
-    async def _unplug(self) -> list[str]:
-        links, spaces = self.env.links, self.overlay.namespaces
-        boxes, keys = await links.namespaces(), await spaces.keys()
-        for box in boxes:
-            await links.close_namespace(box, [])
+    async def _close_namespaces(self) -> list[str]:
+        links, namespaces = self.env.links, self.overlay.namespaces
+        sandboxes, keys = await links.namespaces(), await namespaces.keys()
+        for sandbox in sandboxes:
+            await links.close_namespace(sandbox, [])
         for key in keys:
-            await spaces.close(key)
-        return [*map(links.namespace_path, boxes), *map(spaces.path, keys)]
+            await namespaces.close(key)
+        return [*map(links.namespace_path, sandboxes), *map(namespaces.path, keys)]
 
     async def _destroy(self) -> None:
-        for box in self.env.store.all_sandboxes():
-            await close_sandbox(self.env, box.container_id)
+        for sandbox in self.env.store.all_sandboxes():
+            await close_sandbox(self.env, sandbox.container_id)
         for key in await self.overlay.namespaces.keys():
             await self.overlay.namespaces.close(key)
         await self.harness.destroy()
@@ -161,7 +161,7 @@ class OverlayNode:
 
 @contextmanager
 def overlay_nodes(count: int) -> Iterator[list[OverlayNode]]:
-    """Lend nodes on a network of their own; in the end nothing of them is left."""
+    """Yield nodes on a private LAN, and destroy them afterwards."""
     lan = Lan(secrets.token_hex(3), count)
     with ExitStack() as stack:
         stack.callback(lan.destroy)
@@ -176,7 +176,7 @@ def overlay_nodes(count: int) -> Iterator[list[OverlayNode]]:
 
 @contextmanager
 def two_nodes() -> Iterator[list[OverlayNode]]:
-    """Lend two nodes that know the network, with containers a on one and b on the other."""
+    """Yield two nodes on the network, with container a on the first and b on the second."""
     with overlay_nodes(2) as nodes:
         for node in nodes:
             node.put_network()
@@ -195,7 +195,7 @@ def network(
     options: Mapping[str, str] | None = None,
     mtu: int = 1450,
 ) -> NetworkRecord:
-    """Return the network as a node is told of it; internal, unless that matters."""
+    """Return the network record that a node receives. It is internal by default."""
     tunnels = subnets or (("10.0.7.0/24", 4097),)
     return overlay_network(
         net,
@@ -210,36 +210,38 @@ def network(
     )
 
 
-def exchange_members(one: OverlayNode, other: OverlayNode) -> None:
-    """Tell both nodes of a and b."""
-    one.set_members({"a": member(None, "a", "10.0.7.2"), "b": member(other, "b", "10.0.7.3")})
-    other.set_members({"a": member(one, "a", "10.0.7.2"), "b": member(None, "b", "10.0.7.3")})
+def exchange_members(first: OverlayNode, second: OverlayNode) -> None:
+    """Register containers a and b as members on both nodes."""
+    first.set_members({"a": member(None, "a", "10.0.7.2"), "b": member(second, "b", "10.0.7.3")})
+    second.set_members({"a": member(first, "a", "10.0.7.2"), "b": member(None, "b", "10.0.7.3")})
 
 
 def member(node: OverlayNode | None, name: str, *addresses: str) -> Member:
-    """Return a member at a node; None is the node that is told."""
-    at = node.address if node is not None else ""
-    return Member(id=name, names=(name,), addresses=addresses, node_id=at, node_address=at)
+    """Return a member on `node`. None means the node that receives the member."""
+    node_address = node.address if node is not None else ""
+    return Member(
+        id=name, names=(name,), addresses=addresses, node_id=node_address, node_address=node_address
+    )
 
 
 def in_namespace(path: Path, work: Callable[[], T]) -> T:
-    """Run work in a network namespace, in a thread of its own."""
-    done: Future[T] = Future()
+    """Call `work` in a new thread inside a network namespace."""
+    future: Future[T] = Future()
 
     def enter() -> None:
         try:
             enter_network(path)
-            done.set_result(work())
+            future.set_result(work())
         except BaseException as error:
-            done.set_exception(error)
+            future.set_exception(error)
 
     threading.Thread(target=enter, daemon=True).start()
-    return done.result(30 * TIMEOUT_SCALE)
+    return future.result(30 * TIMEOUT_SCALE)
 
 
 @contextmanager
 def serve_name(node: OverlayNode, name: str, port: int = 80) -> Iterator[None]:
-    """Let a container answer each TCP connection with its name, until the peer hangs up."""
+    """Run a TCP server in a container that sends its name, and then echoes its input."""
     family = socket.AF_INET6 if socket.has_dualstack_ipv6() else socket.AF_INET
     listener = node.inside(name, lambda: _listener(family, port))
 
@@ -264,7 +266,7 @@ def serve_name(node: OverlayNode, name: str, port: int = 80) -> Iterator[None]:
 def fetch_name(
     node: OverlayNode, name: str, address: str, port: int = 80, timeout_s: float = 3
 ) -> str:
-    """Return who answers at an address, asked from a container. Errors: OSError."""
+    """Connect from a container, and return the server's name. Errors: OSError."""
 
     def work() -> str:
         with socket.create_connection((address, port), timeout_s) as connection:
@@ -277,7 +279,7 @@ def fetch_name(
 def receive_datagrams(
     node: OverlayNode, name: str, port: int = 7000
 ) -> Iterator[Callable[[float], bytes]]:
-    """Lend a function that waits for the next datagram to a container."""
+    """Yield a function that receives the next UDP datagram sent to a container."""
 
     def bind() -> socket.socket:
         bound = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -286,15 +288,15 @@ def receive_datagrams(
 
     with node.inside(name, bind) as bound:
 
-        def heard(timeout_s: float) -> bytes:
+        def receive(timeout_s: float) -> bytes:
             bound.settimeout(timeout_s * TIMEOUT_SCALE)
             return bound.recv(1 << 16)
 
-        yield heard
+        yield receive
 
 
 def send_unfragmented(target: tuple[str, int], payload: bytes) -> None:
-    """Send a datagram that must not be cut on its way."""
+    """Send a UDP datagram with the Don't Fragment flag."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
         sender.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _PMTUDISC_DO)
         sender.sendto(payload, target)
@@ -310,20 +312,20 @@ def _reply_with_name(connection: socket.socket, name: str) -> None:
     with connection:
         try:
             connection.sendall(name.encode())
-            while asked := connection.recv(100):
-                connection.sendall(name.encode() + b":" + asked)
+            while data := connection.recv(100):
+                connection.sendall(name.encode() + b":" + data)
         except OSError:
             return
 
 
 def _request(name: str, addresses: tuple[str, ...], net: str) -> SandboxRequest:
-    wishes = EndpointIPAMConfig(
-        IPv4Address=next((each for each in addresses if ":" not in each), UNSET),
-        IPv6Address=next((each for each in addresses if ":" in each), UNSET),
+    ipam = EndpointIPAMConfig(
+        IPv4Address=next((address for address in addresses if ":" not in address), UNSET),
+        IPv6Address=next((address for address in addresses if ":" in address), UNSET),
     )
     return SandboxRequest(
         container_id=name,
         container_name=name,
         hostname=name,
-        endpoints={net: EndpointSettings(IPAMConfig=wishes)},
+        endpoints={net: EndpointSettings(IPAMConfig=ipam)},
     )

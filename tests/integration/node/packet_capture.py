@@ -1,4 +1,4 @@
-"""What passes on the cable of a network namespace, and whether its kernel can encrypt that."""
+"""Packet capture in a network namespace, and markers for kernels with and without ESP."""
 
 from __future__ import annotations
 
@@ -25,32 +25,32 @@ _ETH_ALL = 3
 
 
 @contextmanager
-def capture_packets(place: Path) -> Iterator[list[str]]:
-    """Collect what passes there, each frame by its name (`describe_frame`)."""
+def capture_packets(netns_path: Path) -> Iterator[list[str]]:
+    """Capture frames on eth0 in a namespace; yield the growing list of their descriptions."""
 
-    def tap() -> socket.socket:
-        # Of no protocol until it is bound: else it hears all interfaces until then.
-        made = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
-        made.bind(("eth0", _ETH_ALL))
-        made.settimeout(0.2)
-        return made
+    def open_capture() -> socket.socket:
+        # Use protocol 0 until bind(), or the socket would receive from all interfaces until then.
+        raw = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
+        raw.bind(("eth0", _ETH_ALL))
+        raw.settimeout(0.2)
+        return raw
 
-    seen: list[str] = []
-    over = threading.Event()
+    frames: list[str] = []
+    stop = threading.Event()
 
-    def listen(cable: socket.socket) -> None:
-        while not over.is_set():
+    def listen(capture: socket.socket) -> None:
+        while not stop.is_set():
             try:
-                frame = cable.recv(1 << 16)
+                frame = capture.recv(1 << 16)
             except TimeoutError:
                 continue
-            seen.append(describe_frame(frame))
+            frames.append(describe_frame(frame))
 
-    with in_namespace(place, tap) as cable:
-        thread = threading.Thread(target=listen, args=(cable,), daemon=True)
+    with in_namespace(netns_path, open_capture) as capture:
+        thread = threading.Thread(target=listen, args=(capture,), daemon=True)
         thread.start()
         try:
-            yield seen
+            yield frames
         finally:
-            over.set()
+            stop.set()
             thread.join(5)

@@ -1,6 +1,6 @@
-"""Debian's docker-registry on a free loopback port, filled by skopeo; and what can go wrong on it.
+"""Runs Debian's docker-registry on a loopback port, with proxies that inject faults.
 
-Nothing here knows the daemon: tests of the engine alone use it too.
+Nothing here depends on the daemon, so tests of the engine can use it too.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ def digest_of(content: bytes) -> str:
 
 @dataclass(frozen=True)
 class PushedImage:
-    """What a registry holds of an image: digests of manifest, configuration and layers."""
+    """The manifest, config and layer digests of a pushed image."""
 
     manifest: str
     size: int
@@ -47,7 +47,7 @@ class PushedImage:
 
 @dataclass(frozen=True)
 class RegistryServer:
-    """A registry that runs; `host` is 127.0.0.1:port."""
+    """A running registry. `host` is 127.0.0.1:port."""
 
     host: str
     root: Path
@@ -62,12 +62,12 @@ class RegistryServer:
         compress: bool = True,
         architecture: str = "amd64",
     ) -> PushedImage:
-        """Push an image of tar layers by the registry's own API, without any client of ours."""
+        """Push an image of tar layers through the registry API, without using Skep's client."""
         spec = ImageSpec([], layers, {})
         config = json.loads(image_config(spec))
         config["architecture"] = architecture
         raw = json.dumps(config).encode()
-        blobs = [gzip.compress(each, 1, mtime=0) if compress else each for each in layers]
+        blobs = [gzip.compress(layer, 1, mtime=0) if compress else layer for layer in layers]
         kind = "application/vnd.docker.image.rootfs.diff.tar" + (".gzip" if compress else "")
         manifest = {
             "schemaVersion": 2,
@@ -78,13 +78,13 @@ class RegistryServer:
                 "digest": self.push_blob(name, raw),
             },
             "layers": [
-                {"mediaType": kind, "size": len(each), "digest": self.push_blob(name, each)}
-                for each in blobs
+                {"mediaType": kind, "size": len(blob), "digest": self.push_blob(name, blob)}
+                for blob in blobs
             ],
         }
         document = json.dumps(manifest).encode()
         self.push_manifest(name, tag, document, DOCKER_MANIFEST)
-        layers_digests = [digest_of(each) for each in blobs]
+        layers_digests = [digest_of(blob) for blob in blobs]
         return PushedImage(digest_of(document), len(document), digest_of(raw), layers_digests)
 
     def push_index(self, name: str, tag: str, images: dict[str, PushedImage]) -> str:
@@ -131,8 +131,8 @@ class RegistryServer:
         request = urllib.request.Request(
             f"http://{self.host}{path}", data=body, method=method, headers={**headers, **extra}
         )
-        with urllib.request.urlopen(request, timeout=20) as answer:
-            return dict(answer.headers)
+        with urllib.request.urlopen(request, timeout=20) as response:
+            return dict(response.headers)
 
 
 @contextmanager
@@ -169,7 +169,7 @@ def _is_serving(host: str) -> bool:
 
 
 def htpasswd_auth(directory: Path, user: str, password: str) -> str:
-    """Return the auth section that wants a name and a password."""
+    """Return a registry `auth` section that requires a user name and password."""
     line = subprocess.run(
         ["htpasswd", "-Bbn", user, password], check=True, capture_output=True, text=True
     ).stdout
@@ -180,10 +180,10 @@ def htpasswd_auth(directory: Path, user: str, password: str) -> str:
 
 @dataclass
 class FaultyProxy:
-    """A TCP proxy before a registry.
+    """A TCP proxy in front of a registry.
 
-    `cut_after` ends an answer after so many bytes, as often as `cuts` says; `change` may alter
-    each piece that the registry sends.
+    It aborts a response after `cut_after` bytes, `cuts` times in all. `change` may alter each chunk
+    that the registry sends.
     """
 
     target: str
@@ -194,27 +194,29 @@ class FaultyProxy:
     requests: bytes = b""
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Hand one connection through."""
+        """Proxy one connection."""
         address, _, port = self.target.partition(":")
         upstream, out = await asyncio.open_connection(address, int(port))
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._forth(reader, out))
-                group.create_task(self._back(upstream, writer))
+                group.create_task(self._copy_requests(reader, out))
+                group.create_task(self._copy_responses(upstream, writer))
         except* OSError:
             pass
         finally:
             out.close()
             writer.close()
 
-    async def _forth(self, reader: asyncio.StreamReader, out: asyncio.StreamWriter) -> None:
+    async def _copy_requests(self, reader: asyncio.StreamReader, out: asyncio.StreamWriter) -> None:
         while data := await reader.read(65536):
             self.requests += data
             out.write(data)
             await out.drain()
         out.close()
 
-    async def _back(self, upstream: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _copy_responses(
+        self, upstream: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
         sent = 0
         while data := await upstream.read(65536):
             sent += len(data)
@@ -229,21 +231,25 @@ class FaultyProxy:
 
 @asynccontextmanager
 async def run_intercepting_proxy(
-    target: str, instead: Callable[[web.Request], web.Response | None]
+    target: str, intercept: Callable[[web.Request], web.Response | None]
 ) -> AsyncIterator[str]:
-    """Run an HTTP proxy before `target`, which may answer instead; yield its host and port."""
+    """Run an HTTP proxy for `target` whose requests `intercept` may answer; yield its address."""
 
     async def handle(request: web.Request) -> web.Response:
-        if answer := instead(request):
-            return answer
+        if response := intercept(request):
+            return response
         headers = {k: v for k, v in request.headers.items() if k.lower() != "transfer-encoding"}
         async with session.request(
             request.method, f"http://{target}{request.path_qs}", headers=headers,
             data=await request.read(), allow_redirects=False,
-        ) as passed:  # fmt: skip
-            left_out = {"content-length"} if request.method != "HEAD" else set()
-            kept = {k: v for k, v in passed.headers.items() if k.lower() not in left_out}
-            return web.Response(status=passed.status, headers=kept, body=await passed.read())
+        ) as upstream:  # fmt: skip
+            excluded = {"content-length"} if request.method != "HEAD" else set()
+            response_headers = {
+                k: v for k, v in upstream.headers.items() if k.lower() not in excluded
+            }
+            return web.Response(
+                status=upstream.status, headers=response_headers, body=await upstream.read()
+            )
 
     app = web.Application(client_max_size=1 << 30)
     app.router.add_route("*", "/{path:.*}", handle)
@@ -259,11 +265,11 @@ async def run_intercepting_proxy(
 
 @asynccontextmanager
 async def run_faulty_proxy(target: str) -> AsyncIterator[FaultyProxy]:
-    """Run a proxy before `target` while the block runs."""
-    meddler = FaultyProxy(target)
-    server = await asyncio.start_server(meddler.serve, "127.0.0.1", 0)
-    meddler.host = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+    """Run a `FaultyProxy` in front of `target` for the duration of the block."""
+    proxy = FaultyProxy(target)
+    server = await asyncio.start_server(proxy.serve, "127.0.0.1", 0)
+    proxy.host = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
     try:
-        yield meddler
+        yield proxy
     finally:
         server.close()

@@ -1,4 +1,4 @@
-"""The first packet of an SCTP association, for kernels that have no SCTP of their own."""
+"""Sends and receives SCTP INIT packets by raw socket, for kernels without SCTP."""
 
 from __future__ import annotations
 
@@ -10,25 +10,25 @@ _PROTOCOL = 132
 
 
 def raw_socket() -> socket.socket:
-    """Return a socket that sends and hears whole packets."""
+    """Return a raw socket for SCTP packets."""
     return socket.socket(socket.AF_INET, socket.SOCK_RAW, _PROTOCOL)
 
 
 def send_init(sender: socket.socket, address: str, port: int, source: int) -> None:
-    """Begin an association, from a source port that has none yet."""
-    sender.sendto(_init(port, source), (address, 0))
+    """Send an INIT chunk. The source port must not have an association yet."""
+    sender.sendto(_build_init(port, source), (address, 0))
 
 
-def hears_init(listener: socket.socket, port: int) -> bool:
-    """Wait for the packet; tell whether it came as it was sent, to this port."""
+def receives_init(listener: socket.socket, port: int) -> bool:
+    """Wait for a packet, and return whether it is the unchanged INIT for `port`."""
     if not select.select([listener], [], [], 3)[0]:
         return False
     packet = listener.recv(2048)
     body = packet[(packet[0] & 15) * 4 :]
-    return body[12:] == _init(port, 0)[12:] and int.from_bytes(body[2:4]) == port
+    return body[12:] == _build_init(port, 0)[12:] and int.from_bytes(body[2:4]) == port
 
 
-def _init(port: int, source: int) -> bytes:
+def _build_init(port: int, source: int) -> bytes:
     """Return an INIT with the checksum that connection tracking asks for (RFC 9260)."""
     chunk = struct.pack("!BBHIIHHI", 1, 0, 20, 1, 65535, 1, 1, 1)
     head = struct.pack("!HHI", source, port, 0)

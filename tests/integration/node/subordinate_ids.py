@@ -1,4 +1,4 @@
-"""Subordinate ids for a user of this machine, for a while."""
+"""Temporarily assigns subordinate uids and gids to a host user."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _COUNT = 65_536
 
 
 @dataclass(frozen=True)
-class Subordinates:
+class SubordinateIds:
     """A user, and the first of its 65,536 ids on the host."""
 
     user: str
@@ -26,35 +26,35 @@ class Subordinates:
 
 
 @contextmanager
-def lent_subordinates() -> Iterator[Subordinates]:
-    """Give a user without such ids a range in /etc/subuid and /etc/subgid; take it back behind."""
-    lent, line = _add()
+def assign_subordinate_ids() -> Iterator[SubordinateIds]:
+    """Add a range to /etc/subuid and /etc/subgid for a user who has none; remove it later."""
+    ids, line = _add()
     try:
-        yield lent
+        yield ids
     finally:
         for file in _FILES:
             _edit(file, lambda text: text.replace(line, "", 1))
 
 
-def _add() -> tuple[Subordinates, str]:
+def _add() -> tuple[SubordinateIds, str]:
     with _locked():
         texts = [file.read_text() if file.exists() else "" for file in _FILES]
-        user = next(each for each in _candidates() if not any(f"{each}:" in it for it in texts))
+        user = next(name for name in _candidates() if not any(f"{name}:" in text for text in texts))
         first = max(1_000_000, *map(find_free_range, texts))
         line = f"{user}:{first}:{_COUNT}\n"
         for file in _FILES:
             with file.open("a") as opened:
                 opened.write(line)
-    return Subordinates(user, pwd.getpwnam(user).pw_uid, first), line
+    return SubordinateIds(user, pwd.getpwnam(user).pw_uid, first), line
 
 
 def _candidates() -> Iterator[str]:
-    for found in pwd.getpwall():
-        if 0 < found.pw_uid < 1000:
+    for account in pwd.getpwall():
+        if 0 < account.pw_uid < 1000:
             with suppress(KeyError):
-                grp.getgrnam(found.pw_name)
-                grp.getgrgid(found.pw_uid)
-                yield found.pw_name
+                grp.getgrnam(account.pw_name)
+                grp.getgrgid(account.pw_uid)
+                yield account.pw_name
 
 
 def _edit(file: Path, change: object) -> None:

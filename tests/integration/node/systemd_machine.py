@@ -1,8 +1,7 @@
-"""A system tree with systemd as its first process, in namespaces and a control group of its own.
+"""A Debian rootfs booted with systemd as PID 1, in private namespaces and a private cgroup.
 
-It has the version 2 tree of control groups, with the controllers that this machine's has. Its
-network is its own, without a way out. /proc/sys is read-only but for the network's part, as in
-any container: nothing here changes the machine.
+The machine has a cgroup v2 hierarchy with the host's v2 controllers, and an isolated network. As in
+any container, /proc/sys is read-only except for /proc/sys/net, so the host stays unchanged.
 """
 
 from __future__ import annotations
@@ -52,29 +51,29 @@ exec env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin \
 
 
 def cgroup2_mount() -> Path:
-    """Return where this machine has the version 2 tree."""
+    """Return the mount point of the host's cgroup v2 hierarchy."""
     for line in Path("/proc/self/mounts").read_text().splitlines():
-        _, place, kind, *_ = line.split()
+        _, mount_point, kind, *_ = line.split()
         if kind == "cgroup2":
-            return Path(place)
+            return Path(mount_point)
     message = "no control groups of version 2"
     raise LookupError(message)
 
 
 class SystemdMachine:
-    """One machine made of a tree; off until it is booted, and again after `power_off`."""
+    """A machine that can be booted from a rootfs and powered off repeatedly."""
 
     def __init__(self, root: Path) -> None:
-        """Take the tree, with systemd installed in it."""
+        """Use the rootfs at `root`, which must have systemd installed."""
         self.root = root
-        self._group = cgroup2_mount() / f"skep-test-{secrets.token_hex(3)}"
+        self._cgroup = cgroup2_mount() / f"skep-test-{secrets.token_hex(3)}"
         self._process: subprocess.Popen[bytes] | None = None
 
     def boot(self) -> None:
-        """Return when systemd has started all that it should."""
-        self._group.mkdir()
+        """Boot, and wait until systemd has started all units."""
+        self._cgroup.mkdir()
         self._process = subprocess.Popen(
-            ["sh", "-ec", _ENTER, _BOOT, self.root, self._group], stdin=subprocess.DEVNULL
+            ["sh", "-ec", _ENTER, _BOOT, self.root, self._cgroup], stdin=subprocess.DEVNULL
         )
         wait_until(self._has_systemd, "systemd")
         state = self.run("systemctl", "is-system-running", "--wait", check=False).strip()
@@ -82,51 +81,54 @@ class SystemdMachine:
 
     def _has_systemd(self) -> bool:
         with suppress(OSError):
-            return Path(f"/proc/{self._first()}/root/run/systemd/private").exists()
+            return Path(f"/proc/{self._init_pid()}/root/run/systemd/private").exists()
         return False
 
-    def _first(self) -> int:
-        """Return the first process of the machine, as this one numbers it."""
+    def _init_pid(self) -> int:
+        """Return the host pid of the machine's init process."""
         assert self._process is not None
         pid = self._process.pid
         return int((Path(f"/proc/{pid}/task/{pid}/children").read_text().split() or ["0"])[0])
 
     @property
-    def seen_root(self) -> Path:
-        """The machine's root with what it has mounted."""
-        return Path(f"/proc/{self._first()}/root")
+    def mounted_root(self) -> Path:
+        """The machine's root directory, including its mounts."""
+        return Path(f"/proc/{self._init_pid()}/root")
 
     def run(self, *command: str, check: bool = True, is_inside: bool = True) -> str:
-        """Return what a command prints there; `is_inside=False`: this system's, on its network."""
-        spaces = ("-a", "-r", "-w") if is_inside else ("-n",)
-        inside = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "LANG": "C.UTF-8", "HOME": "/root"}
-        done = subprocess.run(
-            ["nsenter", "-t", str(self._first()), *spaces, *command],
+        """Run a command on the machine and return its stdout.
+
+        With `is_inside=False`, run a host binary in the machine's network namespace.
+        """
+        namespaces = ("-a", "-r", "-w") if is_inside else ("-n",)
+        environment = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "LANG": "C.UTF-8", "HOME": "/root"}
+        result = subprocess.run(
+            ["nsenter", "-t", str(self._init_pid()), *namespaces, *command],
             capture_output=True, text=True, check=False, timeout=120 * TIMEOUT_SCALE,
-            env=inside if is_inside else None,
+            env=environment if is_inside else None,
         )  # fmt: skip
-        assert not check or done.returncode == 0, done.stdout[-2000:] + done.stderr[-2000:]
-        return done.stdout
+        assert not check or result.returncode == 0, result.stdout[-2000:] + result.stderr[-2000:]
+        return result.stdout
 
     def power_off(self) -> None:
-        """Shut it down as its user would."""
+        """Shut down cleanly with `systemctl poweroff`."""
         assert self._process is not None
         self.run("systemctl", "poweroff")
         self._process.wait(80 * TIMEOUT_SCALE)
-        self._remove_group()
+        self._remove_cgroup()
 
     def destroy(self) -> None:
-        """End all of it at once."""
+        """Kill all processes of the machine, and remove its cgroup."""
         if self._process is not None and self._process.poll() is None:
-            os.kill(self._first() or self._process.pid, signal.SIGKILL)
+            os.kill(self._init_pid() or self._process.pid, signal.SIGKILL)
             self._process.wait()
-        if self._group.exists():
+        if self._cgroup.exists():
             wait_until(self._is_empty, "the end of the machine's processes")
-            self._remove_group()
+            self._remove_cgroup()
 
     def _is_empty(self) -> bool:
-        return "populated 0" in (self._group / "cgroup.events").read_text()
+        return "populated 0" in (self._cgroup / "cgroup.events").read_text()
 
-    def _remove_group(self) -> None:
-        for directory, _, _ in os.walk(self._group, topdown=False):
+    def _remove_cgroup(self) -> None:
+        for directory, _, _ in os.walk(self._cgroup, topdown=False):
             Path(directory).rmdir()

@@ -1,4 +1,4 @@
-"""A terminal that a test types into: the docker CLI with -t wants a real one."""
+"""A pseudo-terminal for tests of `docker -t`, which requires a real TTY."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.integration.node.node import TIMEOUT_SCALE
 
 
 class Terminal:
-    """A command on a pseudo terminal; `seen` is all that it printed."""
+    """A command on a pseudo-terminal. `output` holds the text that has not been consumed."""
 
     def __init__(self, command: Sequence[str], rows: int = 24, columns: int = 80) -> None:
         self._master, slave = pty.openpty()
@@ -25,7 +25,7 @@ class Terminal:
             command, stdin=slave, stdout=slave, stderr=slave, start_new_session=True
         )
         os.close(slave)
-        self.seen = ""
+        self.output = ""
 
     def resize(self, rows: int, columns: int) -> None:
         """Change the window; the command gets SIGWINCH as from a terminal emulator."""
@@ -35,33 +35,33 @@ class Terminal:
             process.send_signal(28)
 
     def type(self, text: str) -> None:
-        """Type, as a person would."""
+        """Send text as keyboard input."""
         os.write(self._master, text.encode())
 
     def wait_for(self, text: str, timeout_s: float = 20.0) -> None:
-        """Return when the text has been printed since the last call; fail when it is not."""
+        """Wait until the command prints `text`, and consume the output up to it."""
         deadline = time.monotonic() + timeout_s * TIMEOUT_SCALE
-        while text not in self.seen:
+        while text not in self.output:
             ready, _, _ = select.select([self._master], [], [], max(0, deadline - time.monotonic()))
             if not ready:
-                message = f"no {text!r} in {self.seen!r}"
+                message = f"no {text!r} in {self.output!r}"
                 raise AssertionError(message)
             try:
-                self.seen += os.read(self._master, 65536).decode(errors="replace")
-            except OSError as gone:
-                message = f"ended without {text!r}: {self.seen!r}"
-                raise AssertionError(message) from gone
-        self.seen = self.seen.split(text, 1)[1]
+                self.output += os.read(self._master, 65536).decode(errors="replace")
+            except OSError as error:
+                message = f"ended without {text!r}: {self.output!r}"
+                raise AssertionError(message) from error
+        self.output = self.output.split(text, 1)[1]
 
     def finish(self, timeout_s: float = 20.0) -> int:
-        """Return the exit code once the command ended."""
+        """Wait for the command to exit, and return its exit code."""
         try:
             return self.process.wait(timeout_s)
         finally:
             self.close()
 
     def close(self) -> None:
-        """End the command if it runs, and close the terminal."""
+        """Kill the command if it still runs, and close the terminal."""
         if self.process.poll() is None:
             self.process.kill()
             self.process.wait()

@@ -1,7 +1,7 @@
-"""Every built operation answers; answers have the shape of the Engine API's reference.
+"""Every implemented operation responds, in the shape that the Engine API reference defines.
 
-The reference (swagger.yaml of the Engine API) is looked for in $SKEP_SWAGGER and beside the
-repository; without it the shapes are not compared.
+The reference (the Engine API's swagger.yaml) is read from $SKEP_SWAGGER or from next to the
+repository. Without it, the schema tests are skipped.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from tests.api.test_endpoints import read_rows
 from tests.integration.node.daemon_health import UnixConnection
 from tests.integration.node.node import Node
 
-_BESIDE = Path(__file__).parents[4] / "shared" / "docker-api" / "swagger.yaml"
-SWAGGER = Path(os.environ.get("SKEP_SWAGGER", _BESIDE))
-BUILT = [row for row in read_rows() if row["status"] == "built"]
-_BOX = {
+_DEFAULT_SWAGGER = Path(__file__).parents[4] / "shared" / "docker-api" / "swagger.yaml"
+SWAGGER = Path(os.environ.get("SKEP_SWAGGER", _DEFAULT_SWAGGER))
+IMPLEMENTED = [row for row in read_rows() if row["status"] == "built"]
+_CONTAINER = {
     "Image": "busybox",
     "Cmd": ["sh", "-c", "echo out; echo err >&2; exec sleep 600"],
     "Labels": {"a": "b"},
@@ -36,8 +36,8 @@ _BOX = {
         "RestartPolicy": {"Name": "on-failure", "MaximumRetryCount": 2},
     },
 }
-# What a current Docker shows as null too, whatever its reference says: nil pointers.
-_NULLS_OF_DOCKERS = frozenset(
+# Docker also returns null for these nil pointers, contrary to its reference.
+_ALLOWED_NULLS = frozenset(
     {
         "$.HostConfig.MemorySwappiness: null is no integer",
         "$.HostConfig.OomKillDisable: null is no boolean",
@@ -52,7 +52,7 @@ GETS = [
     "/containers/{box}/stats?stream=false", "/containers/{box}/changes",
 ]  # fmt: skip
 POSTS: list[tuple[str, object, int]] = [
-    ("/containers/create?name=contract-2", _BOX, 201),
+    ("/containers/create?name=contract-2", _CONTAINER, 201),
     ("/containers/{box}/exec", {"Cmd": ["true"]}, 201),
     ("/containers/{box}/update", {"Memory": 128 << 20, "MemorySwap": -1}, 200),
     ("/containers/{box}/kill?signal=KILL", None, 204),
@@ -68,14 +68,14 @@ POSTS: list[tuple[str, object, int]] = [
 ]
 
 
-def _row_of(method: str, target: str) -> str:
-    """Return the path in the reference that a target belongs to; "" when it is not built yet."""
+def _reference_path_of(method: str, target: str) -> str:
+    """Return the reference path that matches a request target, or "" if it is not implemented."""
     parts = target.partition("?")[0].split("/")
-    for row in BUILT:
-        steps = row["path"].split("/")
-        if row["method"] != method or len(steps) != len(parts):
+    for row in IMPLEMENTED:
+        segments = row["path"].split("/")
+        if row["method"] != method or len(segments) != len(parts):
             continue
-        if all(a == b or a.startswith("{") for a, b in zip(steps, parts, strict=True)):
+        if all(a == b or a.startswith("{") for a, b in zip(segments, parts, strict=True)):
             return row["path"]
     return ""
 
@@ -84,15 +84,15 @@ def _call(node: Node, method: str, target: str, content: object = None) -> tuple
     connection = UnixConnection(node)
     body = None if content is None else json.dumps(content).encode()
     connection.request(method, target, body, {"Content-Type": "application/json"} if body else {})
-    answer = connection.getresponse()
-    received = answer.read()
+    response = connection.getresponse()
+    received = response.read()
     connection.close()
-    return answer.status, received
+    return response.status, received
 
 
-@pytest.mark.parametrize("row", BUILT, ids=lambda row: row["operation"])
-def test_built_operation_answers(daemon: Node, row: dict[str, str]) -> None:
-    """Asked for what does not exist it says so, and neither that it is not built nor nothing."""
+@pytest.mark.parametrize("row", IMPLEMENTED, ids=lambda row: row["operation"])
+def test_implemented_operation_responds(daemon: Node, row: dict[str, str]) -> None:
+    """A request for a missing object gets neither 501, a routing 404 nor an internal error."""
     target = row["path"].replace("{id}", "nobody").replace("{name}", "nobody")
     if row["operation"] == "SystemEvents":
         target += "?until=1"
@@ -100,7 +100,7 @@ def test_built_operation_answers(daemon: Node, row: dict[str, str]) -> None:
         target += "?fromImage=127.0.0.1:1/nobody&tag=1"
     content: object = {} if row["method"] == "POST" else None
     if row["operation"] == "SwarmInit":
-        content = {"AdvertiseAddr": "nobody:nobody"}  # `{}` would make a manager of the daemon
+        content = {"AdvertiseAddr": "nobody:nobody"}  # `{}` would turn the daemon into a manager
 
     status, received = _call(daemon, row["method"], target, content)
 
@@ -111,7 +111,7 @@ def test_built_operation_answers(daemon: Node, row: dict[str, str]) -> None:
 
 @pytest.fixture(scope="module")
 def reference() -> SwaggerSpec:
-    """Lend the Engine API's reference."""
+    """Yield the Engine API's reference."""
     if not SWAGGER.exists():
         pytest.skip("needs the Engine API's swagger.yaml in $SKEP_SWAGGER")
     loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
@@ -120,39 +120,41 @@ def reference() -> SwaggerSpec:
 
 @pytest.fixture
 def names(daemon: Node) -> Iterator[dict[str, str]]:
-    """Lend a running container, an exec, a volume."""
-    made: dict[str, str] = {}
+    """Yield the ids of a running container, an exec and a volume."""
+    ids: dict[str, str] = {}
     for key, target, content in (
-        ("box", "/containers/create?name=contract", _BOX),
+        ("box", "/containers/create?name=contract", _CONTAINER),
         ("volume", "/volumes/create", {"Name": "contract"}),
     ):
-        answer = json.loads(_call(daemon, "POST", target, content)[1])
-        made[key] = answer.get("Id") or answer["Name"]
-    assert 204 == _call(daemon, "POST", f"/containers/{made['box']}/start")[0]
-    made["exec"] = json.loads(
-        _call(daemon, "POST", f"/containers/{made['box']}/exec", {"Cmd": ["true"]})[1]
+        response = json.loads(_call(daemon, "POST", target, content)[1])
+        ids[key] = response.get("Id") or response["Name"]
+    assert 204 == _call(daemon, "POST", f"/containers/{ids['box']}/start")[0]
+    ids["exec"] = json.loads(
+        _call(daemon, "POST", f"/containers/{ids['box']}/exec", {"Cmd": ["true"]})[1]
     )["Id"]
-    yield made
+    yield ids
     daemon.remove_containers()
     daemon.docker("volume", "rm", "-f", "contract", "contract-2")
     daemon.docker("network", "rm", "contract", check=False)
     daemon.docker("rmi", "contract:1", check=False)
 
 
-def _compare(
+def _find_violations(
     reference: SwaggerSpec, method: str, target: str, status: int, received: bytes
 ) -> list[str]:
-    schema = reference.schema(_row_of(method, target), method, status)
+    schema = reference.schema(_reference_path_of(method, target), method, status)
     if schema is None or schema == {"type": "string"} or not received.strip():
         return []
     value: Any = json.loads(received)
     return [
-        found for found in reference.violations(value, schema) if found not in _NULLS_OF_DOCKERS
+        violation
+        for violation in reference.violations(value, schema)
+        if violation not in _ALLOWED_NULLS
     ]
 
 
-@pytest.mark.parametrize("target", [target for target in GETS if _row_of("GET", target)])
-def test_what_is_read_has_the_shape_of_the_reference(
+@pytest.mark.parametrize("target", [target for target in GETS if _reference_path_of("GET", target)])
+def test_get_responses_match_the_reference_schema(
     daemon: Node, reference: SwaggerSpec, names: dict[str, str], target: str
 ) -> None:
     target = target.format(**names)
@@ -161,15 +163,15 @@ def test_what_is_read_has_the_shape_of_the_reference(
 
     assert 200 == status, received
     if target != "/_ping":
-        assert [] == _compare(reference, "GET", target, status, received)
+        assert [] == _find_violations(reference, "GET", target, status, received)
 
 
 @pytest.mark.parametrize(
     ("target", "content", "expected"),
-    [row for row in POSTS if _row_of("POST", row[0])],
+    [row for row in POSTS if _reference_path_of("POST", row[0])],
     ids=lambda value: value if isinstance(value, str) else None,
 )
-def test_what_is_done_answers_as_the_reference_says(
+def test_post_responses_match_the_reference_schema(
     daemon: Node,
     reference: SwaggerSpec,
     names: dict[str, str],
@@ -184,4 +186,4 @@ def test_what_is_done_answers_as_the_reference_says(
     status, received = _call(daemon, "POST", target, content)
 
     assert expected == status, received
-    assert [] == _compare(reference, "POST", target, status, received)
+    assert [] == _find_violations(reference, "POST", target, status, received)

@@ -60,6 +60,6 @@ def test_file_capabilities_work_under_no_new_privileges(daemon: Node) -> None:
 def test_added_capability_wins_over_a_dropped_one(
     daemon: Node, options: str, sets: list[int]
 ) -> None:
-    done = daemon.docker("run", "--rm", *options.split(), "busybox", "grep", *SHOW_SETS)
+    result = daemon.docker("run", "--rm", *options.split(), "busybox", "grep", *SHOW_SETS)
 
-    assert _parse_sets(done.stdout) == sets
+    assert _parse_sets(result.stdout) == sets

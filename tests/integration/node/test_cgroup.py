@@ -1,4 +1,4 @@
-"""Moves between control groups, on the kernel's own."""
+"""Moving processes between real cgroups."""
 
 from __future__ import annotations
 
@@ -17,50 +17,54 @@ from tests.integration.node.node import TIMEOUT_SCALE
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="groups belong to root")
 
 
-def groups() -> str:
-    """Return the groups that we are in."""
+def read_own_cgroups() -> str:
+    """Return the cgroups of this process."""
     return Path("/proc/self/cgroup").read_text()
 
 
-async def test_preparing_moves_leaves_us_in_our_groups() -> None:
-    before = groups()
-    moves = MigrationWarmup()
+async def test_migration_warmup_does_not_change_our_cgroups() -> None:
+    before = read_own_cgroups()
+    warmup = MigrationWarmup()
 
-    moves.prepare()
+    warmup.prepare()
     async with asyncio.timeout(5 * TIMEOUT_SCALE):
-        await moves.done()
+        await warmup.done()
 
-    assert groups() == before
+    assert read_own_cgroups() == before
 
 
-async def test_a_host_without_groups_is_no_error(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_migration_warmup_tolerates_a_host_without_cgroups(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr("engine.adapters.runtime.cgroup.MOUNT", Path("/nonexistent"))
-    moves = MigrationWarmup()
+    warmup = MigrationWarmup()
 
-    moves.prepare()
+    warmup.prepare()
 
     async with asyncio.timeout(5 * TIMEOUT_SCALE):
-        await moves.done()
+        await warmup.done()
 
 
 @pytest.fixture
 def sleeper() -> Iterator[subprocess.Popen[bytes]]:
-    """Lend a process that may move; what groups it makes are removed."""
+    """Yield a process to move, and remove its cgroups afterwards."""
     process = subprocess.Popen(["sleep", "600"])
     yield process
     process.kill()
     process.wait()
     for pattern in (f"skep-{process.pid}", f"*/skep-{process.pid}"):
-        for group in Path("/sys/fs/cgroup").glob(pattern):
-            (group / "monitors").rmdir()
-            group.rmdir()
+        for cgroup in Path("/sys/fs/cgroup").glob(pattern):
+            (cgroup / "monitors").rmdir()
+            cgroup.rmdir()
 
 
-def test_a_monitor_leaves_the_groups_of_its_daemon(sleeper: subprocess.Popen[bytes]) -> None:
-    """In every hierarchy: a pod's end kills by any of them."""
-    group = f"/skep-{sleeper.pid}/monitors"
+def test_monitor_leaves_the_daemon_cgroup_in_every_hierarchy(
+    sleeper: subprocess.Popen[bytes],
+) -> None:
+    """Kubernetes may kill a pod's processes through any hierarchy."""
+    cgroup = f"/skep-{sleeper.pid}/monitors"
 
-    move_to_cgroup(group, sleeper.pid)
+    move_to_cgroup(cgroup, sleeper.pid)
 
     lines = Path(f"/proc/{sleeper.pid}/cgroup").read_text().splitlines()
-    assert {group} == {line.split(":", 2)[2] for line in lines}
+    assert {cgroup} == {line.split(":", 2)[2] for line in lines}

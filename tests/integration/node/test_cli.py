@@ -1,4 +1,4 @@
-"""What a person does with the docker command, end to end."""
+"""End-to-end tests with the docker CLI."""
 
 from __future__ import annotations
 
@@ -14,30 +14,28 @@ from tests.integration.node.node import Node, wait_until
 from tests.integration.node.terminal import Terminal
 
 
-def test_run_prints_the_output_and_keeps_the_exit_code(daemon: Node) -> None:
-    """The first thing anybody tries."""
-    done = daemon.docker("run", "--rm", "busybox", "sh", "-c", "echo out; echo err >&2; exit 3",
+def test_run_prints_output_and_returns_the_exit_code(daemon: Node) -> None:
+    result = daemon.docker("run", "--rm", "busybox", "sh", "-c", "echo out; echo err >&2; exit 3",
                          check=False)  # fmt: skip
 
-    assert (done.returncode, done.stdout, done.stderr) == (3, "out\n", "err\n")
+    assert (result.returncode, result.stdout, result.stderr) == (3, "out\n", "err\n")
 
 
 @pytest.mark.parametrize(
     ("command", "code"),
     [("/nosuch", 127), ("/etc/passwd", 126), ("/etc", 126)],
 )
-def test_run_of_what_cannot_run_gives_dockers_exit_codes(
+def test_run_of_an_unusable_command_exits_with_126_or_127(
     daemon: Node, command: str, code: int
 ) -> None:
-    """126 and 127 tell scripts what went wrong, and no container is left behind by --rm."""
-    done = daemon.docker("run", "--rm", "busybox", command, check=False)
+    """`--rm` also removes the container that failed to start."""
+    result = daemon.docker("run", "--rm", "busybox", command, check=False)
 
-    assert code == done.returncode, done.stderr
+    assert code == result.returncode, result.stderr
     assert daemon.docker("ps", "-aq").stdout == ""
 
 
-def test_interactive_shell_on_a_terminal_follows_its_size(daemon: Node) -> None:
-    """Run -it: a prompt, a window size, a resize, an exit code."""
+def test_interactive_shell_follows_terminal_resizes(daemon: Node) -> None:
     terminal = Terminal(
         ["docker", "-H", daemon.url, "run", "--rm", "-it", "busybox", "sh"], rows=30, columns=100
     )
@@ -47,7 +45,7 @@ def test_interactive_shell_on_a_terminal_follows_its_size(daemon: Node) -> None:
     terminal.resize(40, 120)
     terminal.wait_for("# ")
 
-    def resized() -> bool:
+    def resize_settled() -> bool:
         terminal.type("stty size\r")
         terminal.wait_for("# ")
         terminal.type("stty size | sed s/^/size=/\r")
@@ -55,7 +53,7 @@ def test_interactive_shell_on_a_terminal_follows_its_size(daemon: Node) -> None:
         terminal.wait_for("# ")
         return True
 
-    assert resized()
+    assert resize_settled()
     terminal.type("stty size | grep -q '40 120' && echo is-resized\r")
     terminal.wait_for("is-resized")
     terminal.type("exit 7\r")
@@ -63,20 +61,19 @@ def test_interactive_shell_on_a_terminal_follows_its_size(daemon: Node) -> None:
     assert terminal.finish() == 7
 
 
-def test_stdin_reaches_the_container_and_ends(daemon: Node) -> None:
-    """`docker run -i` in a pipe: half-close ends cat, every byte comes back."""
+def test_stdin_and_eof_reach_the_container(daemon: Node) -> None:
+    """With `docker run -i` in a pipe, a half-close ends cat and every byte is returned."""
     data = b"0123456789abcdef" * 65536
 
-    done = subprocess.run(
+    result = subprocess.run(
         ["docker", "-H", daemon.url, "run", "--rm", "-i", "busybox", "cat"],
         input=data, capture_output=True, timeout=60, check=True,
     )  # fmt: skip
 
-    assert data == done.stdout
+    assert data == result.stdout
 
 
 def test_logs_follow_a_detached_container(daemon: Node) -> None:
-    """Run -d, then logs -f until it ends."""
     script = "for i in 1 2 3 4 5; do echo line $i; usleep 50000; done"
     ref = daemon.docker("run", "-d", "busybox", "sh", "-c", script).stdout.strip()
 
@@ -88,7 +85,6 @@ def test_logs_follow_a_detached_container(daemon: Node) -> None:
 
 
 def test_exec_on_a_terminal(daemon: Node) -> None:
-    """Exec -it in a running container, as people debug."""
     ref = daemon.docker("run", "-d", "busybox", "sleep", "1000").stdout.strip()
     terminal = Terminal(["docker", "-H", daemon.url, "exec", "-it", ref, "sh"])
     terminal.wait_for("# ")
@@ -99,138 +95,131 @@ def test_exec_on_a_terminal(daemon: Node) -> None:
     assert terminal.finish() == 5
 
 
-def test_exec_gives_user_directory_environment_and_exit_code(daemon: Node) -> None:
-    """Exec's options reach the process."""
+def test_exec_applies_user_workdir_and_env_and_returns_the_exit_code(daemon: Node) -> None:
     ref = daemon.docker("run", "-d", "busybox", "sleep", "1000").stdout.strip()
 
-    done = daemon.docker("exec", "-u", "www", "-w", "/tmp", "-e", "A=b", ref, "sh", "-c",
+    result = daemon.docker("exec", "-u", "www", "-w", "/tmp", "-e", "A=b", ref, "sh", "-c",
                          "id -un; pwd; echo $A; exit 9", check=False)  # fmt: skip
 
-    assert (done.returncode, done.stdout) == (9, "www\n/tmp\nb\n")
+    assert (result.returncode, result.stdout) == (9, "www\n/tmp\nb\n")
 
 
-def test_exec_of_a_missing_command_is_127(daemon: Node) -> None:
-    """The exit code that shells use."""
+def test_exec_of_a_missing_command_exits_with_127(daemon: Node) -> None:
     ref = daemon.docker("run", "-d", "busybox", "sleep", "1000").stdout.strip()
 
-    done = daemon.docker("exec", ref, "/nosuch", check=False)
+    result = daemon.docker("exec", ref, "/nosuch", check=False)
 
-    assert done.returncode == 127
-    assert "no such file or directory" in done.stderr + done.stdout
+    assert result.returncode == 127
+    assert "no such file or directory" in result.stderr + result.stdout
 
 
-def test_host_directory_is_mounted_and_read_only_is_obeyed(daemon: Node, tmp_path: Path) -> None:
-    """-v with a host path."""
+def test_bind_mount_works_and_read_only_is_enforced(daemon: Node, tmp_path: Path) -> None:
     (tmp_path / "in").write_text("hello")
 
-    shown = daemon.docker("run", "--rm", "-v", f"{tmp_path}:/data", "busybox", "sh", "-c",
+    output = daemon.docker("run", "--rm", "-v", f"{tmp_path}:/data", "busybox", "sh", "-c",
                           "cat /data/in; echo back > /data/out").stdout  # fmt: skip
     refused = daemon.docker("run", "--rm", "-v", f"{tmp_path}:/data:ro", "busybox", "touch",
                             "/data/x", check=False)  # fmt: skip
 
-    assert shown == "hello"
+    assert output == "hello"
     assert (tmp_path / "out").read_text() == "back\n"
     assert refused.returncode == 1
     assert "Read-only file system" in refused.stderr
 
 
 def test_named_volume_outlives_its_containers(daemon: Node) -> None:
-    """-v name:/path keeps data; an anonymous volume goes with --rm."""
+    """`--rm` removes an anonymous volume but keeps a named one."""
     daemon.docker("run", "--rm", "-v", "kept:/v", "busybox", "sh", "-c", "echo data > /v/f")
-    shown = daemon.docker("run", "--rm", "-v", "kept:/v", "-v", "/anonymous", "busybox", "cat",
+    output = daemon.docker("run", "--rm", "-v", "kept:/v", "-v", "/anonymous", "busybox", "cat",
                           "/v/f").stdout  # fmt: skip
     volumes = daemon.docker("volume", "ls", "-q").stdout.split()
     daemon.docker("volume", "rm", "kept")
 
-    assert shown == "data\n"
+    assert output == "data\n"
     assert volumes == ["kept"]
 
 
-def _published(daemon: Node, ref: str) -> str:
+def _published_port(daemon: Node, ref: str) -> str:
     return daemon.docker("port", ref, "80/tcp").stdout.splitlines()[0].rsplit(":", 1)[1]
 
 
-def test_published_port_answers_on_loopback(daemon: Node) -> None:
-    """-p and curl."""
+def test_published_port_is_reachable_on_loopback(daemon: Node) -> None:
     script = "mkdir /www; echo it works > /www/index.html; httpd -f -p 80 -h /www"
     ref = daemon.docker("run", "-d", "-p", "127.0.0.1::80", "busybox", "sh", "-c",
                         script).stdout.strip()  # fmt: skip
-    url = f"http://127.0.0.1:{_published(daemon, ref)}/"
+    url = f"http://127.0.0.1:{_published_port(daemon, ref)}/"
 
-    def answers() -> bool:
+    def is_serving() -> bool:
         try:
-            with urllib.request.urlopen(url, timeout=2) as answer:
-                return bool(answer.read() == b"it works\n")
+            with urllib.request.urlopen(url, timeout=2) as response:
+                return bool(response.read() == b"it works\n")
         except OSError:
             return False
 
-    wait_until(answers, f"{url} to answer")
+    wait_until(is_serving, f"{url} to answer")
 
 
-def test_memory_limit_kills_and_says_so(daemon: Node) -> None:
-    """--memory: OOM is seen, 137 is the exit code."""
-    done = daemon.docker("run", "--name", "hungry", "-m", "16m", "busybox", "sh", "-c",
+def test_memory_limit_causes_an_oom_kill_with_exit_code_137(daemon: Node) -> None:
+    result = daemon.docker("run", "--name", "hungry", "-m", "16m", "busybox", "sh", "-c",
                          "x=x; while true; do x=$x$x; done", check=False)  # fmt: skip
     state = daemon.inspect("hungry")["State"]
 
     assert isinstance(state, dict)
-    assert (done.returncode, state["ExitCode"], state["OOMKilled"]) == (137, 137, True)
+    assert (result.returncode, state["ExitCode"], state["OOMKilled"]) == (137, 137, True)
 
 
-def test_restart_policy_counts_and_stops(daemon: Node) -> None:
-    """on-failure:2 starts it three times in all."""
+def test_on_failure_restart_policy_stops_after_max_retries(daemon: Node) -> None:
+    """`on-failure:2` starts the container three times in all."""
     daemon.docker("run", "-d", "--name", "again", "--restart", "on-failure:2", "busybox", "sh",
                   "-c", "echo try; exit 1")  # fmt: skip
 
-    def gave_up() -> bool:
-        found = daemon.inspect("again")
-        state = found["State"]
+    def has_given_up() -> bool:
+        container = daemon.inspect("again")
+        state = container["State"]
         assert isinstance(state, dict)
-        return found["RestartCount"] == 2 and state["Status"] == "exited"
+        return container["RestartCount"] == 2 and state["Status"] == "exited"
 
-    wait_until(gave_up, "the policy to give up")
+    wait_until(has_given_up, "the policy to give up")
 
     assert daemon.docker("logs", "again").stdout == "try\n" * 3
 
 
-def test_init_reaps_and_read_only_root_refuses_writes(daemon: Node) -> None:
-    """--init puts an init first; --read-only leaves /tmp mounts writable."""
-    done = daemon.docker("run", "--rm", "--init", "--read-only", "--tmpfs", "/tmp", "busybox",
+def test_init_is_pid_1_and_read_only_root_refuses_writes(daemon: Node) -> None:
+    """A tmpfs mount stays writable."""
+    result = daemon.docker("run", "--rm", "--init", "--read-only", "--tmpfs", "/tmp", "busybox",
                          "sh", "-c", "cat /proc/1/comm; touch /tmp/a && echo tmp; touch /a",
                          check=False)  # fmt: skip
 
-    assert done.returncode == 1
-    assert done.stdout.splitlines() == ["docker-init", "tmp"]
-    assert "Read-only file system" in done.stderr
+    assert result.returncode == 1
+    assert result.stdout.splitlines() == ["docker-init", "tmp"]
+    assert "Read-only file system" in result.stderr
 
 
-def test_user_is_looked_up_in_the_image(daemon: Node) -> None:
-    """--user by name, with the groups of the image."""
-    shown = daemon.docker("run", "--rm", "-u", "www", "busybox", "id").stdout
+def test_user_name_and_groups_are_resolved_in_the_image(daemon: Node) -> None:
+    output = daemon.docker("run", "--rm", "-u", "www", "busybox", "id").stdout
 
-    assert shown.strip() == "uid=33(www) gid=33(www) groups=29(audio),33(www)"
+    assert output.strip() == "uid=33(www) gid=33(www) groups=29(audio),33(www)"
 
 
 def test_stop_kill_and_forced_removal(daemon: Node) -> None:
-    """Stop asks first: 143 for a shell that takes TERM, 137 for kill; rm -f takes a running one."""
+    """`stop` sends SIGTERM, `kill` sends SIGKILL, and only `rm -f` removes a running container."""
     trap = "trap 'exit 42' TERM; while true; do usleep 10000; done"
-    polite = daemon.docker("run", "-d", "busybox", "sh", "-c", trap).stdout.strip()
-    rough = daemon.docker("run", "-d", "busybox", "sleep", "1000").stdout.strip()
+    graceful = daemon.docker("run", "-d", "busybox", "sh", "-c", trap).stdout.strip()
+    killed = daemon.docker("run", "-d", "busybox", "sleep", "1000").stdout.strip()
     third = daemon.docker("run", "-d", "busybox", "sleep", "1000").stdout.strip()
 
-    daemon.docker("stop", polite)
-    daemon.docker("kill", rough)
+    daemon.docker("stop", graceful)
+    daemon.docker("kill", killed)
     refused = daemon.docker("rm", third, check=False)
     daemon.docker("rm", "-f", third)
 
-    assert daemon.docker("inspect", "-f", "{{.State.ExitCode}}", polite).stdout == "42\n"
-    assert daemon.docker("inspect", "-f", "{{.State.ExitCode}}", rough).stdout == "137\n"
+    assert daemon.docker("inspect", "-f", "{{.State.ExitCode}}", graceful).stdout == "42\n"
+    assert daemon.docker("inspect", "-f", "{{.State.ExitCode}}", killed).stdout == "137\n"
     assert "container is running" in refused.stderr
     assert "No such" in daemon.docker("inspect", third, check=False).stderr
 
 
-def test_events_tell_a_container_s_life(daemon: Node) -> None:
-    """Every step of run --rm is in the event stream, in order."""
+def test_events_report_the_container_lifecycle_in_order(daemon: Node) -> None:
     clock = ("info", "-f", "{{.SystemTime}}")
     since = daemon.docker(*clock).stdout.strip()
     daemon.docker("run", "--rm", "--name", "told", "busybox", "true")
@@ -243,8 +232,7 @@ def test_events_tell_a_container_s_life(daemon: Node) -> None:
     assert actions == ["create", "attach", "start", "die", "destroy"]
 
 
-def test_save_and_load_make_the_same_image(daemon: Node, tmp_path: Path) -> None:
-    """A round trip through a file keeps the id."""
+def test_save_and_load_preserve_the_image_id(daemon: Node, tmp_path: Path) -> None:
     archive = tmp_path / "image.tar"
     daemon.docker("tag", "busybox", "round:trip")
     before = daemon.docker("image", "inspect", "-f", "{{.Id}}", "round:trip").stdout
@@ -258,8 +246,8 @@ def test_save_and_load_make_the_same_image(daemon: Node, tmp_path: Path) -> None
     daemon.docker("rmi", "round:trip")
 
 
-def test_nothing_is_left_when_the_containers_are_gone(daemon: Node) -> None:
-    """Mounts, links, namespaces, bundles and roots all go with the last container."""
+def test_removing_all_containers_leaks_nothing(daemon: Node) -> None:
+    """Mounts, links, namespaces, bundles and root file systems are all released."""
     daemon.docker("run", "--rm", "-p", "80", "-v", "/anonymous", "busybox", "true")
     daemon.docker("run", "-d", "busybox", "sleep", "1000")
     daemon.remove_containers()
@@ -268,15 +256,15 @@ def test_nothing_is_left_when_the_containers_are_gone(daemon: Node) -> None:
     wait_until(lambda: daemon.leftovers() == clean, f"{daemon.leftovers()} to go")
 
 
-def test_host_ipc_shows_the_host_s_shared_memory(daemon: Node) -> None:
-    """--ipc host works where the host has no /dev/mqueue mounted, too."""
-    shown = daemon.docker("run", "--rm", "--ipc", "host", "busybox", "df", "/dev/shm").stdout
+def test_ipc_host_shares_the_host_dev_shm(daemon: Node) -> None:
+    """It also works on a host that has no /dev/mqueue mount."""
+    output = daemon.docker("run", "--rm", "--ipc", "host", "busybox", "df", "/dev/shm").stdout
 
-    assert "/dev/shm" in shown
+    assert "/dev/shm" in output
 
 
-def test_inspect_shows_what_is_hidden_and_unset_limits_as_null(daemon: Node) -> None:
-    """Tools compare these fields with what they asked for."""
+def test_inspect_shows_masked_paths_and_null_for_unset_limits(daemon: Node) -> None:
+    """Tools compare these fields with their own request."""
     daemon.docker("create", "--name", "shown", "busybox")
     host_config = daemon.inspect("shown")["HostConfig"]
 

@@ -1,4 +1,4 @@
-"""Debian's docker-compose 1.29, unmodified: a project comes up, is scaled, goes down clean."""
+"""Debian's unmodified docker-compose 1.29: up, scale, build and down."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ services:
     networks: {default: {aliases: [front]}}
 volumes: {rows: {}}
 """
-BUILT = """
+PROJECT_WITH_BUILD = """
 version: "2.4"
 services:
   box:
@@ -49,15 +49,15 @@ services:
 
 @dataclass(frozen=True)
 class Project:
-    """A directory with a compose file, and the daemon that it is for."""
+    """A directory with a compose file, and the daemon to run it on."""
 
     node: Node
     directory: Path
 
     def __call__(self, *args: str) -> str:
-        """Run docker-compose; return what it prints, errors included."""
+        """Run docker-compose, and return its combined stdout and stderr."""
         assert BINARY is not None
-        done = subprocess.run(
+        result = subprocess.run(
             [BINARY, "--ansi", "never", *args],
             cwd=self.directory,
             env={**os.environ, "DOCKER_HOST": self.node.url, "COMPOSE_PROJECT_NAME": "shop"},
@@ -68,25 +68,25 @@ class Project:
             check=False,
             text=True,
         )
-        assert done.returncode == 0, done.stdout
-        return done.stdout
+        assert result.returncode == 0, result.stdout
+        return result.stdout
 
 
 @pytest.fixture
 def project(killable_daemon: Node, tmp_path: Path) -> Project:
-    """Lend a project that is not up yet, on a daemon without any other container."""
+    """Return a project that has not been started, on an empty daemon."""
     (tmp_path / "docker-compose.yml").write_text(PROJECT)
     return Project(killable_daemon, tmp_path)
 
 
-def test_a_project_lives_its_whole_life(project: Project) -> None:
-    """Up in order, reached from outside and by name, scaled, logged, and down without a trace."""
+def test_compose_up_scale_logs_and_down(project: Project) -> None:
+    """Services start in dependency order, are reachable by port and name, and leak nothing."""
     before = _state(project.node)
     project("up", "-d")
     port = project("port", "web", "80").strip()
     wait_until(lambda: _get(f"http://{port}/") == b"hello\n", "the web server")
-    asked = "wget -qO- http://front/ && ping -c1 db >/dev/null && echo reached"
-    assert "hello\nreached\n" == project("exec", "-T", "web", "sh", "-c", asked)
+    script = "wget -qO- http://front/ && ping -c1 db >/dev/null && echo reached"
+    assert "hello\nreached\n" == project("exec", "-T", "web", "sh", "-c", script)
 
     project("up", "-d", "--scale", "web=3")
     assert 3 == len(project("ps", "-q", "web").split())
@@ -99,11 +99,12 @@ def test_a_project_lives_its_whole_life(project: Project) -> None:
     project("down", "-v")
     assert f"br-{network[:12]}" not in _run("ip", "-o", "link")
     assert before == _state(project.node)
-    assert {} == {kind: left for kind, left in project.node.leftovers().items() if left}
+    assert {} == {
+        kind: resources for kind, resources in project.node.leftovers().items() if resources
+    }
 
 
-def test_data_outlives_a_project_that_goes_down_without_v(project: Project) -> None:
-    """As the database of everybody's first compose file does."""
+def test_volume_data_survives_down_without_v(project: Project) -> None:
     project("up", "-d", "db")
     project("down")
     project("up", "-d", "db")
@@ -114,8 +115,8 @@ def test_data_outlives_a_project_that_goes_down_without_v(project: Project) -> N
     project("down", "-v")
 
 
-def test_a_changed_service_alone_is_made_anew(project: Project) -> None:
-    """The other one keeps running; both are found by their labels."""
+def test_only_a_changed_service_is_recreated(project: Project) -> None:
+    """Compose finds both containers by their labels."""
     project("up", "-d")
     database = project("ps", "-q", "db")
     web = project("ps", "-q", "web")
@@ -130,9 +131,9 @@ def test_a_changed_service_alone_is_made_anew(project: Project) -> None:
 
 
 def _state(node: Node) -> dict[str, str]:
-    """Return what a project could leave behind: objects, interfaces, rules, mounts, trees."""
+    """Return the objects, links, rules, mounts and directories that a project could leak."""
     data = node.root / "data"
-    trees = [
+    directories = [
         str(path)
         for kind in ("roots", "containers", "volumes")
         for path in sorted((data / kind).glob("[!.]*"))
@@ -143,7 +144,7 @@ def _state(node: Node) -> dict[str, str]:
         "links": _run("ip", "-o", "link", "show", "type", "bridge", "master", f"br-{node.name}"),
         "rules": _run("nft", "list", "table", "inet", f"skep-{node.name}"),
         "mounts": "\n".join(node.mounts()),
-        "trees": "\n".join(trees),
+        "trees": "\n".join(directories),
     }
 
 
@@ -153,19 +154,19 @@ def _run(*command: str) -> str:
 
 def _get(url: str) -> bytes:
     try:
-        with urllib.request.urlopen(url, timeout=5) as answer:
-            content: bytes = answer.read()
+        with urllib.request.urlopen(url, timeout=5) as response:
+            content: bytes = response.read()
             return content
     except OSError:
         return b""
 
 
 def test_project_is_built_and_run(daemon: Node, tmp_path: Path) -> None:
-    """Again with a changed file, and never for nothing."""
+    """A rebuild picks up a changed file and takes the other steps from the cache."""
     project = Project(daemon, tmp_path)
     (tmp_path / "Dockerfile").write_text("FROM busybox\nARG WHO\nRUN echo $WHO >/who\nCOPY f /\n")
     (tmp_path / "f").write_text("one\n")
-    (tmp_path / "docker-compose.yml").write_text(BUILT)
+    (tmp_path / "docker-compose.yml").write_text(PROJECT_WITH_BUILD)
 
     first = project("run", "--rm", "box")
     (tmp_path / "f").write_text("two\n")

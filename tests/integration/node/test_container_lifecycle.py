@@ -1,4 +1,4 @@
-"""The life of real containers, as a person and docker-py see it."""
+"""The lifecycle of real containers, through the docker CLI and docker-py."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ SLEEPER = ("busybox", "sleep", "1000")
 
 
 def state_of(daemon: Node, ref: str) -> dict[str, object]:
-    """Return what inspect shows as State."""
+    """Return the `State` of `docker inspect`."""
     state = daemon.inspect(ref)["State"]
     assert isinstance(state, dict)
     return state
 
 
-def test_a_name_is_used_once(daemon: Node) -> None:
-    """The words that scripts match on; the failed create leaves nothing."""
+def test_duplicate_name_is_refused(daemon: Node) -> None:
+    """Scripts match on the message, and the failed create leaves nothing behind."""
     first = daemon.docker("create", "--name", "taken", "busybox").stdout.strip()
 
     refused = daemon.docker("create", "--name", "taken", "busybox", check=False)
@@ -35,7 +35,7 @@ def test_a_name_is_used_once(daemon: Node) -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "words"),
+    ("arguments", "message"),
     [
         (("--name", "../x"), "Invalid container name (../x)"),
         (("-m", "1m"), "Minimum memory limit allowed is 6MB"),
@@ -54,36 +54,34 @@ def test_a_name_is_used_once(daemon: Node) -> None:
         (("--log-opt", "nosuch=1"), "unknown log opt 'nosuch'"),
     ],
 )
-def test_what_is_refused_says_why_and_leaves_nothing(
-    daemon: Node, arguments: tuple[str, ...], words: str
+def test_invalid_create_reports_the_reason_and_leaves_nothing(
+    daemon: Node, arguments: tuple[str, ...], message: str
 ) -> None:
-    """No container, no volume, no tree."""
-    done = daemon.docker("create", *arguments, "-v", "/anonymous", "busybox", check=False)
+    result = daemon.docker("create", *arguments, "-v", "/anonymous", "busybox", check=False)
 
-    assert done.returncode != 0
-    assert words in done.stderr
+    assert result.returncode != 0
+    assert message in result.stderr
     assert daemon.docker("ps", "-aq").stdout == ""
     assert daemon.docker("volume", "ls", "-q").stdout == ""
 
 
 @pytest.mark.parametrize("workdir", ["/proc/self/fd/7", "/proc/self/fd/../../self/fd/9"])
-def test_a_leaked_descriptor_is_no_working_directory(daemon: Node, workdir: str) -> None:
+def test_workdir_cannot_be_a_leaked_file_descriptor(daemon: Node, workdir: str) -> None:
     """CVE-2024-21626."""
-    done = daemon.docker("run", "--rm", "-w", workdir, "busybox", "true", check=False)
+    result = daemon.docker("run", "--rm", "-w", workdir, "busybox", "true", check=False)
 
-    assert done.returncode == 125
+    assert result.returncode == 125
     assert daemon.docker("ps", "-aq").stdout == ""
 
 
-def test_a_fresh_container_has_no_descriptor_but_its_own(daemon: Node) -> None:
-    """CVE-2016-9962, CVE-2024-21626: 0, 1, 2 and the one that lists."""
-    shown = daemon.docker("run", "--rm", "busybox", "sh", "-c", "ls /proc/self/fd | wc -l").stdout
+def test_new_container_inherits_no_file_descriptors(daemon: Node) -> None:
+    """CVE-2016-9962, CVE-2024-21626: only 0, 1, 2 and the descriptor of `ls` are open."""
+    output = daemon.docker("run", "--rm", "busybox", "sh", "-c", "ls /proc/self/fd | wc -l").stdout
 
-    assert int(shown) <= 4
+    assert int(output) <= 4
 
 
-def test_wait_tells_each_exit_code(daemon: Node) -> None:
-    """`docker wait` on a running and on a stopped container."""
+def test_wait_returns_the_exit_code_of_running_and_stopped_containers(daemon: Node) -> None:
     ref = daemon.docker("run", "-d", "busybox", "sh", "-c", "usleep 200000; exit 7").stdout.strip()
 
     assert daemon.docker("wait", ref).stdout == "7\n"
@@ -91,7 +89,7 @@ def test_wait_tells_each_exit_code(daemon: Node) -> None:
 
 
 def test_pause_and_unpause(daemon: Node) -> None:
-    """A frozen process makes no progress, a thawed one goes on; ps says so."""
+    """`ps` shows the paused state, and exec is refused until the container is unpaused."""
     ref = daemon.docker("run", "-d", *SLEEPER).stdout.strip()
 
     daemon.docker("pause", ref)
@@ -104,8 +102,8 @@ def test_pause_and_unpause(daemon: Node) -> None:
     assert state_of(daemon, ref)["Status"] == "running"
 
 
-def test_stopping_a_paused_container_ends_it(daemon: Node) -> None:
-    """The signal waits until the process is thawed."""
+def test_paused_container_can_be_stopped(daemon: Node) -> None:
+    """The signal stays pending until the process is thawed."""
     ref = daemon.docker("run", "-d", *SLEEPER).stdout.strip()
     daemon.docker("pause", ref)
 
@@ -114,8 +112,7 @@ def test_stopping_a_paused_container_ends_it(daemon: Node) -> None:
     assert state_of(daemon, ref)["Status"] == "exited"
 
 
-def test_rename_and_restart_keep_the_container(daemon: Node) -> None:
-    """The id stays, what was written stays."""
+def test_rename_and_restart_keep_the_id_and_the_writable_layer(daemon: Node) -> None:
     script = "cat /mark; echo x >> /mark; exec sleep 1000"
     ref = daemon.docker("run", "-d", "--name", "before", "busybox", "sh", "-c", script)
     wait_until(
@@ -130,77 +127,74 @@ def test_rename_and_restart_keep_the_container(daemon: Node) -> None:
     assert ref.stdout.strip() == daemon.inspect("after")["Id"]
 
 
-def test_list_filters_find_what_they_name(daemon: Node) -> None:
-    """The filters that the docker command offers."""
+def test_ps_filters_select_the_matching_containers(daemon: Node) -> None:
     running = daemon.docker("run", "-d", "--name", "web-1", "-l", "tier=front", *SLEEPER).stdout
     stopped = daemon.docker("create", "--name", "db-1", "-l", "tier=back", "busybox").stdout
 
-    def found(*filters: str) -> list[str]:
-        arguments = [word for each in filters for word in ("--filter", each)]
+    def list_ids(*filters: str) -> list[str]:
+        arguments = [word for condition in filters for word in ("--filter", condition)]
         return daemon.docker("ps", "-aq", "--no-trunc", *arguments).stdout.split()
 
-    assert [running.strip()] == found("name=web")
-    assert [stopped.strip()] == found("status=created")
-    assert [stopped.strip()] == found("label=tier=back")
-    assert [stopped.strip(), running.strip()] == found("ancestor=busybox")
-    assert [stopped.strip()] == found("since=web-1")
-    assert [running.strip()] == found("before=db-1", "network=bridge")
+    assert [running.strip()] == list_ids("name=web")
+    assert [stopped.strip()] == list_ids("status=created")
+    assert [stopped.strip()] == list_ids("label=tier=back")
+    assert [stopped.strip(), running.strip()] == list_ids("ancestor=busybox")
+    assert [stopped.strip()] == list_ids("since=web-1")
+    assert [running.strip()] == list_ids("before=db-1", "network=bridge")
     assert daemon.docker("ps", "--filter", "nosuch=1", check=False).returncode != 0
 
 
 def test_volumes_from_and_copy_up(daemon: Node) -> None:
-    """A new volume gets the image's content; another container sees the same volume."""
+    """A new volume gets the image's content, and `--volumes-from` shares it."""
     daemon.docker("create", "--name", "owner", "-v", "/etc", "busybox")
     daemon.docker("start", "owner")
 
-    shown = daemon.docker("run", "--rm", "--volumes-from", "owner:ro", "busybox", "sh", "-c",
+    output = daemon.docker("run", "--rm", "--volumes-from", "owner:ro", "busybox", "sh", "-c",
                           "grep -c www /etc/passwd; touch /etc/x", check=False)  # fmt: skip
     daemon.docker("rm", "-fv", "owner")
 
-    assert shown.stdout == "1\n"
-    assert "Read-only" in shown.stderr
+    assert output.stdout == "1\n"
+    assert "Read-only" in output.stderr
     assert daemon.docker("volume", "ls", "-q").stdout == ""
 
 
 def test_joined_namespaces_are_shared(daemon: Node) -> None:
-    """--net and --pid container:X see the other's hosts, name and processes."""
+    """`--net` and `--pid container:X` share the hosts file, host name and processes."""
     ref = daemon.docker("run", "-d", "--name", "base", "--ipc", "shareable", *SLEEPER).stdout
 
-    shown = daemon.docker("run", "--rm", "--net", "container:base", "--pid", "container:base",
+    output = daemon.docker("run", "--rm", "--net", "container:base", "--pid", "container:base",
                           "--ipc", "container:base", "busybox", "sh", "-c",
                           "hostname; ps | grep -c '[s]leep 1000'; grep -c $(hostname) /etc/hosts",
                           ).stdout  # fmt: skip
 
-    assert [ref[:12], "1", "1"] == shown.split()
+    assert [ref[:12], "1", "1"] == output.split()
 
 
-def test_prune_removes_the_stopped_only(daemon: Node) -> None:
-    """And frees their space."""
+def test_prune_removes_only_stopped_containers(daemon: Node) -> None:
     running = daemon.docker("run", "-d", *SLEEPER).stdout.strip()
     stopped = daemon.docker("create", "busybox").stdout.strip()
 
-    shown = daemon.docker("container", "prune", "-f").stdout
+    output = daemon.docker("container", "prune", "-f").stdout
 
-    assert stopped in shown
+    assert stopped in output
     assert [running] == daemon.docker("ps", "-aq", "--no-trunc").stdout.split()
 
 
-def test_many_at_once_all_run_and_all_go(daemon: Node) -> None:
-    """Parallel starts with ports: each its own, none lost, nothing left."""
+def test_concurrent_runs_with_published_ports_succeed_and_leak_nothing(daemon: Node) -> None:
 
-    def one(number: int) -> str:
+    def run_echo(number: int) -> str:
         return daemon.docker("run", "--rm", "-p", "80", "busybox", "echo", str(number)).stdout
 
     with ThreadPoolExecutor(8) as pool:
-        shown = list(pool.map(one, range(16)))
+        output = list(pool.map(run_echo, range(16)))
 
-    assert [f"{number}\n" for number in range(16)] == shown
+    assert [f"{number}\n" for number in range(16)] == output
     clean: dict[str, list[str]] = {name: [] for name in daemon.leftovers()}
     wait_until(lambda: daemon.leftovers() == clean, f"{daemon.leftovers()} to go")
 
 
-def test_a_start_that_fails_leaves_nothing_running(daemon: Node) -> None:
-    """A port that is taken: the words, the state, and a later start that works."""
+def test_start_fails_cleanly_if_the_port_is_allocated(daemon: Node) -> None:
+    """The container can start once the port is free."""
     published = f"127.0.0.1:{free_port()}:80"
     daemon.docker("run", "-d", "--name", "first", "-p", published, *SLEEPER)
 
@@ -213,8 +207,7 @@ def test_a_start_that_fails_leaves_nothing_running(daemon: Node) -> None:
     assert state_of(daemon, "second")["Running"] is True
 
 
-def test_inspect_is_what_the_docker_command_understands(daemon: Node) -> None:
-    """Every field that its templates read is there."""
+def test_inspect_has_the_fields_that_cli_templates_read(daemon: Node) -> None:
     ref = daemon.docker("run", "-d", "-v", "/v", "-p", "80", "-e", "A=b", *SLEEPER).stdout.strip()
     text = daemon.docker(
         "inspect", "-s", "-f",
@@ -230,8 +223,7 @@ def test_inspect_is_what_the_docker_command_understands(daemon: Node) -> None:
     assert address.count(".") == 3
 
 
-def test_auto_remove_during_stop_is_no_error(daemon: Node) -> None:
-    """`docker stop` of a --rm container succeeds, and it is gone."""
+def test_stop_of_an_auto_remove_container_succeeds(daemon: Node) -> None:
     ref = daemon.docker("run", "-d", "--rm", *SLEEPER).stdout.strip()
 
     daemon.docker("stop", "-t", "0", ref)
@@ -239,8 +231,7 @@ def test_auto_remove_during_stop_is_no_error(daemon: Node) -> None:
     wait_until(lambda: daemon.docker("ps", "-aq").stdout == "", "the container to go")
 
 
-def test_the_listing_over_http_has_the_reference_s_fields(daemon: Node) -> None:
-    """Raw JSON, as dashboards read it."""
+def test_container_list_json_has_the_reference_fields(daemon: Node) -> None:
     daemon.docker("run", "-d", "--name", "shown", "-p", "80", *SLEEPER)
     raw = subprocess.run(
         ["curl", "-s", "--unix-socket", str(daemon.socket), "http://x/v1.43/containers/json"],
@@ -254,21 +245,20 @@ def test_the_listing_over_http_has_the_reference_s_fields(daemon: Node) -> None:
     assert "Health" not in row
 
 
-def test_bind_source_is_made_for_short_syntax(daemon: Node, tmp_path: Path) -> None:
-    """-v makes the host directory, as Docker does."""
+def test_short_bind_syntax_creates_the_missing_source(daemon: Node, tmp_path: Path) -> None:
     daemon.docker("run", "--rm", "-v", f"{tmp_path}/made/deep:/x", "busybox", "touch", "/x/y")
 
     assert (tmp_path / "made" / "deep" / "y").exists()
 
 
-def test_a_container_has_the_file_that_tells_that_it_is_one(daemon: Node) -> None:
-    """/.dockerenv: empty, not shown as a change, in no commit; gone for good once removed."""
-    shown = daemon.docker("run", "--rm", "busybox", "stat", "-c", "%a %u:%g %s", "/.dockerenv")
+def test_dockerenv_exists_but_is_not_part_of_the_diff(daemon: Node) -> None:
+    """/.dockerenv is empty, and is not recreated once the container has deleted it."""
+    output = daemon.docker("run", "--rm", "busybox", "stat", "-c", "%a %u:%g %s", "/.dockerenv")
     daemon.docker("run", "--name", "marked", "busybox", "sh", "-c", "rm /.dockerenv; touch /new")
 
-    assert "755 0:0 0" == shown.stdout.strip()
+    assert "755 0:0 0" == output.stdout.strip()
     assert "A /new\n" == daemon.docker("diff", "marked").stdout
     daemon.docker("start", "-a", "marked")
     exported = b"".join(daemon.api().containers.get("marked").export())  # type: ignore[arg-type]  # bytes, whatever the stubs say
-    with tarfile.open(fileobj=io.BytesIO(exported)) as tree:
-        assert ".dockerenv" not in tree.getnames()
+    with tarfile.open(fileobj=io.BytesIO(exported)) as tar:
+        assert ".dockerenv" not in tar.getnames()

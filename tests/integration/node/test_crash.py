@@ -1,4 +1,4 @@
-"""kill -9 of the daemon at any moment: nothing acknowledged is lost, nothing is left over."""
+"""SIGKILL of the daemon at any point loses no acknowledged state and leaks nothing."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ import pytest
 from tests.integration.node.node import TIMEOUT_SCALE, Node, wait_until
 
 
-def test_running_containers_outlive_a_killed_daemon(killable_daemon: Node) -> None:
-    """The process goes on, its log is whole, attach and stop work after the restart."""
+def test_running_containers_survive_a_killed_daemon(killable_daemon: Node) -> None:
+    """The process keeps running, its log has no gap, and stop works after the restart."""
     script = "i=0; while true; do i=$((i+1)); echo $i; usleep 20000; done"
     ref = killable_daemon.docker("run", "-d", "busybox", "sh", "-c", script).stdout.strip()
     pid = killable_daemon.docker("inspect", "-f", "{{.State.Pid}}", ref).stdout
@@ -24,9 +24,9 @@ def test_running_containers_outlive_a_killed_daemon(killable_daemon: Node) -> No
     killable_daemon.start()
 
     assert pid == killable_daemon.docker("inspect", "-f", "{{.State.Pid}}", ref).stdout
-    seen = len(killable_daemon.docker("logs", ref).stdout.split())
+    line_count = len(killable_daemon.docker("logs", ref).stdout.split())
     wait_until(
-        lambda: len(killable_daemon.docker("logs", ref).stdout.split()) > seen + 5,
+        lambda: len(killable_daemon.docker("logs", ref).stdout.split()) > line_count + 5,
         "the log to grow",
     )
     lines = killable_daemon.docker("logs", ref).stdout.split()
@@ -34,8 +34,8 @@ def test_running_containers_outlive_a_killed_daemon(killable_daemon: Node) -> No
     killable_daemon.docker("stop", "-t", "0", ref)
 
 
-def test_exit_while_the_daemon_is_down_is_told(killable_daemon: Node, tmp_path: Path) -> None:
-    """The monitor keeps the exit code until a daemon asks."""
+def test_exit_while_the_daemon_is_down_is_reported(killable_daemon: Node, tmp_path: Path) -> None:
+    """The monitor keeps the exit code until a daemon reads it."""
     script = "while [ ! -e /signs/go ]; do usleep 10000; done; echo bye; exit 23"
     ref = killable_daemon.docker(
         "run", "-d", "-v", f"{tmp_path}:/signs", "busybox", "sh", "-c", script
@@ -55,7 +55,7 @@ def test_exit_while_the_daemon_is_down_is_told(killable_daemon: Node, tmp_path: 
 
 
 def test_published_port_and_restart_policy_survive(killable_daemon: Node) -> None:
-    """The port map stays; a container with restart=always that died meanwhile is started."""
+    """The port mapping stays, and restart=always restarts a container that exited meanwhile."""
     port = killable_daemon.docker(
         "run", "-d", "--name", "web", "-p", "127.0.0.1::80", "busybox", "httpd", "-f", "-p", "80"
     )
@@ -75,40 +75,40 @@ def test_published_port_and_restart_policy_survive(killable_daemon: Node) -> Non
     )
 
 
-def test_an_open_connection_over_ipv6_outlives_a_killed_daemon(killable_daemon: Node) -> None:
-    """It goes through a process, not through the kernel's rules; the next daemon has the port."""
+def test_open_ipv6_connection_survives_a_killed_daemon(killable_daemon: Node) -> None:
+    """A userland proxy process carries it, and the next daemon reclaims the port."""
     killable_daemon.docker("run", "-d", "--name", "echo", "-p", "[::1]::7", "busybox",
                         "nc", "-ll", "-p", "7", "-e", "cat")  # fmt: skip
     port = int(killable_daemon.docker("port", "echo").stdout.rsplit(":", 1)[1])
-    with _echoed(port) as client:
+    with _connect_to_echo(port) as client:
         killable_daemon.kill()
         killable_daemon.start()
 
         client.sendall(b"more")
         assert client.recv(100) == b"more"
-    _echoed(port).close()
+    _connect_to_echo(port).close()
 
 
-def _echoed(port: int) -> socket.socket:
-    """Connect to a server that says what it hears, which may come up yet."""
-    found: list[socket.socket] = []
+def _connect_to_echo(port: int) -> socket.socket:
+    """Connect to an echo server, and retry until it is up."""
+    clients: list[socket.socket] = []
 
-    def is_heard() -> bool:
+    def is_echoing() -> bool:
         client = socket.create_connection(("::1", port), 30)
         with suppress(OSError):
             client.sendall(b"x")
             if client.recv(1) == b"x":
-                found.append(client)
+                clients.append(client)
                 return True
         client.close()
         return False
 
-    wait_until(is_heard, "the server to come up")
-    return found[0]
+    wait_until(is_echoing, "the server to come up")
+    return clients[0]
 
 
-def test_kill_in_the_middle_of_many_starts_leaves_no_half_container(killable_daemon: Node) -> None:
-    """Whatever moment it hits: after the restart everything listed works or can be removed."""
+def test_kill_during_concurrent_starts_leaves_no_broken_container(killable_daemon: Node) -> None:
+    """After the restart, every listed container works or can be removed."""
     for delay_s in (0.02, 0.05, 0.08, 0.12, 0.2):
         clients = [
             subprocess.Popen(
@@ -129,8 +129,8 @@ def test_kill_in_the_middle_of_many_starts_leaves_no_half_container(killable_dae
     assert killable_daemon.docker("run", "--rm", "busybox", "echo", "ok").stdout == "ok\n"
 
 
-def test_a_second_daemon_on_the_same_data_is_refused(killable_daemon: Node) -> None:
-    """Two writers would ruin the records."""
+def test_second_daemon_on_the_same_data_root_is_refused(killable_daemon: Node) -> None:
+    """Two writers would corrupt the database."""
     other = Node(killable_daemon.root, killable_daemon.name, ("--host", f"{killable_daemon.url}2"))
 
     refused = subprocess.run(
@@ -143,10 +143,10 @@ def test_a_second_daemon_on_the_same_data_is_refused(killable_daemon: Node) -> N
 
 
 @pytest.mark.parametrize("driver", ["bridge", "macvlan"])
-def test_kill_in_the_middle_of_a_change_of_networks_leaves_all_or_nothing(
+def test_network_connect_and_disconnect_are_atomic_across_a_kill(
     killable_daemon: Node, parent: str, driver: str
 ) -> None:
-    """Record, sandbox, interfaces and hosts file agree after each restart."""
+    """The record, sandbox, interfaces and hosts file agree after each restart."""
     options = ("-o", f"parent={parent}") if driver == "macvlan" else ()
     killable_daemon.docker("network", "create", "-d", driver, *options, "late")
     killable_daemon.docker("network", "create", "early")
@@ -155,12 +155,12 @@ def test_kill_in_the_middle_of_a_change_of_networks_leaves_all_or_nothing(
     probe = killable_daemon.docker("network", "connect", "late", "box", check=False)
     if "the kernel lacks" in probe.stderr:
         pytest.skip(probe.stderr)
-    is_on = _agreed_networks(killable_daemon) == ["early", "late"]
-    assert is_on
+    is_connected = _consistent_networks(killable_daemon) == ["early", "late"]
+    assert is_connected
     for delay_s in (0.025, 0.03, 0.035, 0.04, 0.05, 0.06):
-        verb = "disconnect" if is_on else "connect"
+        action = "disconnect" if is_connected else "connect"
         client = subprocess.Popen(
-            ["docker", "-H", killable_daemon.url, "network", verb, "late", "box"],
+            ["docker", "-H", killable_daemon.url, "network", action, "late", "box"],
             stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
         )  # fmt: skip
         time.sleep(delay_s)  # the moment of the crash is the test's input, not a wait
@@ -168,28 +168,28 @@ def test_kill_in_the_middle_of_a_change_of_networks_leaves_all_or_nothing(
         client.wait(30)
         killable_daemon.start()
 
-        is_on = _agreed_networks(killable_daemon) == ["early", "late"]
+        is_connected = _consistent_networks(killable_daemon) == ["early", "late"]
 
-    if not is_on:
+    if not is_connected:
         killable_daemon.docker("network", "connect", "late", "box")
-    assert ["early", "late"] == _agreed_networks(killable_daemon)
+    assert ["early", "late"] == _consistent_networks(killable_daemon)
     killable_daemon.docker("rm", "-f", "box")
     killable_daemon.docker("network", "rm", "late", "early")
 
 
-def _agreed_networks(node: Node) -> list[str]:
-    """Return the networks of the container "box", all places agreeing about them."""
-    shown = node.docker("inspect", "-f", "{{json .NetworkSettings.Networks}}", "box").stdout
-    networks = json.loads(shown)
-    addresses = sorted(each["IPAddress"] for each in networks.values())
+def _consistent_networks(node: Node) -> list[str]:
+    """Return the networks of the container "box", asserting that all sources agree."""
+    output = node.docker("inspect", "-f", "{{json .NetworkSettings.Networks}}", "box").stdout
+    networks = json.loads(output)
+    addresses = sorted(endpoint["IPAddress"] for endpoint in networks.values())
     inside = node.docker("exec", "box", "ip", "-o", "-4", "addr").stdout.splitlines()
-    held = (line.split()[3].partition("/")[0] for line in inside)
-    assert addresses == sorted(each for each in held if each != "127.0.0.1")
+    configured = (line.split()[3].partition("/")[0] for line in inside)
+    assert addresses == sorted(address for address in configured if address != "127.0.0.1")
     hosts = node.docker("exec", "box", "cat", "/etc/hosts").stdout.splitlines()
-    own = node.docker("exec", "box", "hostname").stdout.strip()
-    assert addresses == sorted(line.split()[0] for line in hosts if line.split()[1:] == [own])
+    hostname = node.docker("exec", "box", "hostname").stdout.strip()
+    assert addresses == sorted(line.split()[0] for line in hosts if line.split()[1:] == [hostname])
     for name in ("early", "late"):
-        there = json.loads(node.docker("network", "inspect", name).stdout)[0]["Containers"]
-        assert (len(there) == 1) == (name in networks)
+        members = json.loads(node.docker("network", "inspect", name).stdout)[0]["Containers"]
+        assert (len(members) == 1) == (name in networks)
     assert "default via" in node.docker("exec", "box", "ip", "route").stdout
     return sorted(networks)

@@ -1,4 +1,4 @@
-"""The daemon as a service manager runs it: sockets handed over, readiness told, reloads."""
+"""The daemon under systemd: socket activation, readiness notification and reloads."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ import pytest
 from tests.integration.node.conftest import new_node
 from tests.integration.node.node import Node, wait_until
 
-# systemd passes sockets from descriptor 3 on, and says to whom (sd_listen_fds(3)).
+# systemd passes sockets from descriptor 3 on, and names the receiver (sd_listen_fds(3)).
 _ACTIVATE = """
 import os, sys
 os.dup2(int(sys.argv[1]), 3)
@@ -26,8 +26,8 @@ os.execv(sys.executable, [sys.executable, "-m", "agent", "daemon", *sys.argv[2:]
 
 
 @pytest.fixture
-def notified(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[socket.socket]:
-    """Lend the socket on which a service manager hears of the daemon's state."""
+def notify_socket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[socket.socket]:
+    """Yield the socket that receives the daemon's sd_notify messages."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listener:
         listener.settimeout(20)
         listener.bind(str(tmp_path / "notify"))
@@ -37,32 +37,36 @@ def notified(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[socket
 
 @pytest.fixture
 def node() -> Iterator[Node]:
-    """Lend a daemon that is not started, and take away what it leaves."""
+    """Yield an unstarted daemon, and destroy it afterwards."""
     node = new_node()
     yield node
     node.destroy()
 
 
-def test_state_is_told_to_the_service_manager(node: Node, notified: socket.socket) -> None:
+def test_sd_notify_reports_ready_reloading_and_stopping(
+    node: Node, notify_socket: socket.socket
+) -> None:
     node.start()
-    assert b"READY=1" == notified.recv(4096)
+    assert b"READY=1" == notify_socket.recv(4096)
 
     assert node.process is not None
     node.process.send_signal(signal.SIGHUP)
-    assert notified.recv(4096).startswith(b"RELOADING=1\nMONOTONIC_USEC=")
-    assert b"READY=1" == notified.recv(4096)
+    assert notify_socket.recv(4096).startswith(b"RELOADING=1\nMONOTONIC_USEC=")
+    assert b"READY=1" == notify_socket.recv(4096)
 
     node.stop()
-    assert b"STOPPING=1" == notified.recv(4096)
+    assert b"STOPPING=1" == notify_socket.recv(4096)
 
 
 @pytest.mark.parametrize("address", ["fd://api", "unix://{path}"])
-def test_socket_handed_over_is_served(node: Node, tmp_path: Path, address: str) -> None:
-    """What connects before the daemon runs is answered once it does."""
+def test_socket_activation_serves_early_connections(
+    node: Node, tmp_path: Path, address: str
+) -> None:
+    """A client that connects before the daemon runs gets its response after the start."""
     path = tmp_path / "api.sock"
-    with socket.socket(socket.AF_UNIX) as handed, socket.socket(socket.AF_UNIX) as client:
-        handed.bind(str(path))
-        handed.listen()
+    with socket.socket(socket.AF_UNIX) as listener, socket.socket(socket.AF_UNIX) as client:
+        listener.bind(str(path))
+        listener.listen()
         client.settimeout(30)
         client.connect(str(path))
         client.sendall(b"GET /_ping HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
@@ -70,8 +74,8 @@ def test_socket_handed_over_is_served(node: Node, tmp_path: Path, address: str) 
         arguments[arguments.index(node.url)] = address.format(path=path)
         with node.log.open("ab") as log:
             node.process = subprocess.Popen(
-                [sys.executable, "-c", _ACTIVATE, str(handed.fileno()), *arguments],
-                pass_fds=[handed.fileno()], stdout=log, stderr=log,
+                [sys.executable, "-c", _ACTIVATE, str(listener.fileno()), *arguments],
+                pass_fds=[listener.fileno()], stdout=log, stderr=log,
             )  # fmt: skip
 
         assert client.recv(4096).startswith(b"HTTP/1.1 200 ")
@@ -81,17 +85,17 @@ def test_socket_handed_over_is_served(node: Node, tmp_path: Path, address: str) 
     assert path.exists()
 
 
-def test_nothing_handed_over_is_an_error(node: Node) -> None:
+def test_fd_address_without_a_passed_socket_is_an_error(node: Node) -> None:
     arguments = [*node.command]
     arguments[arguments.index(node.url)] = "fd://"
 
-    done = subprocess.run(arguments, capture_output=True, timeout=30, check=False, text=True)
+    result = subprocess.run(arguments, capture_output=True, timeout=30, check=False, text=True)
 
-    assert 0 != done.returncode
-    assert "no such socket was passed by systemd" in done.stderr + done.stdout
+    assert 0 != result.returncode
+    assert "no such socket was passed by systemd" in result.stderr + result.stdout
 
 
-def test_reload_takes_what_may_change_and_tells_it(node: Node) -> None:
+def test_reload_applies_the_configuration_and_emits_an_event(node: Node) -> None:
     node.start()
     events = subprocess.Popen(
         ["docker", "-H", node.url, "events", "--filter", "type=daemon", "--format", "{{json .}}"],
@@ -101,7 +105,7 @@ def test_reload_takes_what_may_change_and_tells_it(node: Node) -> None:
     assert events.stdout is not None
     try:
         info = json.loads(node.docker("info", "--format", "{{json .}}").stdout)
-        wait_until(lambda: _listeners(node) > 0, "the listener of events")
+        wait_until(lambda: _count_event_listeners(node) > 0, "the listener of events")
         (node.root / "daemon.json").write_text('{"labels": ["a=b"], "debug": true}')
         node.process.send_signal(signal.SIGHUP)
 
@@ -120,11 +124,11 @@ def test_reload_takes_what_may_change_and_tells_it(node: Node) -> None:
     assert "[a=b]" == node.docker("info", "--format", "{{.Labels}}").stdout.strip()
 
 
-def _listeners(node: Node) -> int:
+def _count_event_listeners(node: Node) -> int:
     return int(node.docker("info", "--format", "{{.NEventsListener}}").stdout)
 
 
-def test_reload_of_a_bad_file_changes_nothing(node: Node) -> None:
+def test_reload_of_an_invalid_configuration_changes_nothing(node: Node) -> None:
     (node.root / "daemon.json").write_text('{"labels": ["a=b"]}')
     node.start()
     assert node.process is not None

@@ -1,4 +1,4 @@
-"""The Debian package on fresh systems that systemd has booted: installed, used, removed."""
+"""Installation, use and removal of the Debian package on fresh systems booted with systemd."""
 
 from __future__ import annotations
 
@@ -22,14 +22,17 @@ pytestmark = pytest.mark.timeout(1200)
 INSTALL = ("apt-get", "install", "-y", "--no-install-recommends", "/root/skep.deb")
 
 
-def _docker(machine: SystemdMachine, *words: str, stdin: bytes | None = None) -> str:
-    """Run this system's client on the machine's socket."""
-    socket = machine.seen_root / "run/skep.sock"
-    done = subprocess.run(
-        ["docker", "-H", f"unix://{socket}", *words], capture_output=True, check=False, input=stdin
+def _docker(machine: SystemdMachine, *arguments: str, stdin: bytes | None = None) -> str:
+    """Run the host's docker CLI against the machine's socket."""
+    socket = machine.mounted_root / "run/skep.sock"
+    result = subprocess.run(
+        ["docker", "-H", f"unix://{socket}", *arguments],
+        capture_output=True,
+        check=False,
+        input=stdin,
     )
-    assert 0 == done.returncode, done.stderr.decode()
-    return done.stdout.decode().strip()
+    assert 0 == result.returncode, result.stderr.decode()
+    return result.stdout.decode().strip()
 
 
 @pytest.fixture(
@@ -38,7 +41,7 @@ def _docker(machine: SystemdMachine, *words: str, stdin: bytes | None = None) ->
 def machine(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[SystemdMachine]:
-    """Lend a booted system on which the package was installed from a file, as a user would."""
+    """Yield a booted system with the package installed from a file."""
     with boot_debian(request.param, tmp_path_factory.mktemp(request.param) / "root") as machine:
         machine.run(*INSTALL)
         _docker(machine, "load", stdin=busybox_archive())
@@ -82,7 +85,7 @@ def test_containers_stop_by_their_own_signal_at_shutdown_and_start_at_boot(
     wait_until(lambda: _docker(machine, "ps", "-q", "-f=name=web") != "", "the container at boot")
 
 
-def test_newer_package_leaves_containers_running(machine: SystemdMachine) -> None:
+def test_package_upgrade_leaves_containers_running(machine: SystemdMachine) -> None:
     before = _docker(machine, "inspect", "-f", "{{.State.Pid}}", "web")
     daemon = machine.run("systemctl", "show", "--value", "-p", "MainPID", "skep")
 
@@ -92,7 +95,7 @@ def test_newer_package_leaves_containers_running(machine: SystemdMachine) -> Non
     assert daemon != machine.run("systemctl", "show", "--value", "-p", "MainPID", "skep")
 
 
-def test_newer_package_that_would_not_start_leaves_the_daemon_running(
+def test_upgrade_keeps_the_old_daemon_if_the_new_one_cannot_start(
     machine: SystemdMachine,
 ) -> None:
     daemon = machine.run("systemctl", "show", "--value", "-p", "MainPID", "skep")
@@ -109,12 +112,14 @@ def test_newer_package_that_would_not_start_leaves_the_daemon_running(
     assert machine.run("systemctl", "show", "--value", "-p", "MainPID", "skep") == daemon
 
 
-def test_service_of_haproxy_is_disabled_only_if_it_comes_with_the_package(
+def test_haproxy_service_is_disabled_only_if_installed_with_the_package(
     machine: SystemdMachine,
 ) -> None:
     def state() -> list[str]:
-        verbs = "is-enabled", "is-active"
-        return [machine.run("systemctl", verb, "haproxy", check=False).strip() for verb in verbs]
+        queries = "is-enabled", "is-active"
+        return [
+            machine.run("systemctl", query, "haproxy", check=False).strip() for query in queries
+        ]
 
     assert state() == ["enabled", "active"]
 
@@ -137,7 +142,7 @@ def test_dockers_socket_and_configuration_are_taken_over(machine: SystemdMachine
     assert "/run/skep.sock\n" == machine.run("realpath", "/var/run/docker.sock")
 
 
-def test_removed_package_leaves_data_alone(machine: SystemdMachine) -> None:
+def test_purge_removes_everything_but_the_data(machine: SystemdMachine) -> None:
     _docker(machine, "network", "create", "other")
 
     machine.run("apt-get", "purge", "-y", "skep")
@@ -145,20 +150,22 @@ def test_removed_package_leaves_data_alone(machine: SystemdMachine) -> None:
     assert "" == machine.run("pgrep", "-a", "conmon|runc|skep|httpd", check=False)
     assert "" == machine.run("nft", "list", "ruleset", is_inside=False)
     links = machine.run("ip", "-o", "link", is_inside=False).splitlines()
-    assert ["1: lo"] == [each[:5] for each in links]
-    assert not [*(machine.seen_root / "run").glob("skep*")]
+    assert ["1: lo"] == [link[:5] for link in links]
+    assert not [*(machine.mounted_root / "run").glob("skep*")]
     assert not (machine.root / "usr/lib/skep").exists()
     assert (machine.root / "var/lib/skep/engine.db").exists()
 
 
 def test_package_takes_over_a_running_node_of_the_first_release(machine: SystemdMachine) -> None:
-    """That release ran from a clone; here it borrows the libraries of the unpacked package."""
+    """That release ran from a clone. Here it uses the libraries of the unpacked package."""
     machine.run("rm", "-rf", "/var/lib/skep")
     machine.run("dpkg", "-x", "/root/skep.deb", "/root/first")
     unpack_release(FIRST_RELEASE, "0.1.0", machine.root / "root/first")
     machine.run("systemd-run", "--working-directory=/root/first", "-pKillMode=process",
                 "/root/first/usr/lib/skep/bin/python3", "-m", "agent", "daemon")  # fmt: skip
-    wait_until(lambda: answers_ping(machine.seen_root / "run/skep.sock"), "the first release", 90)
+    wait_until(
+        lambda: answers_ping(machine.mounted_root / "run/skep.sock"), "the first release", 90
+    )
     assert "0.1.0" == _docker(machine, "version", "-f", "{{.Server.Version}}")
     _docker(machine, "load", stdin=busybox_archive())
     _docker(machine, "run", "-d", "--name=db", "-v=data:/data", "busybox", "sleep", "999")
@@ -167,15 +174,15 @@ def test_package_takes_over_a_running_node_of_the_first_release(machine: Systemd
 
     machine.run(*INSTALL)
 
-    own = '{{range .Server.Components}}{{if eq .Name "Skep"}}{{.Version}}{{end}}{{end}}'
-    assert _docker(machine, "version", "-f", own) == own_version()
+    template = '{{range .Server.Components}}{{if eq .Name "Skep"}}{{.Version}}{{end}}{{end}}'
+    assert _docker(machine, "version", "-f", template) == own_version()
     assert before == _docker(machine, "inspect", "-f", "{{.State.Pid}}", "db")
     assert "rows" == _docker(machine, "exec", "db", "ls", "/data")
 
 
 @pytest.fixture(scope="module")
 def builder() -> Iterator[Node]:
-    """Lend a daemon that has built the image."""
+    """Yield a daemon that has built the image."""
     with with_busybox(new_node()) as node:
         build_image(node, "skep")
         yield node

@@ -1,4 +1,4 @@
-"""A daemon that may open 2,000 files: who takes them all away harms nobody for long."""
+"""File descriptor exhaustion, with a daemon that may open 2,000 files."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class LimitedNode(Node):
 
 @pytest.fixture
 def limited() -> Iterator[Node]:
-    """Lend a daemon under the limit, with busybox in it."""
+    """Yield a daemon that has the limit and the busybox image."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard < 2 * LIMIT:
         pytest.skip("needs twice as many descriptors for the clients")
@@ -46,48 +46,48 @@ def limited() -> Iterator[Node]:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
-def open_files(node: Node) -> int:
-    """Return how many descriptors the daemon has."""
+def count_open_files(node: Node) -> int:
+    """Return the number of the daemon's open descriptors."""
     assert node.process is not None
     return len(list(Path(f"/proc/{node.process.pid}/fd").iterdir()))
 
 
-def is_taken(client: socket.socket, node: Node) -> bool:
-    """Say whether the client is connected, or no descriptor is left; a full backlog is neither."""
+def is_accepted_or_exhausted(client: socket.socket, node: Node) -> bool:
+    """Return whether the client connected or the daemon ran out; False on a full backlog."""
     try:
         client.connect(str(node.socket))
     except BlockingIOError:
-        return open_files(node) >= LIMIT
+        return count_open_files(node) >= LIMIT
     return True
 
 
-def test_clients_that_take_every_descriptor_are_survived(limited: Node) -> None:
-    """Containers run on meanwhile, and once the clients are gone all is as before."""
+def test_daemon_survives_descriptor_exhaustion_by_clients(limited: Node) -> None:
+    """Containers keep running, and the daemon recovers once the clients disconnect."""
     limited.docker("run", "-d", "--name", "steady", "busybox", "sleep", "1000")
-    before = open_files(limited)
+    before = count_open_files(limited)
     with ExitStack() as clients:
         peak = 0
         for _ in range(LIMIT + 300):
             client = clients.enter_context(socket.socket(socket.AF_UNIX))
             client.settimeout(0)
-            taken = partial(is_taken, client, limited)
-            wait_until(taken, "the daemon to take the client, or to have no descriptor left")
-            peak = max(peak, open_files(limited))
+            is_settled = partial(is_accepted_or_exhausted, client, limited)
+            wait_until(is_settled, "the daemon to take the client, or to have no descriptor left")
+            peak = max(peak, count_open_files(limited))
             if peak >= LIMIT:
                 break
         assert limited.process is not None
         assert limited.process.poll() is None
         assert peak > LIMIT - 100
 
-    wait_until(lambda: open_files(limited) <= before + 8, "the descriptors to come back", 60)
+    wait_until(lambda: count_open_files(limited) <= before + 8, "the descriptors to come back", 60)
     assert "ok\n" == limited.docker("run", "--rm", "busybox", "echo", "ok").stdout
     assert "hi\n" == limited.docker("exec", "steady", "echo", "hi").stdout
 
 
 def test_many_containers_fit_under_the_limit(limited: Node) -> None:
-    """Each takes only a few."""
-    before = open_files(limited)
+    """Each container costs only a few descriptors."""
+    before = count_open_files(limited)
     for number in range(10):
         limited.docker("run", "-d", "--name", f"many-{number}", "busybox", "sleep", "1000")
 
-    assert open_files(limited) - before <= 10 * 8
+    assert count_open_files(limited) - before <= 10 * 8

@@ -1,4 +1,4 @@
-"""Devices of the Container Device Interface in real containers."""
+"""Container Device Interface (CDI) devices in real containers."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ SPEC = {
 HOOKS = ("createRuntime", "poststart", "poststop")
 
 
-def hooked(directory: str) -> dict[str, object]:
-    """Return a device whose hooks leave a file each."""
+def spec_with_hooks(directory: str) -> dict[str, object]:
+    """Return a CDI specification whose hooks each create a file."""
     hooks = [
         {"hookName": name, "path": "/bin/sh", "args": ["sh", "-c", f"echo >> {directory}/{name}"]}
         for name in HOOKS
@@ -42,16 +42,16 @@ def hooked(directory: str) -> dict[str, object]:
 
 @pytest.fixture(scope="module")
 def directory() -> Iterator[str]:
-    """Lend a directory of specifications."""
-    with tempfile.TemporaryDirectory(prefix="skep-cdi-") as made:
-        yield made
+    """Yield a directory for CDI specifications."""
+    with tempfile.TemporaryDirectory(prefix="skep-cdi-") as path:
+        yield path
 
 
 @pytest.fixture(scope="module")
 def node(directory: str) -> Iterator[Node]:
-    """Lend a daemon with a directory of specifications, one of them broken."""
+    """Yield a daemon with several CDI specifications, including an invalid one."""
     Path(directory, "zero.json").write_text(json.dumps(SPEC))
-    Path(directory, "hooked.json").write_text(json.dumps(hooked(directory)))
+    Path(directory, "hooked.json").write_text(json.dumps(spec_with_hooks(directory)))
     Path(directory, "broken.json").write_text("{")
     node = new_node()
     node.root.joinpath("daemon.json").write_text(json.dumps({"cdi-spec-dirs": [directory]}))
@@ -59,38 +59,40 @@ def node(directory: str) -> Iterator[Node]:
         yield node
 
 
-def test_a_device_by_name_is_there_and_works(node: Node) -> None:
-    """`--device vendor.com/kind=name`."""
+def test_cdi_device_is_injected_by_name(node: Node) -> None:
+    """The name has the form `--device vendor.com/kind=name`."""
     script = "head -c 3 /dev/my-zero | wc -c; echo $ZERO"
-    done = node.docker(
+    result = node.docker(
         "run", "--rm", "--device", "example.com/zero=one", "busybox", "sh", "-c", script
     )
 
-    assert done.stdout.split() == ["3", "one"]
+    assert result.stdout.split() == ["3", "one"]
 
 
-def test_every_hook_of_a_device_runs_once(node: Node, directory: str) -> None:
-    """Also those after the start and after the end, which undo what the others did."""
+def test_every_cdi_hook_runs_once(node: Node, directory: str) -> None:
+    """The test includes the poststart and poststop hooks, which undo the work of the others."""
     node.docker("run", "--name", "hooked", "--device", "example.com/hooked=one", "busybox", "true")
-    node.docker("rm", "hooked")  # which returns when all of the run is undone
+    node.docker("rm", "hooked")  # returns after all cleanup of the run
 
-    ran = {name: Path(directory, name) for name in HOOKS}
+    markers = {name: Path(directory, name) for name in HOOKS}
 
     assert dict.fromkeys(HOOKS, "\n") == {
-        name: path.read_text() if path.exists() else "" for name, path in ran.items()
+        name: path.read_text() if path.exists() else "" for name, path in markers.items()
     }
 
 
 @pytest.mark.parametrize(
-    ("arguments", "words"),
+    ("arguments", "message"),
     [
         (("--device", "example.com/zero=two"), "unresolvable CDI devices example.com/zero=two"),
         (("--gpus", "all"), 'could not select device driver "" with capabilities: [[gpu]]'),
     ],
 )
-def test_what_is_not_there_is_told(node: Node, arguments: tuple[str, ...], words: str) -> None:
-    """Docker's words, which scripts match on."""
-    done = node.docker("run", "--rm", *arguments, "busybox", "true", check=False)
+def test_unknown_device_is_refused_with_the_docker_message(
+    node: Node, arguments: tuple[str, ...], message: str
+) -> None:
+    """Scripts match on these messages."""
+    result = node.docker("run", "--rm", *arguments, "busybox", "true", check=False)
 
-    assert done.returncode == 125
-    assert words in done.stderr
+    assert result.returncode == 125
+    assert message in result.stderr

@@ -1,4 +1,4 @@
-"""What disk usage says is what is on the disk, and pruning gives it back."""
+"""`docker system df` matches the disk, and pruning reclaims the space."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ SHARED = busybox_layer()
 EXTRA = b"x" * 70_001
 
 
-def usage(node: Node, version: str, query: str = "") -> dict[str, Any]:
-    """Return GET /system/df as an API version shows it."""
+def get_usage(node: Node, version: str, query: str = "") -> dict[str, Any]:
+    """Return the response to GET /system/df for an API version."""
     url = f"http://x/v{version}/system/df{query}"
     command = ["curl", "-sf", "--unix-socket", str(node.socket), url]
-    found: dict[str, Any] = json.loads(
+    report: dict[str, Any] = json.loads(
         subprocess.run(command, capture_output=True, check=True).stdout
     )
-    return found
+    return report
 
 
-def fill(node: Node) -> None:
-    """Make two images that share a layer, a container that wrote, and a volume with a file."""
+def create_objects(node: Node) -> None:
+    """Create two images that share a layer, a container with changes, and a volume."""
     more = make_layer([ImageFile("extra", EXTRA)])
     node.docker("load", stdin=docker_archive([ImageSpec(["df-more:1"], [SHARED, more])]))
     script = (
@@ -46,68 +46,65 @@ def fill(node: Node) -> None:
 
 @pytest.fixture(scope="module")
 def filled_daemon() -> Iterator[Node]:
-    """Lend a daemon that has these things and no other, to be looked at."""
+    """Yield a daemon that holds only the objects of `create_objects`, for read-only tests."""
     with with_busybox(new_node()) as node:
-        fill(node)
+        create_objects(node)
         yield node
 
 
-def test_sizes_are_true_to_the_byte(filled_daemon: Node) -> None:
-    """Hard links count once, links by their length, directories and deletions not at all."""
+def test_sizes_are_exact(filled_daemon: Node) -> None:
+    """Hard links count once, symlinks by their length, and directories and whiteouts as zero."""
     busybox = int(filled_daemon.docker("image", "inspect", "-f", "{{.Size}}", "busybox").stdout)
 
-    found = usage(filled_daemon, "1.52", "?verbose=1")
+    report = get_usage(filled_daemon, "1.52", "?verbose=1")
 
-    images = {each["RepoTags"][0]: each for each in found["ImageUsage"]["Items"]}
-    assert busybox + len(EXTRA) == found["ImageUsage"]["TotalSize"]
-    assert len(EXTRA) == found["ImageUsage"]["Reclaimable"]
+    images = {image["RepoTags"][0]: image for image in report["ImageUsage"]["Items"]}
+    assert busybox + len(EXTRA) == report["ImageUsage"]["TotalSize"]
+    assert len(EXTRA) == report["ImageUsage"]["Reclaimable"]
     assert (1, 0) == (images["busybox:latest"]["Containers"], images["df-more:1"]["Containers"])
     assert busybox == images["busybox:latest"]["SharedSize"] == images["df-more:1"]["SharedSize"]
     written = 100_003 + len("/f")
-    containers = found["ContainerUsage"]
+    containers = report["ContainerUsage"]
     assert (1, 0, written, written) == tuple(
         containers[key] for key in ("TotalCount", "ActiveCount", "TotalSize", "Reclaimable")
     )
     assert written + busybox == containers["Items"][0]["SizeRootFs"]
-    (volume,) = found["VolumeUsage"]["Items"]
+    (volume,) = report["VolumeUsage"]["Items"]
     assert {"RefCount": 1, "Size": 5001} == volume["UsageData"]
 
 
-def test_older_versions_get_the_objects_whole(filled_daemon: Node) -> None:
-    """What the command of Debian's Docker shows is computed from these fields."""
-    old, newer = usage(filled_daemon, "1.41"), usage(filled_daemon, "1.51")
+def test_older_api_versions_get_the_full_object_lists(filled_daemon: Node) -> None:
+    """Debian's docker CLI computes its table from these fields."""
+    old, newer = get_usage(filled_daemon, "1.41"), get_usage(filled_daemon, "1.51")
 
-    assert old["LayersSize"] == newer["LayersSize"] == usage(filled_daemon, "1.52")["ImageUsage"][
-        "TotalSize"
-    ]  # fmt: skip
-    assert all(each["VirtualSize"] == each["Size"] for each in old["Images"])
+    total = get_usage(filled_daemon, "1.52")["ImageUsage"]["TotalSize"]
+    assert old["LayersSize"] == newer["LayersSize"] == total
+    assert all(image["VirtualSize"] == image["Size"] for image in old["Images"])
     assert (0, []) == (old["BuilderSize"], old["BuildCache"])
     assert "VirtualSize" not in newer["Images"][0]
     assert "BuilderSize" not in newer
     assert ["Images"] == [
-        key for key in usage(filled_daemon, "1.51", "?type=image") if key != "LayersSize"
+        key for key in get_usage(filled_daemon, "1.51", "?type=image") if key != "LayersSize"
     ]
 
 
-def test_system_prune_gives_back_what_df_promised(fresh_daemon: Node) -> None:
-    """All of it: afterwards nothing is left."""
-    fill(fresh_daemon)
-    before = usage(fresh_daemon, "1.52")
+def test_system_prune_reclaims_everything_that_df_reports(fresh_daemon: Node) -> None:
+    create_objects(fresh_daemon)
+    before = get_usage(fresh_daemon, "1.52")
 
-    said = fresh_daemon.docker("system", "prune", "-af", "--volumes").stdout
+    output = fresh_daemon.docker("system", "prune", "-af", "--volumes").stdout
     fresh_daemon.docker("volume", "prune", "-af")
 
-    after = usage(fresh_daemon, "1.52")
+    after = get_usage(fresh_daemon, "1.52")
     assert "df-c" not in fresh_daemon.docker("ps", "-a").stdout
-    assert "untagged: df-more:1" in said
+    assert "untagged: df-more:1" in output
     assert before["ImageUsage"]["TotalSize"] > 0
     assert [0, 0, 0] == [
         after[kind]["TotalSize"] for kind in ("ImageUsage", "ContainerUsage", "VolumeUsage")
     ]
 
 
-def test_the_command_shows_a_table(filled_daemon: Node) -> None:
-    """As a user sees it."""
+def test_cli_prints_the_usage_table(filled_daemon: Node) -> None:
     lines = filled_daemon.docker("system", "df").stdout.splitlines()
 
     assert ["Images", "2", "1"] == lines[1].split()[:3]

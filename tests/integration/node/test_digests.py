@@ -1,4 +1,4 @@
-"""Images whose blobs are named by sha512: kept, run, saved and sent by those names."""
+"""Images with sha512 blob digests keep them through load, run, save, pull and push."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ def sha512(content: bytes) -> str:
 
 
 def descriptor(kind: str, content: bytes, **more: Any) -> dict[str, Any]:
-    """Return what a blob is called by others."""
+    """Return the OCI descriptor of a blob."""
     return {"mediaType": f"{OCI}.{kind}", "digest": sha512(content), "size": len(content), **more}
 
 
 def manifest(config: bytes, layer: bytes, kind: str = "layer.v1.tar+gzip") -> bytes:
-    """Return the manifest of one layer."""
+    """Return a manifest with one layer."""
     return json.dumps(
         {
             "schemaVersion": 2,
@@ -43,14 +43,14 @@ def manifest(config: bytes, layer: bytes, kind: str = "layer.v1.tar+gzip") -> by
 
 
 def layout(name: str, *, damage: bool = False, compress: bool = True) -> bytes:
-    """Return an OCI layout of a busybox image, of sha512 names alone."""
+    """Return an OCI layout of a busybox image that uses only sha512 digests."""
     plain = busybox_layer()
     layer = gzip.compress(plain, 1, mtime=0) if compress else plain
     config = image_config(ImageSpec([], [plain], LABELS))
     kind = "layer.v1.tar+gzip" if compress else "layer.v1.tar"
     document = manifest(config, layer, kind)
-    named = {"annotations": {"io.containerd.image.name": f"docker.io/library/{name}"}}
-    top = descriptor("manifest.v1+json", document, **named)
+    annotations = {"annotations": {"io.containerd.image.name": f"docker.io/library/{name}"}}
+    top = descriptor("manifest.v1+json", document, **annotations)
     index = json.dumps({"schemaVersion": 2, "manifests": [top]}).encode()
     members = {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}', "index.json": index}
     for blob in (layer, config, document):
@@ -67,7 +67,7 @@ def layout(name: str, *, damage: bool = False, compress: bool = True) -> bytes:
 
 @pytest.fixture(scope="module")
 def registry() -> Iterator[RegistryServer]:
-    """Lend a registry without authentication."""
+    """Yield a registry without authentication."""
     if BINARY is None:
         pytest.skip("needs docker-registry")
     with run_registry() as server:
@@ -75,8 +75,8 @@ def registry() -> Iterator[RegistryServer]:
 
 
 @pytest.mark.parametrize("compress", [True, False])
-def test_a_layout_of_sha512_names_is_loaded_run_and_saved(daemon: Node, *, compress: bool) -> None:
-    """The image's own id stays sha256; what names a blob keeps its name."""
+def test_sha512_layout_is_loaded_run_and_saved(daemon: Node, *, compress: bool) -> None:
+    """The image id stays sha256, and the blobs keep their sha512 digests."""
     blobs = daemon.root / "data" / "images" / "blobs" / "sha512"
     daemon.docker("load", stdin=layout("long:1", compress=compress))
 
@@ -89,19 +89,19 @@ def test_a_layout_of_sha512_names_is_loaded_run_and_saved(daemon: Node, *, compr
     assert [] == list(blobs.iterdir())
     daemon.docker("load", stdin=saved)
     assert image_id == daemon.docker("image", "inspect", "-f", "{{.Id}}", "long:1").stdout.strip()
-    # The archive's manifest.json goes before its index: of its names the layer's is kept.
+    # manifest.json takes precedence over the index, so only the layer keeps its sha512 digest.
     assert 1 == len(list(blobs.iterdir()))
     daemon.docker("rmi", "long:1")
 
 
-def test_a_damaged_blob_of_a_layout_is_refused(daemon: Node) -> None:
-    done = daemon.docker("load", stdin=layout("bad:1", damage=True), check=False)
+def test_corrupt_blob_in_a_layout_is_refused(daemon: Node) -> None:
+    result = daemon.docker("load", stdin=layout("bad:1", damage=True), check=False)
 
-    assert "does not have the digest or size it claims" in done.stderr
+    assert "does not have the digest or size it claims" in result.stderr
     assert [] == list((daemon.root / "data" / "images" / "blobs" / "sha512").iterdir())
 
 
-def test_blobs_are_pulled_and_pushed_by_their_names(daemon: Node, registry: RegistryServer) -> None:
+def test_sha512_blobs_are_pulled_and_pushed(daemon: Node, registry: RegistryServer) -> None:
     plain = busybox_layer()
     layer, config = gzip.compress(plain, 1, mtime=0), image_config(ImageSpec([], [plain], LABELS))
     for blob in (layer, config):

@@ -1,4 +1,4 @@
-"""Names of containers, asked by containers."""
+"""The embedded DNS resolver, queried from containers."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ SLEEP = ("busybox", "sleep", "1000")
 
 @pytest.fixture
 def network(daemon: Node) -> Iterator[str]:
-    """Lend a user-defined network."""
+    """Yield a user-defined network."""
     name = f"net_{secrets.token_hex(3)}"
     daemon.docker("network", "create", name)
     yield name
@@ -30,63 +30,64 @@ def network(daemon: Node) -> Iterator[str]:
     daemon.docker("network", "rm", name)
 
 
-def start(daemon: Node, network: str, name: str, *flags: str) -> str:
+def start_container(daemon: Node, network: str, name: str, *flags: str) -> str:
     """Run a container on a network; return the path of its namespace."""
     daemon.docker("run", "-d", "--name", name, "--network", network, *flags, *SLEEP)
-    return namespace(daemon, name)
+    return namespace_of(daemon, name)
 
 
-def namespace(daemon: Node, name: str) -> str:
+def namespace_of(daemon: Node, name: str) -> str:
     """Return the path of a container's namespace."""
-    shown = daemon.docker("inspect", "-f", "{{.NetworkSettings.SandboxKey}}", name)
-    return shown.stdout.strip()
+    result = daemon.docker("inspect", "-f", "{{.NetworkSettings.SandboxKey}}", name)
+    return result.stdout.strip()
 
 
-def address(daemon: Node, name: str, network: str) -> str:
+def address_of(daemon: Node, name: str, network: str) -> str:
     """Return a container's address on a network."""
     template = f'{{{{(index .NetworkSettings.Networks "{network}").IPAddress}}}}'
     return daemon.docker("inspect", "-f", template, name).stdout.strip()
 
 
-def lookup(daemon: Node, name: str, wanted: str) -> str:
-    """Return what nslookup says in a container."""
-    return daemon.docker("exec", name, "nslookup", wanted, check=False).stdout
+def lookup(daemon: Node, name: str, hostname: str) -> str:
+    """Return the output of nslookup in a container."""
+    return daemon.docker("exec", name, "nslookup", hostname, check=False).stdout
 
 
-def test_containers_find_one_another_by_every_name(daemon: Node, network: str) -> None:
-    """Name, alias, short id, host name, with the network's name behind, and backwards."""
-    start(daemon, network, "db1", "--network-alias", "db", "--hostname", "store")
-    start(daemon, network, "web1")
+def test_containers_resolve_each_other_by_every_name(daemon: Node, network: str) -> None:
+    """Name, alias, short id, host name, name.network and reverse lookups all work."""
+    start_container(daemon, network, "db1", "--network-alias", "db", "--hostname", "store")
+    start_container(daemon, network, "web1")
     short_id = daemon.docker("inspect", "-f", "{{slice .Id 0 12}}", "db1").stdout.strip()
-    where = address(daemon, "db1", network)
+    ip = address_of(daemon, "db1", network)
 
     for name in ("db1", "DB", short_id, "store", f"db1.{network}"):
-        assert where in lookup(daemon, "web1", name), name
-    assert f"name = db1.{network}" in lookup(daemon, "web1", where)
+        assert ip in lookup(daemon, "web1", name), name
+    assert f"name = db1.{network}" in lookup(daemon, "web1", ip)
 
 
-def test_a_link_is_a_name_for_one_container_alone(daemon: Node, network: str) -> None:
-    """`--link` on a user-defined network."""
-    start(daemon, network, "db1")
-    start(daemon, network, "web1", "--link", "db1:sql")
-    start(daemon, network, "other1")
-    where = address(daemon, "db1", network)
+def test_link_alias_resolves_only_in_the_linking_container(daemon: Node, network: str) -> None:
+    """The link is made with `--link` on a user-defined network."""
+    start_container(daemon, network, "db1")
+    start_container(daemon, network, "web1", "--link", "db1:sql")
+    start_container(daemon, network, "other1")
+    ip = address_of(daemon, "db1", network)
 
-    assert where in lookup(daemon, "web1", "sql")
-    assert where not in lookup(daemon, "other1", f"sql.{network}")
+    assert ip in lookup(daemon, "web1", "sql")
+    assert ip not in lookup(daemon, "other1", f"sql.{network}")
 
 
-def test_resolv_conf_names_the_resolver_and_the_users_wishes(daemon: Node, network: str) -> None:
-    """The user's servers are asked by the resolver."""
-    start(daemon, network, "web1", "--dns", "192.0.2.9", "--dns-search", "example.org")
+def test_resolv_conf_has_the_embedded_resolver_and_the_search_domains(
+    daemon: Node, network: str
+) -> None:
+    """The `--dns` servers become upstream servers of the resolver."""
+    start_container(daemon, network, "web1", "--dns", "192.0.2.9", "--dns-search", "example.org")
 
     text = daemon.docker("exec", "web1", "cat", "/etc/resolv.conf").stdout
 
     assert text == "nameserver 127.0.0.11\nsearch example.org\noptions ndots:0\n"
 
 
-def test_the_default_bridge_has_no_names(daemon: Node) -> None:
-    """As the reference has it."""
+def test_default_bridge_has_no_embedded_dns(daemon: Node) -> None:
     daemon.docker("run", "-d", "--name", "web1", *SLEEP)
 
     text = daemon.docker("exec", "web1", "cat", "/etc/resolv.conf").stdout
@@ -94,118 +95,119 @@ def test_the_default_bridge_has_no_names(daemon: Node) -> None:
     assert "127.0.0.11" not in text
 
 
-def test_a_name_follows_rename_and_removal(daemon: Node, network: str) -> None:
-    """At once."""
-    start(daemon, network, "old1")
-    start(daemon, network, "web1")
-    where = address(daemon, "old1", network)
+def test_dns_follows_rename_and_removal_immediately(daemon: Node, network: str) -> None:
+    start_container(daemon, network, "old1")
+    start_container(daemon, network, "web1")
+    ip = address_of(daemon, "old1", network)
 
     daemon.docker("rename", "old1", "new1")
-    assert where in lookup(daemon, "web1", "new1")
-    assert where not in lookup(daemon, "web1", f"old1.{network}")
+    assert ip in lookup(daemon, "web1", "new1")
+    assert ip not in lookup(daemon, "web1", f"old1.{network}")
     daemon.docker("rm", "-f", "new1")
-    assert where not in lookup(daemon, "web1", f"new1.{network}")
+    assert ip not in lookup(daemon, "web1", f"new1.{network}")
 
 
-def test_a_server_on_port_53_of_all_addresses_has_its_port(daemon: Node, network: str) -> None:
-    """Many run a DNS server in a container: the resolver must not be in its way."""
-    inside = start(daemon, network, "web1")
+def test_container_may_run_its_own_server_on_port_53(daemon: Node, network: str) -> None:
+    """The embedded resolver must not occupy the port on the wildcard address."""
+    netns = start_container(daemon, network, "web1")
 
     daemon.docker("exec", "-d", "web1", "nc", "-l", "-p", "53", "-e", "true")
     daemon.docker("exec", "-d", "web1", "nc", "-u", "-l", "-p", "53", "-e", "true")
 
-    assert query_resolver(inside, build_query("web1"))[0][3] & 15 == 0
+    assert query_resolver(netns, build_query("web1"))[0][3] & 15 == 0
 
 
-def test_other_names_are_asked_outside_over_both_transports(daemon: Node, network: str) -> None:
-    """From the host's network: its loopback counts. What was cut comes whole over TCP."""
-    with run_upstream_server() as outside:
-        inside = start(daemon, network, "web1", "--dns", outside.address)
+def test_external_names_are_forwarded_over_udp_and_tcp(daemon: Node, network: str) -> None:
+    """Queries leave from the host's namespace, and truncated answers are complete over TCP."""
+    with run_upstream_server() as upstream:
+        netns = start_container(daemon, network, "web1", "--dns", upstream.address)
 
-        (small,) = query_resolver(inside, build_query("example.org"))
-        (cut,) = query_resolver(inside, build_query("big.example.org"))
-        first, whole = query_resolver(
-            inside, build_query("web1"), build_query("big.example.org"), tcp=True
+        (small,) = query_resolver(netns, build_query("example.org"))
+        (truncated,) = query_resolver(netns, build_query("big.example.org"))
+        first, complete = query_resolver(
+            netns, build_query("web1"), build_query("big.example.org"), tcp=True
         )
 
     assert small.endswith(bytes([192, 0, 2, 1]))
-    assert cut[2] & 2
+    assert truncated[2] & 2
     assert first[6:8] == b"\0\1"
-    assert not whole[2] & 2
-    assert whole[6:8] == bytes([0, 60])
-    assert outside.asked == ["example.org", "big.example.org", "big.example.org"]
+    assert not complete[2] & 2
+    assert complete[6:8] == bytes([0, 60])
+    assert upstream.queries == ["example.org", "big.example.org", "big.example.org"]
 
 
-def test_names_of_ours_stay_inside(daemon: Node, network: str) -> None:
-    """Whatever type is asked, and after the container is gone."""
-    with run_upstream_server() as outside:
-        inside = start(daemon, network, "web1", "--dns", outside.address)
+def test_container_names_are_never_forwarded_upstream(daemon: Node, network: str) -> None:
+    """The same holds for every record type, and for containers that no longer exist."""
+    with run_upstream_server() as upstream:
+        netns = start_container(daemon, network, "web1", "--dns", upstream.address)
         packets = [build_query("web1", kind) for kind in (1, 15, 28, 65)]
         packets += [build_query(f"gone.{network}")]
 
-        answers = query_resolver(inside, *packets)
+        answers = query_resolver(netns, *packets)
 
-    assert [each[3] & 15 for each in answers] == [0, 0, 0, 0, 3]
-    assert outside.asked == []
+    assert [response[3] & 15 for response in answers] == [0, 0, 0, 0, 3]
+    assert upstream.queries == []
 
 
-def test_an_internal_network_asks_nobody(daemon: Node) -> None:
+def test_internal_network_forwards_no_queries(daemon: Node) -> None:
     """CVE-2024-29018."""
     daemon.docker("network", "create", "--internal", "inner1")
     try:
-        with run_upstream_server() as outside:
-            inside = start(daemon, "inner1", "web1", "--dns", outside.address)
-            (answer,) = query_resolver(inside, build_query("secret.example.org"))
+        with run_upstream_server() as upstream:
+            netns = start_container(daemon, "inner1", "web1", "--dns", upstream.address)
+            (response,) = query_resolver(netns, build_query("secret.example.org"))
         daemon.remove_containers()
     finally:
         daemon.docker("network", "rm", "inner1")
 
-    assert answer[3] & 15 == 2
-    assert outside.asked == []
+    assert response[3] & 15 == 2
+    assert upstream.queries == []
 
 
-def test_unreachable_server_gives_a_failure(daemon: Node, network: str) -> None:
-    inside = start(daemon, network, "web1", "--dns", unused_address())
+def test_unreachable_upstream_gives_servfail(daemon: Node, network: str) -> None:
+    netns = start_container(daemon, network, "web1", "--dns", unused_address())
 
-    (refused,) = query_resolver(inside, build_query("example.org"))
+    (refused,) = query_resolver(netns, build_query("example.org"))
 
     assert refused[3] & 15 == 2
 
 
-def test_own_name_is_answered_before_a_silent_server_times_out(daemon: Node, network: str) -> None:
+def test_local_name_is_answered_while_an_upstream_query_is_pending(
+    daemon: Node, network: str
+) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as silent:
         silent.bind((unused_address(), 53))
-        inside = start(daemon, network, "web1", "--dns", silent.getsockname()[0])
+        netns = start_container(daemon, network, "web1", "--dns", silent.getsockname()[0])
 
         first, _ = query_resolver(
-            inside, build_query("example.org"), build_query("web1"), at_once=True
+            netns, build_query("example.org"), build_query("web1"), pipelined=True
         )
 
     assert (first[3] & 15, b"web1" in first) == (0, True)
 
 
-def test_garbage_is_ignored(daemon: Node, network: str) -> None:
-    """And the resolver goes on, over both transports."""
-    inside = start(daemon, network, "web1")
+def test_malformed_packets_are_ignored(daemon: Node, network: str) -> None:
+    """The resolver keeps working on both UDP and TCP."""
+    netns = start_container(daemon, network, "web1")
     garbage = b"\xff" * 512, b"\0", build_query("web1")[:-2], b"\0" * 12
 
-    send_to_resolver(inside, *garbage)
-    (over_tcp,) = query_resolver(inside, b"\xff" * 40, tcp=True)
+    send_to_resolver(netns, *garbage)
+    (over_tcp,) = query_resolver(netns, b"\xff" * 40, tcp=True)
 
     assert over_tcp == b""
-    assert query_resolver(inside, build_query("web1"))[0][3] & 15 == 0
+    assert query_resolver(netns, build_query("web1"))[0][3] & 15 == 0
 
 
-def test_a_killed_daemon_answers_again_after_its_start(killable_daemon: Node) -> None:
-    """With the same container, and the same client port."""
+def test_resolver_works_again_after_a_daemon_crash(killable_daemon: Node) -> None:
+    """The container and the client's port are the same as before."""
     killable_daemon.docker("network", "create", "mine")
-    inside = start(killable_daemon, "mine", "web1")
-    before = query_resolver(inside, build_query("web1"))
+    netns = start_container(killable_daemon, "mine", "web1")
+    before = query_resolver(netns, build_query("web1"))
 
     killable_daemon.kill()
     killable_daemon.start()
 
-    assert query_resolver(inside, build_query("web1")) == before
+    assert query_resolver(netns, build_query("web1")) == before
     killable_daemon.remove_containers()
     killable_daemon.docker("network", "rm", "mine")
     assert not any(killable_daemon.leftovers().values())

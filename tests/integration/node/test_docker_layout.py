@@ -9,7 +9,7 @@ from engine.adapters.images.overlayfs import OverlaySnapshotter
 from tests.integration.node.node import Node
 
 
-def layer_as_cadvisor_finds_it(root: Path, container_id: str) -> Path:
+def find_layer_like_cadvisor(root: Path, container_id: str) -> Path:
     mount_id = (root / "image/overlay2/layerdb/mounts" / container_id / "mount-id").read_text()
     return root / "overlay2" / mount_id / "diff"
 
@@ -19,7 +19,7 @@ def test_writable_layer_is_a_directory_at_dockers_path(daemon: Node) -> None:
     daemon.docker("run", "--name=box", "busybox", "sh", "-c", "echo written >/file")
     container = daemon.inspect("box")
 
-    layer = layer_as_cadvisor_finds_it(root, container["Id"])
+    layer = find_layer_like_cadvisor(root, container["Id"])
 
     assert not layer.is_symlink()
     assert (layer / "file").read_text() == "written\n"
@@ -28,13 +28,13 @@ def test_writable_layer_is_a_directory_at_dockers_path(daemon: Node) -> None:
     assert not (root / "image/overlay2/layerdb/mounts" / container["Id"]).exists()
 
 
-async def test_tree_of_an_earlier_release_gets_dockers_paths_at_start(tmp_path: Path) -> None:
-    tree = tmp_path / "roots/abc"
-    (tree / "upper").mkdir(parents=True)
-    (tree / "layers").touch()
+async def test_rootfs_of_an_earlier_release_gets_docker_paths_at_startup(tmp_path: Path) -> None:
+    rootfs = tmp_path / "roots/abc"
+    (rootfs / "upper").mkdir(parents=True)
+    (rootfs / "layers").touch()
 
     with closing(OverlaySnapshotter(tmp_path)) as snapshotter:
         await snapshotter.sweep(set())
 
-        assert layer_as_cadvisor_finds_it(tmp_path, "abc").resolve() == tree / "upper"
-        assert snapshotter.rootfs_paths("abc", []) == (tree / "upper", [])
+        assert find_layer_like_cadvisor(tmp_path, "abc").resolve() == rootfs / "upper"
+        assert snapshotter.rootfs_paths("abc", []) == (rootfs / "upper", [])

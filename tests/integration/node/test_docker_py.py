@@ -1,4 +1,4 @@
-"""What users of docker-py do, unmodified, on real containers."""
+"""Unmodified docker-py against real containers."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.integration.node.node import Node
 
 @pytest.fixture
 def client(daemon: Node) -> Iterator[DockerClient]:
-    """Lend docker-py on the shared daemon."""
+    """Yield docker-py on the shared daemon."""
     client = daemon.api()
     yield client
     client.close()
@@ -39,7 +39,7 @@ def test_run_returns_the_output(client: DockerClient) -> None:
     assert [] == client.containers.list(all=True)
 
 
-def test_run_that_fails_raises_with_its_words(client: DockerClient) -> None:
+def test_failed_run_raises_container_error_with_stderr(client: DockerClient) -> None:
     with pytest.raises(ContainerError) as caught:
         client.containers.run("busybox", ["sh", "-c", "echo why >&2; exit 3"], remove=True)
 
@@ -47,78 +47,80 @@ def test_run_that_fails_raises_with_its_words(client: DockerClient) -> None:
     assert "why" in str(caught.value)
 
 
-def test_life_of_a_detached_container(client: DockerClient) -> None:
-    box = client.containers.run("busybox", ["sleep", "600"], detach=True, name="py-life")
+def test_detached_container_lifecycle(client: DockerClient) -> None:
+    container = client.containers.run("busybox", ["sleep", "600"], detach=True, name="py-life")
 
-    box.reload()
-    assert "running" == box.status
-    assert "sleep 600" in box.top()["Processes"][0][-1]
-    box.pause()
-    box.reload()
-    assert "paused" == box.status
-    box.unpause()
-    box.rename("py-life-2")
-    assert client.containers.get("py-life-2").id == box.id
-    box.restart(timeout=0)
-    box.stop(timeout=0)
-    assert 137 == box.wait()["StatusCode"]
-    box.remove()
+    container.reload()
+    assert "running" == container.status
+    assert "sleep 600" in container.top()["Processes"][0][-1]
+    container.pause()
+    container.reload()
+    assert "paused" == container.status
+    container.unpause()
+    container.rename("py-life-2")
+    assert client.containers.get("py-life-2").id == container.id
+    container.restart(timeout=0)
+    container.stop(timeout=0)
+    assert 137 == container.wait()["StatusCode"]
+    container.remove()
     with pytest.raises(NotFound):
-        client.containers.get(str(box.id))
+        client.containers.get(str(container.id))
 
 
-def test_logs_at_once_and_as_they_come(client: DockerClient) -> None:
-    box = client.containers.run(
+def test_logs_can_be_fetched_and_followed(client: DockerClient) -> None:
+    container = client.containers.run(
         "busybox", ["sh", "-c", "for n in 1 2 3; do echo $n; done; echo bad >&2"], detach=True
     )
 
-    assert [b"1\n", b"2\n", b"3\n"] == list(box.logs(stream=True, follow=True, stderr=False))
-    assert b"bad\n" == box.logs(stdout=False, stderr=True)
-    assert b"1\n" == box.logs(stderr=False, tail=4).partition(b"2")[0]
+    assert [b"1\n", b"2\n", b"3\n"] == list(container.logs(stream=True, follow=True, stderr=False))
+    assert b"bad\n" == container.logs(stdout=False, stderr=True)
+    assert b"1\n" == container.logs(stderr=False, tail=4).partition(b"2")[0]
 
 
-def test_exec_in_every_form(client: DockerClient) -> None:
-    box = client.containers.run("busybox", ["sleep", "600"], detach=True)
-    both = ["sh", "-c", "echo out; echo err >&2; exit 4"]
+def test_exec_with_demux_env_user_tty_stream_and_detach(client: DockerClient) -> None:
+    container = client.containers.run("busybox", ["sleep", "600"], detach=True)
+    command = ["sh", "-c", "echo out; echo err >&2; exit 4"]
 
-    result: Any = box.exec_run(both, demux=True)
+    result: Any = container.exec_run(command, demux=True)
     assert (4, (b"out\n", b"err\n")) == (result.exit_code, result.output)
-    assert b"a=b\n" == box.exec_run(["sh", "-c", "env | grep a="], environment={"a": "b"}).output
-    assert b"uid=33(www)" in box.exec_run("id", user="www").output
-    assert b"/tmp\r\n" == box.exec_run("pwd", tty=True, workdir="/tmp").output
-    pieces: Any = box.exec_run(["seq", "2"], stream=True).output
-    assert b"1\n2\n" == b"".join(pieces)
-    # the client asks at once: None while the command runs
-    assert box.exec_run(["true"], detach=True).exit_code in {None, 0}
+    assert (
+        b"a=b\n" == container.exec_run(["sh", "-c", "env | grep a="], environment={"a": "b"}).output
+    )
+    assert b"uid=33(www)" in container.exec_run("id", user="www").output
+    assert b"/tmp\r\n" == container.exec_run("pwd", tty=True, workdir="/tmp").output
+    chunks: Any = container.exec_run(["seq", "2"], stream=True).output
+    assert b"1\n2\n" == b"".join(chunks)
+    # docker-py inspects immediately, and gets None while the command runs.
+    assert container.exec_run(["true"], detach=True).exit_code in {None, 0}
 
 
 def test_exec_over_a_socket(client: DockerClient) -> None:
-    box = client.containers.run("busybox", ["sleep", "600"], detach=True)
+    container = client.containers.run("busybox", ["sleep", "600"], detach=True)
 
-    held: Any = box.exec_run(["cat"], stdin=True, socket=True).output
-    raw: sockets.socket = held._sock
+    connection: Any = container.exec_run(["cat"], stdin=True, socket=True).output
+    raw: sockets.socket = connection._sock
     raw.sendall(b"typed")
     raw.shutdown(sockets.SHUT_WR)
 
-    assert [(Stream.STDOUT, b"typed")] == _frames(raw)
-    held.close()
+    assert [(Stream.STDOUT, b"typed")] == _read_frames(raw)
+    connection.close()
 
 
 def test_attach_over_a_socket(client: DockerClient) -> None:
-    box = client.containers.create("busybox", ["cat"], stdin_open=True)
-    held: Any = box.attach_socket(params={"stdin": 1, "stdout": 1, "stream": 1})
-    box.start()
-    raw: sockets.socket = held._sock
+    container = client.containers.create("busybox", ["cat"], stdin_open=True)
+    connection: Any = container.attach_socket(params={"stdin": 1, "stdout": 1, "stream": 1})
+    container.start()
+    raw: sockets.socket = connection._sock
 
     raw.sendall(b"line\n")
     header = raw.recv(8)
 
     assert (1, 5) == (header[0], header[7])
     assert b"line\n" == raw.recv(5)
-    held.close()
+    connection.close()
 
 
-def _frames(raw: sockets.socket) -> list[tuple[Stream, bytes]]:
+def _read_frames(raw: sockets.socket) -> list[tuple[Stream, bytes]]:
     decoder, frames = FrameDecoder(), []
     while received := raw.recv(65536):
         frames += list(decoder.feed(received))
@@ -131,7 +133,7 @@ def test_images(client: DockerClient) -> None:
     assert image.tag("py-image", "2")
     image.reload()
     assert {"py-image:1", "py-image:2"} <= set(image.tags)
-    assert image.id in [found.id for found in client.images.list(name="py-image")]
+    assert image.id in [listed_image.id for listed_image in client.images.list(name="py-image")]
     assert len(b"".join(image.save())) > 1 << 20
     assert image.history()
     client.images.remove("py-image:2")
@@ -140,7 +142,7 @@ def test_images(client: DockerClient) -> None:
         client.images.get("py-image:1")
 
 
-def test_image_that_is_nowhere(client: DockerClient) -> None:
+def test_missing_image_raises_image_not_found(client: DockerClient) -> None:
     with pytest.raises(ImageNotFound, match="No such image"):
         client.containers.create("nowhere:none", "true")
 
@@ -148,16 +150,18 @@ def test_image_that_is_nowhere(client: DockerClient) -> None:
 def test_networks(client: DockerClient) -> None:
     network = client.networks.create("py-net", labels={"a": "b"})
     try:
-        box = client.containers.run("busybox", ["sleep", "600"], detach=True, network="py-net")
+        container = client.containers.run(
+            "busybox", ["sleep", "600"], detach=True, network="py-net"
+        )
         network.reload()
-        assert [box.id] == [attached.id for attached in network.containers]
+        assert [container.id] == [attached.id for attached in network.containers]
         assert ["py-net"] == [
-            found.name for found in client.networks.list(filters={"label": "a=b"})
+            listed_network.name for listed_network in client.networks.list(filters={"label": "a=b"})
         ]
         with pytest.raises(APIError) as caught:
             network.remove()
         assert 403 == caught.value.status_code
-        box.remove(force=True)
+        container.remove(force=True)
     finally:
         network.remove()
 
@@ -174,7 +178,7 @@ def test_volumes(client: DockerClient) -> None:
 
         assert b"kept\n" == output
         assert ["py-volume"] == [
-            found.name for found in client.volumes.list(filters={"label": "a"})
+            listed_volume.name for listed_volume in client.volumes.list(filters={"label": "a"})
         ]
     finally:
         volume.remove()
@@ -182,11 +186,11 @@ def test_volumes(client: DockerClient) -> None:
 
 def test_events_of_a_run(client: DockerClient) -> None:
     stream = client.events(decode=True, filters={"type": "container"})
-    seen: list[str] = []
+    actions: list[str] = []
 
     def read() -> None:
         for event in stream:
-            seen.append(event["Action"])
+            actions.append(event["Action"])
             if event["Action"] == "destroy":
                 return
 
@@ -197,12 +201,12 @@ def test_events_of_a_run(client: DockerClient) -> None:
     stream.close()
 
     assert ["create", "start", "die", "destroy"] == [
-        action for action in seen if action in ("create", "start", "die", "destroy")
+        action for action in actions if action in ("create", "start", "die", "destroy")
     ]
 
 
-def test_many_options_at_once(client: DockerClient) -> None:
-    box = client.containers.create(
+def test_create_with_many_options(client: DockerClient) -> None:
+    container = client.containers.create(
         "busybox", ["true"], name="py-options", hostname="box", user="www", working_dir="/tmp",
         environment={"A": "1"}, labels={"a": "b"}, mem_limit="64m", memswap_limit="128m",
         cpu_shares=512, cpu_period=100000, cpu_quota=50000, cpuset_cpus="0", pids_limit=50,
@@ -216,16 +220,16 @@ def test_many_options_at_once(client: DockerClient) -> None:
         devices=["/dev/null:/dev/mine:rw"], healthcheck={"test": ["NONE"]},
     )  # fmt: skip
 
-    host = client.api.inspect_container(str(box.id))["HostConfig"]
+    host = client.api.inspect_container(str(container.id))["HostConfig"]
     assert 64 << 20 == host["Memory"]
     assert ["NET_ADMIN"] == [name.removeprefix("CAP_") for name in host["CapAdd"]]
     assert {"Name": "on-failure", "MaximumRetryCount": 3} == host["RestartPolicy"]
     assert [{"Name": "nofile", "Soft": 100, "Hard": 200}] == host["Ulimits"]
-    box.start()
-    assert 0 == box.wait()["StatusCode"]
+    container.start()
+    assert 0 == container.wait()["StatusCode"]
 
 
-def test_errors_have_their_class_and_words(client: DockerClient) -> None:
+def test_errors_have_the_expected_class_and_message(client: DockerClient) -> None:
     with pytest.raises(NotFound, match="No such container: nobody"):
         client.containers.get("nobody")
     client.containers.create("busybox", name="py-taken")

@@ -1,4 +1,4 @@
-"""Every object's events, with the attributes that Docker's have."""
+"""Events of every object type, with the same attributes as Docker's."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ EXPECTED = {
     ("volume", "destroy"): {"driver"},
     ("volume", "prune"): {"reclaimed"},
 }
-STORY = """
+SCENARIO = """
     tag busybox ev-tag:1
     rmi ev-tag:1
     save -o ROOT/saved.tar busybox
@@ -70,12 +70,12 @@ STORY = """
 
 
 @pytest.fixture(scope="module")
-def told(shared_daemon: Node) -> list[dict[str, object]]:
-    """Lend the events of a story that touches everything."""
+def events(shared_daemon: Node) -> list[dict[str, object]]:
+    """Run a scenario that triggers every event type, and return its events."""
     since = shared_daemon.docker("info", "-f", "{{.SystemTime}}").stdout.strip()
-    gone = ImageSpec(["ev-gone:1"], [busybox_layer()], {"Labels": {"x": "y"}})
-    shared_daemon.docker("load", stdin=docker_archive([gone]))
-    for line in STORY.strip().splitlines():
+    image = ImageSpec(["ev-gone:1"], [busybox_layer()], {"Labels": {"x": "y"}})
+    shared_daemon.docker("load", stdin=docker_archive([image]))
+    for line in SCENARIO.strip().splitlines():
         shared_daemon.docker(*line.replace("ROOT", str(shared_daemon.root)).split())
     until = shared_daemon.docker("info", "-f", "{{.SystemTime}}").stdout.strip()
     lines = shared_daemon.docker(
@@ -85,31 +85,30 @@ def told(shared_daemon: Node) -> list[dict[str, object]]:
 
 
 @pytest.mark.parametrize("kind_action", EXPECTED, ids=" ".join)
-def test_event_has_dockers_attributes(
-    told: list[dict[str, object]], kind_action: tuple[str, str]
+def test_event_has_exactly_the_attributes_of_docker(
+    events: list[dict[str, object]], kind_action: tuple[str, str]
 ) -> None:
-    """Each one that there is: neither fewer nor more."""
-    found = [
+    attribute_sets = [
         set(event["Actor"]["Attributes"]) - {"x"}  # type: ignore[index]  # JSON
-        for event in told
+        for event in events
         if (event["Type"], event["Action"]) == kind_action
     ]
 
-    assert found
-    assert all(each == EXPECTED[kind_action] for each in found)
+    assert attribute_sets
+    assert all(attributes == EXPECTED[kind_action] for attributes in attribute_sets)
 
 
-def test_nothing_else_is_told(told: list[dict[str, object]]) -> None:
-    """An event that clients do not know is noise."""
-    assert not {(event["Type"], event["Action"]) for event in told} - EXPECTED.keys()
+def test_no_other_events_are_emitted(events: list[dict[str, object]]) -> None:
+    """Clients would not recognize them."""
+    assert not {(event["Type"], event["Action"]) for event in events} - EXPECTED.keys()
 
 
-def test_a_stop_is_told_in_dockers_order(told: list[dict[str, object]]) -> None:
-    """Scripts wait for one after another."""
-    container = next(event for event in told if event["Action"] == "rename")["Actor"]["ID"]  # type: ignore[index]  # JSON
+def test_stop_emits_events_in_docker_order(events: list[dict[str, object]]) -> None:
+    """Scripts wait for these events in sequence."""
+    container = next(event for event in events if event["Action"] == "rename")["Actor"]["ID"]  # type: ignore[index]  # JSON
     actions = [
         str(event["Action"])
-        for event in told
+        for event in events
         if event["Type"] == "container" and event["Actor"]["ID"] == container  # type: ignore[index]  # JSON
     ]
 
@@ -117,17 +116,17 @@ def test_a_stop_is_told_in_dockers_order(told: list[dict[str, object]]) -> None:
     assert ["create", "start"] == actions[:2]
 
 
-def test_the_events_of_a_run_come_in_dockers_order(daemon: Node) -> None:
-    """As Docker 20.10 tells `run --rm`: whoever hears of the end finds the networks left."""
+def test_run_rm_emits_events_in_docker_order(daemon: Node) -> None:
+    """The order is that of Docker 20.10: networks are disconnected before `destroy`."""
     since = daemon.docker("info", "-f", "{{.SystemTime}}").stdout.strip()
     daemon.docker("network", "create", "ev-order")
     daemon.docker("run", "--rm", "--network", "ev-order", "-v", "/anonymous", "busybox", "true")
     until = daemon.docker("info", "-f", "{{.SystemTime}}").stdout.strip()
     daemon.docker("network", "rm", "ev-order")
 
-    shown = ("--since", since, "--until", until, "--format", "{{.Type}} {{.Action}}")
-    told = daemon.docker("events", *shown).stdout.splitlines()
-    assert {"network connect", "volume mount"} <= set(told[: told.index("container start")])
+    options = ("--since", since, "--until", until, "--format", "{{.Type}} {{.Action}}")
+    events = daemon.docker("events", *options).stdout.splitlines()
+    assert {"network connect", "volume mount"} <= set(events[: events.index("container start")])
     assert [
         "container start",
         "container die",
@@ -135,4 +134,4 @@ def test_the_events_of_a_run_come_in_dockers_order(daemon: Node) -> None:
         "volume unmount",
         "volume destroy",
         "container destroy",
-    ] == told[told.index("container start") :]
+    ] == events[events.index("container start") :]

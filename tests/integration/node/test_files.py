@@ -1,4 +1,4 @@
-"""Files in and out of real containers: cp, export, diff, commit."""
+"""Files of real containers: cp, export, diff and commit."""
 
 from __future__ import annotations
 
@@ -21,28 +21,28 @@ from requests.exceptions import RequestException
 
 from tests.integration.node.node import Node
 
-NAP = ("busybox", "sleep", "1000000")
+SLEEPER = ("busybox", "sleep", "1000000")
 
 
-def up(node: Node, *flags: str) -> str:
-    """Run a container without a network that stays; return its id."""
-    return node.docker("run", "-d", "--network", "none", *flags, *NAP).stdout.strip()
+def run_container(node: Node, *flags: str) -> str:
+    """Run a long-lived container without a network, and return its id."""
+    return node.docker("run", "-d", "--network", "none", *flags, *SLEEPER).stdout.strip()
 
 
-def made(node: Node, *flags: str) -> str:
+def create_container(node: Node, *flags: str) -> str:
     """Create a container that is not started; return its id."""
-    return node.docker("create", "--network", "none", *flags, *NAP).stdout.strip()
+    return node.docker("create", "--network", "none", *flags, *SLEEPER).stdout.strip()
 
 
-@pytest.fixture(params=[up, made], ids=["running", "created"])
-def box(request: pytest.FixtureRequest, daemon: Node) -> str:
-    """Lend a container in each of the two states that have different ways to its files."""
-    make: Callable[..., str] = request.param
-    return make(daemon, "-v", "/data", "--user", "www")
+@pytest.fixture(params=[run_container, create_container], ids=["running", "created"])
+def container_id(request: pytest.FixtureRequest, daemon: Node) -> str:
+    """Return a running and a created container, whose files are accessed differently."""
+    create: Callable[..., str] = request.param
+    return create(daemon, "-v", "/data", "--user", "www")
 
 
-def content(node: Node, ref: str, path: str) -> bytes:
-    """Return a file of a container by way of the API."""
+def read_file(node: Node, ref: str, path: str) -> bytes:
+    """Read a file of a container through the archive API."""
     chunks, _ = node.api().containers.get(ref).get_archive(path)
     with tarfile.open(fileobj=io.BytesIO(b"".join(chunks))) as tar:
         file = tar.extractfile(tar.getmembers()[0])
@@ -50,15 +50,15 @@ def content(node: Node, ref: str, path: str) -> bytes:
         return file.read()
 
 
-def names(node: Node, ref: str, path: str) -> list[str]:
-    """Return the names of the tar of a path."""
+def list_archive(node: Node, ref: str, path: str) -> list[str]:
+    """Return the member names in the archive of a container path."""
     chunks, _ = node.api().containers.get(ref).get_archive(path)
     with tarfile.open(fileobj=io.BytesIO(b"".join(chunks))) as tar:
         return tar.getnames()
 
 
 def tar_of(*members: tuple[str, bytes | str]) -> bytes:
-    """Return a tar of files; text content makes a symbolic link, a slash at the end a directory."""
+    """Return a tar. A str content creates a symlink, and a trailing slash a directory."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as tar:
         for name, data in members:
@@ -75,74 +75,80 @@ def tar_of(*members: tuple[str, bytes | str]) -> bytes:
     return buffer.getvalue()
 
 
-def put(node: Node, ref: str, query: str, data: bytes) -> tuple[int, str]:
-    """Put an archive with arguments that docker-py does not know; return status and text."""
+def put_archive(node: Node, ref: str, query: str, data: bytes) -> tuple[int, str]:
+    """PUT an archive with a query that docker-py cannot send; return the status and body."""
     with socket.socket(socket.AF_UNIX) as client:
         client.settimeout(20)
         client.connect(str(node.socket))
         head = f"PUT /containers/{ref}/archive?{query} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n"
         client.sendall(f"{head}Content-Length: {len(data)}\r\n\r\n".encode() + data)
-        answer = http.client.HTTPResponse(client)
-        answer.begin()
-        return answer.status, answer.read().decode()
+        response = http.client.HTTPResponse(client)
+        response.begin()
+        return response.status, response.read().decode()
 
 
-def test_a_file_goes_in_and_comes_out(daemon: Node, box: str, tmp_path: Path) -> None:
-    """The bytes, the mode and the time are the same after both ways."""
+def test_cp_round_trip_preserves_content_mode_and_mtime(
+    daemon: Node, container_id: str, tmp_path: Path
+) -> None:
     source = tmp_path / "source"
     source.write_bytes(os.urandom(3_000_000))
     source.chmod(0o640)
     os.utime(source, (1_600_000_000, 1_600_000_000))
 
-    daemon.docker("cp", str(source), f"{box}:/tmp/there")
-    daemon.docker("cp", f"{box}:/tmp/there", str(tmp_path / "back"))
+    daemon.docker("cp", str(source), f"{container_id}:/tmp/there")
+    daemon.docker("cp", f"{container_id}:/tmp/there", str(tmp_path / "back"))
 
     back = tmp_path / "back"
     assert back.read_bytes() == source.read_bytes()
     assert (back.stat().st_mode & 0o777, back.stat().st_mtime) == (0o640, 1_600_000_000)
 
 
-def test_directories_go_by_docker_s_rules(daemon: Node, box: str, tmp_path: Path) -> None:
-    """`dir` copies the directory, `dir/.` its content; a missing target takes the name."""
+def test_cp_of_directories_follows_docker_rules(
+    daemon: Node, container_id: str, tmp_path: Path
+) -> None:
+    """`dir` copies the directory and `dir/.` its content; a missing target is created."""
     (tmp_path / "dir" / "sub").mkdir(parents=True)
     (tmp_path / "dir" / "sub" / "file").write_text("x")
 
-    daemon.docker("cp", str(tmp_path / "dir"), f"{box}:/tmp/")
-    daemon.docker("cp", f"{tmp_path}/dir/.", f"{box}:/tmp/")
-    daemon.docker("cp", str(tmp_path / "dir"), f"{box}:/tmp/other")
-    daemon.docker("cp", f"{box}:/tmp/.", str(tmp_path / "out"))
+    daemon.docker("cp", str(tmp_path / "dir"), f"{container_id}:/tmp/")
+    daemon.docker("cp", f"{tmp_path}/dir/.", f"{container_id}:/tmp/")
+    daemon.docker("cp", str(tmp_path / "dir"), f"{container_id}:/tmp/other")
+    daemon.docker("cp", f"{container_id}:/tmp/.", str(tmp_path / "out"))
 
-    found = {str(each.relative_to(tmp_path / "out")) for each in (tmp_path / "out").rglob("file")}
-    assert found == {"dir/sub/file", "sub/file", "other/sub/file"}
+    paths = {str(path.relative_to(tmp_path / "out")) for path in (tmp_path / "out").rglob("file")}
+    assert paths == {"dir/sub/file", "sub/file", "other/sub/file"}
 
 
-def test_links_stay_links_unless_followed(daemon: Node, box: str, tmp_path: Path) -> None:
-    """Without -L the link itself comes; with it, what it points to."""
-    daemon.docker("cp", f"{box}:/bin/sh", str(tmp_path / "link"))
-    daemon.docker("cp", "-L", f"{box}:/bin/sh", str(tmp_path / "file"))
+def test_cp_follows_symlinks_only_with_the_follow_link_flag(
+    daemon: Node, container_id: str, tmp_path: Path
+) -> None:
+    daemon.docker("cp", f"{container_id}:/bin/sh", str(tmp_path / "link"))
+    daemon.docker("cp", "-L", f"{container_id}:/bin/sh", str(tmp_path / "file"))
 
     assert (tmp_path / "link").readlink() == Path("busybox")
     assert (tmp_path / "file").stat().st_size == Path("/bin/busybox").stat().st_size
 
 
-def test_a_volume_s_files_are_reached(daemon: Node, box: str, tmp_path: Path) -> None:
-    """What is copied to a volume's place is in the volume, whether the container runs or not."""
+def test_cp_writes_into_a_mounted_volume(daemon: Node, container_id: str, tmp_path: Path) -> None:
+    """It does so whether the container runs or not."""
     (tmp_path / "file").write_text("in the volume")
 
-    daemon.docker("cp", str(tmp_path / "file"), f"{box}:/data/")
+    daemon.docker("cp", str(tmp_path / "file"), f"{container_id}:/data/")
 
-    container = daemon.api().containers.get(box)
+    container = daemon.api().containers.get(container_id)
     volume = Path(container.attrs["Mounts"][0]["Source"])
     assert (volume / "file").read_text() == "in the volume"
-    assert content(daemon, box, "/data/file") == b"in the volume"
-    assert "A /data/file" not in daemon.docker("diff", box).stdout
+    assert read_file(daemon, container_id, "/data/file") == b"in the volume"
+    assert "A /data/file" not in daemon.docker("diff", container_id).stdout
 
 
-def test_a_part_of_a_volume_is_reached_at_rest(daemon: Node) -> None:
-    """A subpath is held by a mount of its own, which goes again."""
-    first = up(daemon, "-v", "whole:/all")
+def test_cp_reaches_a_volume_subpath_of_a_stopped_container(daemon: Node) -> None:
+    """The subpath gets a temporary mount, which is removed afterwards."""
+    first = run_container(daemon, "-v", "whole:/all")
     daemon.docker("exec", first, "mkdir", "/all/part")
-    ref = made(daemon, "--mount", "type=volume,source=whole,target=/p,volume-subpath=part")
+    ref = create_container(
+        daemon, "--mount", "type=volume,source=whole,target=/p,volume-subpath=part"
+    )
 
     daemon.api().containers.get(ref).put_archive("/p", tar_of(("x", b"in the part")))
 
@@ -150,9 +156,9 @@ def test_a_part_of_a_volume_is_reached_at_rest(daemon: Node) -> None:
     assert not [mount for mount in daemon.mounts() if ref in mount]
 
 
-def test_a_tmpfs_of_a_running_container_is_reached(daemon: Node, tmp_path: Path) -> None:
-    """Its content exists in the container's own mounts alone."""
-    ref = up(daemon, "--tmpfs", "/fast")
+def test_cp_reaches_the_tmpfs_of_a_running_container(daemon: Node, tmp_path: Path) -> None:
+    """The tmpfs exists only in the container's mount namespace."""
+    ref = run_container(daemon, "--tmpfs", "/fast")
     (tmp_path / "file").write_text("quick")
 
     daemon.docker("cp", str(tmp_path / "file"), f"{ref}:/fast/")
@@ -160,32 +166,31 @@ def test_a_tmpfs_of_a_running_container_is_reached(daemon: Node, tmp_path: Path)
     assert daemon.docker("exec", ref, "cat", "/fast/file").stdout == "quick"
 
 
-def test_the_kernel_s_own_trees_are_left_out(daemon: Node, tmp_path: Path) -> None:
-    """A copy of / of a running container ends, and holds no process files."""
-    ref = up(daemon)
+def test_cp_of_the_root_skips_proc_and_sys(daemon: Node, tmp_path: Path) -> None:
+    ref = run_container(daemon)
 
-    found = names(daemon, ref, "/")
+    members = list_archive(daemon, ref, "/")
 
-    assert "bin/busybox" in [name.lstrip("/") for name in found]
-    assert not [name for name in found if name.lstrip("/").startswith(("proc/", "sys/"))]
+    assert "bin/busybox" in [name.lstrip("/") for name in members]
+    assert not [name for name in members if name.lstrip("/").startswith(("proc/", "sys/"))]
 
 
-def test_owners_are_the_tar_s_or_the_user_s(daemon: Node, box: str) -> None:
-    """-a (copyUIDGID) gives files to the container's user."""
-    container = daemon.api().containers.get(box)
+def test_cp_keeps_tar_owners_unless_copyuidgid_is_set(daemon: Node, container_id: str) -> None:
+    """-a (copyUIDGID) assigns the files to the container's user."""
+    container = daemon.api().containers.get(container_id)
     container.put_archive("/tmp", tar_of(("plain", b"x")))
-    put(daemon, box, "path=/tmp&copyUIDGID=true", tar_of(("mine", b"x")))
+    put_archive(daemon, container_id, "path=/tmp&copyUIDGID=true", tar_of(("mine", b"x")))
 
     chunks, _ = container.get_archive("/tmp")
     with tarfile.open(fileobj=io.BytesIO(b"".join(chunks))) as tar:
-        owners = {each.name: (each.uid, each.gid) for each in tar.getmembers()}
+        owners = {member.name: (member.uid, member.gid) for member in tar.getmembers()}
 
     assert (owners["tmp/plain"], owners["tmp/mine"]) == ((7, 7), (33, 33))
 
 
-def test_stat_speaks_go(daemon: Node, box: str) -> None:
-    """Modes are os.FileMode's bits; a link says where it ends inside."""
-    container = daemon.api().containers.get(box)
+def test_path_stat_uses_go_file_mode_bits(daemon: Node, container_id: str) -> None:
+    """The link target is resolved inside the container."""
+    container = daemon.api().containers.get(container_id)
 
     _, link = container.get_archive("/bin/sh")
     _, directory = container.get_archive("/tmp/")
@@ -198,57 +203,59 @@ def test_stat_speaks_go(daemon: Node, box: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("path", "status", "words"),
+    ("path", "status", "message"),
     [
         ("/nope", 404, "Could not find the file /nope in container"),
         ("/etc/passwd", 400, "extraction point is not a directory"),
         ("/etc/passwd/", 400, "not a directory"),
     ],
 )
-def test_a_wrong_target_is_refused(
-    daemon: Node, box: str, path: str, status: int, words: str
+def test_cp_to_a_missing_or_non_directory_target_is_refused(
+    daemon: Node, container_id: str, path: str, status: int, message: str
 ) -> None:
-    """Nothing is written where no directory is."""
     with pytest.raises(APIError) as refused:
-        daemon.api().containers.get(box).put_archive(path, tar_of(("x", b"x")))
+        daemon.api().containers.get(container_id).put_archive(path, tar_of(("x", b"x")))
 
     assert refused.value.status_code == status
-    assert words in str(refused.value)
+    assert message in str(refused.value)
 
 
-@pytest.mark.parametrize("make", [up, made], ids=["running", "created"])
-def test_what_is_read_only_stays_as_it_is(daemon: Node, make: Callable[..., str]) -> None:
-    """A read-only root and a read-only volume are told apart; a writable volume still takes."""
-    ref = make(daemon, "--read-only", "-v", "/rw", "-v", "locked:/ro:ro")
+@pytest.mark.parametrize("create", [run_container, create_container], ids=["running", "created"])
+def test_cp_to_a_read_only_rootfs_or_volume_is_refused(
+    daemon: Node, create: Callable[..., str]
+) -> None:
+    """The two have different messages, and a writable volume still accepts files."""
+    ref = create(daemon, "--read-only", "-v", "/rw", "-v", "locked:/ro:ro")
     container = daemon.api().containers.get(ref)
 
-    for path, words in (("/etc", "container rootfs is marked read-only"),
+    for path, message in (("/etc", "container rootfs is marked read-only"),
                         ("/ro", "mounted volume is marked read-only")):  # fmt: skip
         with pytest.raises(APIError) as refused:
             container.put_archive(path, tar_of(("x", b"x")))
-        assert (refused.value.status_code, words in str(refused.value)) == (403, True)
+        assert (refused.value.status_code, message in str(refused.value)) == (403, True)
     assert container.put_archive("/rw", tar_of(("x", b"x")))
 
 
-def test_a_directory_is_not_replaced_by_a_file(daemon: Node, box: str) -> None:
-    """The docker command asks for it with noOverwriteDirNonDir."""
-    status, text = put(daemon, box, "path=/&noOverwriteDirNonDir=1", tar_of(("bin", b"a file")))
+def test_a_directory_is_not_replaced_by_a_file(daemon: Node, container_id: str) -> None:
+    """The docker CLI requests this with noOverwriteDirNonDir."""
+    status, text = put_archive(
+        daemon, container_id, "path=/&noOverwriteDirNonDir=1", tar_of(("bin", b"a file"))
+    )
 
     assert (status, "cannot overwrite directory" in text) == (400, True)
-    assert content(daemon, box, "/bin/busybox")
+    assert read_file(daemon, container_id, "/bin/busybox")
 
 
 @pytest.mark.parametrize("kind", ["gz", "bz2", "xz"])
-def test_compressed_tars_are_taken(daemon: Node, box: str, kind: str) -> None:
-    """Clients may send them as they have them."""
+def test_compressed_tars_are_accepted(daemon: Node, container_id: str, kind: str) -> None:
     plain = tar_of(("x", b"pressed"))
-    packed = {
+    compressed = {
         "gz": gzip.compress(plain), "bz2": bz2.compress(plain), "xz": lzma.compress(plain),
     }[kind]  # fmt: skip
 
-    daemon.api().containers.get(box).put_archive("/tmp", packed)
+    daemon.api().containers.get(container_id).put_archive("/tmp", compressed)
 
-    assert content(daemon, box, "/tmp/x") == b"pressed"
+    assert read_file(daemon, container_id, "/tmp/x") == b"pressed"
 
 
 @pytest.mark.parametrize(
@@ -260,31 +267,29 @@ def test_compressed_tars_are_taken(daemon: Node, box: str, kind: str) -> None:
         [("/escaped/../../../../escaped", b"x")],
     ],
 )
-def test_hostile_tars_stay_inside(
-    daemon: Node, box: str, members: list[tuple[str, bytes | str]]
+def test_malicious_tar_cannot_escape_the_container(
+    daemon: Node, container_id: str, members: list[tuple[str, bytes | str]]
 ) -> None:
-    """Whatever names and links say, nothing outside of the container is written."""
     try:
-        daemon.api().containers.get(box).put_archive("/tmp", tar_of(*members))
+        daemon.api().containers.get(container_id).put_archive("/tmp", tar_of(*members))
     except APIError as error:
-        assert error.status_code == 400  # noqa: PT017  (being refused is one of two good ends)
+        assert error.status_code == 400  # noqa: PT017  (a refusal is acceptable too)
 
     assert not Path("/escaped").exists()
     assert not (daemon.root / "escaped").exists()
     assert daemon.docker("version").returncode == 0
 
 
-def test_what_is_no_tar_is_refused(daemon: Node, box: str) -> None:
-    """Garbage and a tar that breaks off are the client's fault: 400."""
-    container = daemon.api().containers.get(box)
+def test_garbage_or_truncated_tar_is_refused_with_400(daemon: Node, container_id: str) -> None:
+    container = daemon.api().containers.get(container_id)
     for garbage in (b"\xff" * 4096, tar_of(("x", b"y" * 5000))[:2000]):
         with pytest.raises(APIError) as refused:
             container.put_archive("/tmp", garbage)
         assert refused.value.status_code == 400
 
 
-def test_swapped_links_lead_nowhere(daemon: Node, tmp_path: Path) -> None:
-    """A container that exchanges a directory for a link in a loop gets nothing of the host."""
+def test_symlink_swap_race_cannot_reach_the_host(daemon: Node, tmp_path: Path) -> None:
+    """The container swaps a directory for a symlink in a loop during the copies."""
     secret = tmp_path / "secret"
     secret.mkdir()
     (secret / "key").write_text("the host's")
@@ -296,24 +301,24 @@ def test_swapped_links_lead_nowhere(daemon: Node, tmp_path: Path) -> None:
     ref = daemon.docker("run", "-d", "--network", "none", "busybox", "sh", "-c", script).stdout
     container = daemon.api().containers.get(ref.strip())
 
-    seen = set()
+    contents = set()
     for round_ in range(150):
         try:
             container.put_archive("/w/d", tar_of(("planted", b"evil")))
         except APIError as error:
             assert error.status_code in {400, 404, 500}  # noqa: PT017  (losing the race is fine)
         try:
-            seen.add(content(daemon, ref.strip(), "/w/d/key") if round_ % 2 else b"")
+            contents.add(read_file(daemon, ref.strip(), "/w/d/key") if round_ % 2 else b"")
         except (APIError, AssertionError, RequestException, tarfile.TarError, IndexError):
             continue
 
     assert os.listdir(secret) == ["key"]
-    assert b"the host's" not in seen
+    assert b"the host's" not in contents
 
 
-def test_a_client_that_leaves_ends_the_copy(daemon: Node) -> None:
-    """The helper goes with the client, and the container can be started at once."""
-    ref = made(daemon)
+def test_client_disconnect_stops_the_copy(daemon: Node) -> None:
+    """The helper process exits, so the container can start immediately."""
+    ref = create_container(daemon)
     client = daemon.api()
     chunks, _ = client.containers.get(ref).get_archive("/bin", chunk_size=1024)
     next(chunks)
@@ -325,36 +330,38 @@ def test_a_client_that_leaves_ends_the_copy(daemon: Node) -> None:
     assert daemon.inspect(ref)["State"]["Running"] is True  # type: ignore[index]  # JSON
 
 
-def test_export_is_the_tree_without_mounts(daemon: Node, box: str, tmp_path: Path) -> None:
-    """Links and modes are kept; what is mounted is not in it."""
-    daemon.api().containers.get(box).put_archive("/data", tar_of(("inside", b"x")))
+def test_export_contains_the_rootfs_without_mounts(
+    daemon: Node, container_id: str, tmp_path: Path
+) -> None:
+    """Symlinks and modes are preserved."""
+    daemon.api().containers.get(container_id).put_archive("/data", tar_of(("inside", b"x")))
 
-    daemon.docker("export", "-o", str(tmp_path / "tree.tar"), box)
+    daemon.docker("export", "-o", str(tmp_path / "tree.tar"), container_id)
 
     with tarfile.open(tmp_path / "tree.tar") as tar:
-        members = {each.name: each for each in tar.getmembers()}
+        members = {member.name: member for member in tar.getmembers()}
     assert members["bin/sh"].linkname == "busybox"
     assert members["tmp"].mode == 0o1777
     assert "data/inside" not in members
 
 
-def test_diff_tells_added_changed_deleted(daemon: Node) -> None:
-    """What the engine itself makes to mount on is no change."""
-    ref = up(daemon)
+def test_diff_lists_added_changed_and_deleted_paths(daemon: Node) -> None:
+    """Mount points that the engine creates are not changes."""
+    ref = run_container(daemon)
     assert daemon.docker("diff", ref).stdout == ""
     daemon.docker("exec", ref, "sh", "-c",
                   "rm /etc/group; echo >> /etc/passwd; mkdir -p /n/d; touch /n/d/f; rm -r /var; "
                   "mkdir /var; touch /var/x")  # fmt: skip
 
-    found = daemon.docker("diff", ref).stdout.splitlines()
+    changes = daemon.docker("diff", ref).stdout.splitlines()
 
-    assert found == ["C /etc", "D /etc/group", "C /etc/passwd", "A /n", "A /n/d", "A /n/d/f",
+    assert changes == ["C /etc", "D /etc/group", "C /etc/passwd", "A /n", "A /n/d", "A /n/d/f",
                      "C /var", "A /var/x"]  # fmt: skip
 
 
-def test_commit_makes_an_image_of_the_changes(daemon: Node) -> None:
-    """The image runs, lacks what was deleted, and says how it was made."""
-    ref = up(daemon)
+def test_commit_creates_an_image_from_the_changes(daemon: Node) -> None:
+    """The image runs, lacks the deleted files, and records its author and comment."""
+    ref = run_container(daemon)
     daemon.docker(
         "exec", ref, "sh", "-c", "rm /etc/group; echo made > /new; rm -r /var; mkdir /var"
     )
@@ -365,8 +372,8 @@ def test_commit_makes_an_image_of_the_changes(daemon: Node) -> None:
     ).stdout.strip()  # fmt: skip
 
     assert daemon.docker("run", "--rm", "--network", "none", "committed:1").stdout == "made\n"
-    listed = daemon.docker("run", "--rm", "--network", "none", image, "ls", "/etc").stdout
-    assert "group" not in listed
+    listing = daemon.docker("run", "--rm", "--network", "none", image, "ls", "/etc").stdout
+    assert "group" not in listing
     inspected = json.loads(daemon.docker("image", "inspect", image).stdout)[0]
     assert (inspected["Author"], inspected["Comment"]) == ("somebody", "why")
     assert len(inspected["RootFS"]["Layers"]) == 2
@@ -378,9 +385,9 @@ def test_commit_makes_an_image_of_the_changes(daemon: Node) -> None:
     daemon.docker("rmi", "committed:1")
 
 
-def test_commit_of_nothing_adds_no_layer(daemon: Node) -> None:
-    """As Docker: the step is in the history, with no layer."""
-    ref = made(daemon)
+def test_commit_without_changes_adds_no_layer(daemon: Node) -> None:
+    """As in Docker, the history gets an entry without a layer."""
+    ref = create_container(daemon)
 
     image = daemon.docker("commit", ref).stdout.strip()
 
@@ -389,19 +396,20 @@ def test_commit_of_nothing_adds_no_layer(daemon: Node) -> None:
     daemon.docker("rmi", image)
 
 
-def test_nothing_is_left_mounted(daemon: Node, tmp_path: Path) -> None:
-    """After copies of a container at rest no mount and no process of theirs remains."""
-    ref = made(daemon, "-v", "/data")
+def test_concurrent_copies_to_a_stopped_container_leak_no_mounts(
+    daemon: Node, tmp_path: Path
+) -> None:
+    ref = create_container(daemon, "-v", "/data")
     (tmp_path / "f").write_text("x")
 
     workers = [
         threading.Thread(target=daemon.docker, args=("cp", f"{tmp_path}/f", f"{ref}:/data"))
         for _ in range(4)
     ]
-    for each in workers:
-        each.start()
-    for each in workers:
-        each.join()
+    for worker in workers:
+        worker.start()
+    for worker in workers:
+        worker.join()
 
     assert daemon.leftovers()["mounts"] == []
     daemon.docker("rm", "-v", ref)

@@ -1,4 +1,4 @@
-"""Copies into a container and commits on a data root that runs full."""
+"""`docker cp` and `docker commit` on a data root that runs out of space."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ import os
 import tarfile
 
 from tests.integration.node.node import Node, wait_until
-from tests.integration.node.test_full_disk import WORDS, assert_usable, free, small
+from tests.integration.node.test_full_disk import NO_SPACE, assert_usable, free_space, small_daemon
 
-__all__ = ["small"]
+__all__ = ["small_daemon"]
 
 
 def tar_of(size: int) -> bytes:
@@ -22,28 +22,28 @@ def tar_of(size: int) -> bytes:
     return buffer.getvalue()
 
 
-def test_a_copy_that_does_not_fit_is_refused(small: Node) -> None:
-    """The client hears it, though it had much more to send; the container gives the space back."""
-    before = free(small)
-    ref = small.docker("create", "busybox", "true").stdout.strip()
+def test_a_copy_that_does_not_fit_is_refused(small_daemon: Node) -> None:
+    """The client gets the error in the middle of its upload, and `rm` frees the space."""
+    before = free_space(small_daemon)
+    ref = small_daemon.docker("create", "busybox", "true").stdout.strip()
 
-    said = small.docker("cp", "-", f"{ref}:/", stdin=tar_of(40 << 20), check=False)
+    result = small_daemon.docker("cp", "-", f"{ref}:/", stdin=tar_of(40 << 20), check=False)
 
-    assert said.returncode != 0
-    assert WORDS in said.stderr
-    small.docker("rm", ref)
-    assert_usable(small, before)
+    assert result.returncode != 0
+    assert NO_SPACE in result.stderr
+    small_daemon.docker("rm", ref)
+    assert_usable(small_daemon, before)
 
 
-def test_a_commit_that_does_not_fit_leaves_nothing(small: Node) -> None:
-    """No image, no blob, no layer; the container stays as it was."""
-    ref = small.docker("create", "busybox", "true").stdout.strip()
-    small.docker("cp", "-", f"{ref}:/", stdin=tar_of(14 << 20))
-    before = free(small)
+def test_a_commit_that_does_not_fit_leaves_nothing(small_daemon: Node) -> None:
+    """No image, blob or layer remains, and the container is unchanged."""
+    ref = small_daemon.docker("create", "busybox", "true").stdout.strip()
+    small_daemon.docker("cp", "-", f"{ref}:/", stdin=tar_of(14 << 20))
+    before = free_space(small_daemon)
 
-    said = small.docker("commit", ref, "too:big", check=False)
+    result = small_daemon.docker("commit", ref, "too:big", check=False)
 
-    assert WORDS in said.stderr
-    assert "too" not in small.docker("images").stdout
-    wait_until(lambda: free(small) >= before - 8, "the space to come back")
-    small.docker("rm", ref)
+    assert NO_SPACE in result.stderr
+    assert "too" not in small_daemon.docker("images").stdout
+    wait_until(lambda: free_space(small_daemon) >= before - 8, "the space to come back")
+    small_daemon.docker("rm", ref)

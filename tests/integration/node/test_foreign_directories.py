@@ -1,4 +1,4 @@
-"""Directories of another engine, given to the daemon by a configuration that came along."""
+"""The daemon leaves another engine's directories alone if its configuration points at them."""
 
 from __future__ import annotations
 
@@ -25,34 +25,34 @@ def _write(root: Path, files: dict[str, str]) -> None:
 
 
 def _read(root: Path) -> dict[str, str]:
-    files = (each for each in root.rglob("*") if each.is_file())
-    return {str(each.relative_to(root)): each.read_text() for each in files}
+    files = (path for path in root.rglob("*") if path.is_file())
+    return {str(path.relative_to(root)): path.read_text() for path in files}
 
 
 @pytest.mark.parametrize("name", ["data", "exec"])
-def test_a_start_on_dockers_directory_changes_nothing(tmp_path: Path, name: str) -> None:
+def test_start_on_a_docker_directory_fails_and_changes_nothing(tmp_path: Path, name: str) -> None:
     node = Node(tmp_path, "foreign")
     _write(node.root / name, DOCKER)
 
-    ended = subprocess.run(node.command, capture_output=True, text=True, timeout=60, check=False)
+    result = subprocess.run(node.command, capture_output=True, text=True, timeout=60, check=False)
 
-    assert 1 == ended.returncode
-    assert f"{name}-root: {node.root / name} is not empty and not Skep's" in ended.stderr
+    assert 1 == result.returncode
+    assert f"{name}-root: {node.root / name} is not empty and not Skep's" in result.stderr
     assert DOCKER == _read(node.root / name)
 
 
-def test_a_volume_is_never_made_over_files_of_somebody_else(daemon: Node) -> None:
+def test_volume_is_not_created_over_foreign_files(daemon: Node) -> None:
     _write(daemon.root / "data", {"volumes/theirs/_data/table": "precious"})
 
-    made = daemon.docker("volume", "create", "theirs", check=False)
+    result = daemon.docker("volume", "create", "theirs", check=False)
     daemon.docker("volume", "prune", "-af")
 
-    assert "holds files that belong to no volume of Skep's" in made.stderr
+    assert "holds files that belong to no volume of Skep's" in result.stderr
     assert {"theirs/_data/table": "precious"} == _read(daemon.root / "data" / "volumes")
     shutil.rmtree(daemon.root / "data" / "volumes" / "theirs")
 
 
-def test_a_restart_keeps_what_others_put_among_our_containers(killable_daemon: Node) -> None:
+def test_restart_keeps_foreign_files_in_the_containers_directory(killable_daemon: Node) -> None:
     containers = killable_daemon.root / "data" / "containers"
     _write(containers, files := {f"{'ab' * 32}/config.v2.json": "{}", "readme": "mine"})
 

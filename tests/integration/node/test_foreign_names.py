@@ -1,4 +1,4 @@
-"""Bridges, interfaces and tables of the host that the daemon is given by name."""
+"""Existing host bridges, interfaces and nftables tables whose names the daemon is given."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _ADDRESS = "10.250.77.9/24"
 
 @pytest.fixture
 def bridge() -> Iterator[str]:
-    """Lend a bridge that holds an address of the host's."""
+    """Create a host bridge that has an address."""
     name = f"b{secrets.token_hex(3)}"
     run("ip", "link", "add", name, "type", "bridge")
     run("ip", "addr", "add", _ADDRESS, "dev", name)
@@ -30,10 +30,10 @@ def _addresses(name: str) -> str:
     return run("ip", "-o", "-4", "addr", "show", "dev", name).stdout
 
 
-def test_a_bridge_of_the_hosts_keeps_its_address_and_outlives_the_network(
+def test_existing_bridge_keeps_its_address_and_outlives_the_network(
     killable_daemon: Node, bridge: str
 ) -> None:
-    """Its own connection may go over it, and other engines' containers hang on it."""
+    """The host's own traffic, or another engine's containers, may depend on the bridge."""
     node = killable_daemon
     run("ip", "link", "add", "vethabc1234", "type", "veth", "peer", "name", f"{bridge}p")
     run("ip", "link", "set", "vethabc1234", "master", bridge)
@@ -50,19 +50,17 @@ def test_a_bridge_of_the_hosts_keeps_its_address_and_outlives_the_network(
     run("ip", "link", "del", "vethabc1234")
 
 
-def test_an_interface_that_is_no_bridge_is_refused_and_left_alone(
-    daemon: Node, parent: str
-) -> None:
+def test_non_bridge_interface_is_refused_and_left_unchanged(daemon: Node, parent: str) -> None:
     run("ip", "addr", "add", _ADDRESS, "dev", parent)
 
-    made = daemon.docker("network", "create", "-o", f"{_OPTION}={parent}", "lan", check=False)
+    result = daemon.docker("network", "create", "-o", f"{_OPTION}={parent}", "lan", check=False)
 
-    assert f"the interface {parent} exists and is no bridge" in made.stderr
+    assert f"the interface {parent} exists and is no bridge" in result.stderr
     assert _ADDRESS in _addresses(parent)
 
 
-async def test_another_programs_table_is_not_replaced() -> None:
-    """Debian's own configuration calls its table `inet filter`."""
+async def test_foreign_nftables_table_is_not_replaced() -> None:
+    """Debian's default configuration has such a table, `inet filter`."""
     table = f"t{secrets.token_hex(3)}"
     run("nft", f"add table inet {table}; add chain inet {table} mine")
     firewall = Nftables(table)

@@ -12,7 +12,7 @@ SLEEPER = ("busybox", "sleep", "1000")
 
 
 def health_of(daemon: Node, ref: str) -> dict[str, object]:
-    """Return what inspect shows as State.Health."""
+    """Return `State.Health` of `docker inspect`."""
     state = daemon.inspect(ref)["State"]
     assert isinstance(state, dict)
     health = state["Health"]
@@ -20,54 +20,54 @@ def health_of(daemon: Node, ref: str) -> dict[str, object]:
     return health
 
 
-def becomes(daemon: Node, ref: str, status: str) -> None:
-    """Return once the container has this health."""
+def wait_for_health(daemon: Node, ref: str, status: str) -> None:
+    """Wait until the container has this health status."""
     wait_until(lambda: health_of(daemon, ref)["Status"] == status, f"{ref} to be {status}")
 
 
-def events(daemon: Node, ref: str, kind: str) -> list[str]:
-    """Return the actions of a kind that the daemon told of a container so far."""
+def list_event_actions(daemon: Node, ref: str, kind: str) -> list[str]:
+    """Return the actions of the container's past events of one kind."""
     client = daemon.api()
     try:
         filters = {"container": [ref], "event": [kind]}
-        found = client.events(since=0, until=int(time.time()) + 1, filters=filters, decode=True)
-        return [each["Action"] for each in found]
+        stream = client.events(since=0, until=int(time.time()) + 1, filters=filters, decode=True)
+        return [event["Action"] for event in stream]
     finally:
         client.close()
 
 
-def test_health_follows_what_the_probe_finds(daemon: Node) -> None:
-    """Unhealthy after the retries, healthy with one success; ps, its filter and events say so."""
+def test_health_status_follows_the_probe_results(daemon: Node) -> None:
+    """Failed retries make it unhealthy and one success healthy, in ps, filters and events."""
     daemon.docker("run", "-d", "--name", "ill", *CHECK, *SLEEPER)
-    becomes(daemon, "ill", "unhealthy")
-    failed = health_of(daemon, "ill")["Log"]
+    wait_for_health(daemon, "ill", "unhealthy")
+    health_log = health_of(daemon, "ill")["Log"]
     daemon.docker("exec", "ill", "touch", "/ok")
-    becomes(daemon, "ill", "healthy")
+    wait_for_health(daemon, "ill", "healthy")
     daemon.docker("exec", "-d", "ill", "sleep", "1000")
     own_execs = daemon.inspect("ill")["ExecIDs"]
 
     status = daemon.docker("ps", "--filter", "health=healthy", "--format", "{{.Status}}").stdout
     none = daemon.docker("ps", "-q", "--filter", "health=unhealthy").stdout
-    told = events(daemon, "ill", "health_status")
+    actions = list_event_actions(daemon, "ill", "health_status")
 
-    assert isinstance(failed, list)
-    assert "can't open '/ok'" in failed[0]["Output"]
-    assert failed[0]["ExitCode"] == 1
+    assert isinstance(health_log, list)
+    assert "can't open '/ok'" in health_log[0]["Output"]
+    assert health_log[0]["ExitCode"] == 1
     assert "(healthy)" in status
     assert none == ""
-    assert ["health_status: unhealthy", "health_status: healthy"] == told
+    assert ["health_status: unhealthy", "health_status: healthy"] == actions
     assert isinstance(own_execs, list)
     assert len(own_execs) == 1, "the probes are nobody's execs"
 
 
-def test_a_probe_that_hangs_is_killed_and_counts(daemon: Node) -> None:
-    """Its words are Docker's; what it started is gone with it."""
+def test_hanging_probe_is_killed_and_counts_as_a_failure(daemon: Node) -> None:
+    """The message is Docker's, and the probe's children are killed too."""
     daemon.docker(
         "run", "-d", "--name", "slow", "--health-cmd", "echo begun; sleep 777 & wait",
         "--health-interval", "1s", "--health-timeout", "300ms", "--health-retries", "1",
         *SLEEPER,
     )  # fmt: skip
-    becomes(daemon, "slow", "unhealthy")
+    wait_for_health(daemon, "slow", "unhealthy")
 
     result = json.loads(json.dumps(health_of(daemon, "slow")["Log"]))[0]
 
@@ -78,8 +78,7 @@ def test_a_probe_that_hangs_is_killed_and_counts(daemon: Node) -> None:
     )
 
 
-def test_starting_is_told_and_a_stopped_container_is_not_healthy(daemon: Node) -> None:
-    """The state before the first probe, and after the last."""
+def test_health_is_starting_before_the_first_probe_and_unhealthy_after_a_stop(daemon: Node) -> None:
     daemon.docker("run", "-d", "--name", "new", "--health-cmd", "true", *SLEEPER)
     starting = daemon.docker("ps", "--format", "{{.Status}}").stdout
 
@@ -89,8 +88,7 @@ def test_starting_is_told_and_a_stopped_container_is_not_healthy(daemon: Node) -
     assert health_of(daemon, "new")["Status"] == "unhealthy"
 
 
-def test_no_healthcheck_switches_the_probe_off(daemon: Node) -> None:
-    """`--no-healthcheck`."""
+def test_no_healthcheck_flag_disables_the_probe(daemon: Node) -> None:
     daemon.docker("run", "-d", "--name", "off", "--no-healthcheck", *SLEEPER)
 
     state = daemon.inspect("off")["State"]
@@ -99,14 +97,14 @@ def test_no_healthcheck_switches_the_probe_off(daemon: Node) -> None:
     assert "Health" not in state
 
 
-def test_probing_goes_on_after_the_daemon_was_killed(killable_daemon: Node) -> None:
-    """The status is on record, the next probes are the new daemon's."""
+def test_probing_resumes_after_a_daemon_crash(killable_daemon: Node) -> None:
+    """The status is persisted, and the new daemon runs the next probes."""
     killable_daemon.docker("run", "-d", "--name", "ill", *CHECK, *SLEEPER)
-    becomes(killable_daemon, "ill", "unhealthy")
+    wait_for_health(killable_daemon, "ill", "unhealthy")
 
     killable_daemon.kill()
     killable_daemon.start()
 
     assert health_of(killable_daemon, "ill")["Status"] == "unhealthy"
     killable_daemon.docker("exec", "ill", "touch", "/ok")
-    becomes(killable_daemon, "ill", "healthy")
+    wait_for_health(killable_daemon, "ill", "healthy")

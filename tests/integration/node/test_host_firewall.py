@@ -1,4 +1,4 @@
-"""A host between two networks, with a firewall of its own: what was closed stays closed."""
+"""On a host between two networks, the daemon opens nothing that the host's firewall blocks."""
 
 from __future__ import annotations
 
@@ -28,61 +28,73 @@ class HostNode(Node):
     @property
     def command(self) -> list[str]:
         """The daemon's command line."""
-        return [*self.inside("host"), *super().command]
+        return [*self.enter_prefix("host"), *super().command]
 
-    def inside(self, place: str) -> list[str]:
-        """Return what runs a command at a place: host, out or back."""
-        return ["nsenter", f"--net=/run/netns/{self.prefix}-{place}"]
+    def enter_prefix(self, namespace: str) -> list[str]:
+        """Return the command prefix that enters a namespace: host, out or back."""
+        return ["nsenter", f"--net=/run/netns/{self.prefix}-{namespace}"]
 
-    def do(self, command: str, place: str = "host") -> None:
-        """Run a command there."""
-        done = run(*self.inside(place), *command.split())
-        assert 0 == done.returncode, done.stderr
+    def execute(self, command: str, namespace: str = "host") -> None:
+        """Run a command in a namespace."""
+        result = run(*self.enter_prefix(namespace), *command.split())
+        assert 0 == result.returncode, result.stderr
 
-    def is_reached(self, address: str, port: int, place: str = "out") -> bool:
-        """Tell whether a connection from that place is accepted."""
-        command = [*self.inside(place), sys.executable, "-c", _CONNECT, address, str(port)]
+    def can_connect(self, address: str, port: int, namespace: str = "out") -> bool:
+        """Return whether a connection from the namespace is accepted."""
+        command = [
+            *self.enter_prefix(namespace),
+            sys.executable,
+            "-c",
+            _CONNECT,
+            address,
+            str(port),
+        ]
         return 0 == run(*command).returncode
 
-    def make_networks(self) -> None:
-        """Make the namespaces and the two cables."""
-        for place in ("host", "out", "back"):
-            assert 0 == run("ip", "netns", "add", f"{self.prefix}-{place}").returncode
-            self.do("ip link set lo up", place)
-        for place, here, there in (("out", HOST, OUTSIDE), ("back", "10.251.2.1", BEHIND)):
-            self.do(f"ip link add {place} type veth peer eth0 netns {self.prefix}-{place}")
-            self.do(f"ip addr add {here}/24 dev {place}")
-            self.do(f"ip link set {place} up")
-            self.do(f"ip addr add {there}/24 dev eth0", place)
-            self.do("ip link set eth0 up", place)
-            self.do(f"ip route add default via {here}", place)
-        self.do("sysctl -qw net.ipv4.ip_forward=0")
+    def create_networks(self) -> None:
+        """Create the namespaces and the two veth pairs."""
+        for namespace in ("host", "out", "back"):
+            assert 0 == run("ip", "netns", "add", f"{self.prefix}-{namespace}").returncode
+            self.execute("ip link set lo up", namespace)
+        for namespace, host_address, peer_address in (
+            ("out", HOST, OUTSIDE),
+            ("back", "10.251.2.1", BEHIND),
+        ):
+            self.execute(
+                f"ip link add {namespace} type veth peer eth0 netns {self.prefix}-{namespace}"
+            )
+            self.execute(f"ip addr add {host_address}/24 dev {namespace}")
+            self.execute(f"ip link set {namespace} up")
+            self.execute(f"ip addr add {peer_address}/24 dev eth0", namespace)
+            self.execute("ip link set eth0 up", namespace)
+            self.execute(f"ip route add default via {host_address}", namespace)
+        self.execute("sysctl -qw net.ipv4.ip_forward=0")
 
     def remove_networks(self) -> None:
-        """Take the namespaces away."""
-        for place in ("host", "out", "back"):
-            run("ip", "netns", "del", f"{self.prefix}-{place}")
+        """Delete the namespaces."""
+        for namespace in ("host", "out", "back"):
+            run("ip", "netns", "del", f"{self.prefix}-{namespace}")
 
 
 @pytest.fixture(scope="module")
 def host() -> Iterator[HostNode]:
-    """Lend a host whose forwarding was off, with a web server in a container on port 8080."""
+    """Yield a host whose forwarding was off, with a web server in a container on port 8080."""
     fresh = new_node()
     node = HostNode(fresh.root, fresh.name, fresh.flags)
     try:
-        node.make_networks()
+        node.create_networks()
         with with_busybox(node):
             node.docker("run", "-d", "-p", "8080:80", "busybox", "httpd", "-f", "-h", "/etc")
-            wait_until(lambda: node.is_reached(HOST, 8080), "the published port")
+            wait_until(lambda: node.can_connect(HOST, 8080), "the published port")
             yield node
     finally:
         node.remove_networks()
 
 
 @pytest.fixture
-def served_behind(host: HostNode) -> Iterator[None]:
-    """Answer on port 80 in the network behind the host."""
-    command = [*host.inside("back"), sys.executable, "-c", _SERVE]
+def backend_server(host: HostNode) -> Iterator[None]:
+    """Run a server on port 80 in the network behind the host."""
+    command = [*host.enter_prefix("back"), sys.executable, "-c", _SERVE]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as server:
         assert server.stdout is not None
         server.stdout.readline()
@@ -90,54 +102,54 @@ def served_behind(host: HostNode) -> Iterator[None]:
         server.kill()
 
 
-@pytest.mark.usefixtures("served_behind")
-def test_a_flushed_ruleset_opens_nothing_for_long(host: HostNode) -> None:
-    """The service of nftables does it whenever it is started."""
+@pytest.mark.usefixtures("backend_server")
+def test_rules_are_restored_after_a_ruleset_flush(host: HostNode) -> None:
+    """The nftables service flushes the ruleset whenever it starts."""
     host.stop()
     host.start()
 
-    host.do("nft flush ruleset")
+    host.execute("nft flush ruleset")
 
-    wait_until(lambda: host.is_reached(HOST, 8080), "the published port to be back")
-    assert not host.is_reached(BEHIND, 80)
+    wait_until(lambda: host.can_connect(HOST, 8080), "the published port to be back")
+    assert not host.can_connect(BEHIND, 80)
 
 
-@pytest.mark.usefixtures("served_behind")
-def test_a_host_that_was_no_router_becomes_none(host: HostNode) -> None:
-    """Containers need forwarding, which is one switch for all interfaces."""
+@pytest.mark.usefixtures("backend_server")
+def test_enabling_ip_forward_does_not_turn_the_host_into_a_router(host: HostNode) -> None:
+    """Containers need forwarding, which is a single switch for all interfaces."""
     inner = host.docker("run", "--rm", "busybox", "nc", "-w", "2", BEHIND, "80", stdin=b"")
 
     assert 0 == inner.returncode
-    assert not host.is_reached(BEHIND, 80)
+    assert not host.can_connect(BEHIND, 80)
 
     host.stop()
-    assert not host.is_reached(BEHIND, 80), "the kernel goes on forwarding without the daemon"
+    assert not host.can_connect(BEHIND, 80), "the kernel goes on forwarding without the daemon"
 
     host.flags = [*host.flags, "--ip-forward-no-drop"]
     host.start()
-    assert host.is_reached(BEHIND, 80)
+    assert host.can_connect(BEHIND, 80)
 
 
 @pytest.mark.parametrize(
     "refusal", ["-P FORWARD DROP", "-A FORWARD -j REJECT"], ids=["policy", "last rule"]
 )
-def test_a_firewall_that_comes_later_closes_what_it_names_and_no_more(
+def test_firewall_enabled_later_blocks_only_what_its_rules_name(
     host: HostNode, refusal: str
 ) -> None:
-    """As `ufw enable` does, and rules in DOCKER-USER."""
-    host.do(f"iptables {refusal}")
-    wait_until(lambda: host.is_reached(HOST, 8080), "the port to be open again")
+    """`ufw enable` and rules in DOCKER-USER work this way."""
+    host.execute(f"iptables {refusal}")
+    wait_until(lambda: host.can_connect(HOST, 8080), "the port to be open again")
 
-    host.do("iptables -I FORWARD -i out -p tcp --dport 80 -j DROP")
-    assert not host.is_reached(HOST, 8080)
+    host.execute("iptables -I FORWARD -i out -p tcp --dport 80 -j DROP")
+    assert not host.can_connect(HOST, 8080)
 
-    host.do("iptables -D FORWARD -i out -p tcp --dport 80 -j DROP")
-    host.do("iptables -N LATER")
-    host.do("iptables -A LATER -i out -p tcp --dport 80 -j DROP")
-    host.do("iptables -A FORWARD -j LATER")
+    host.execute("iptables -D FORWARD -i out -p tcp --dport 80 -j DROP")
+    host.execute("iptables -N LATER")
+    host.execute("iptables -A LATER -i out -p tcp --dport 80 -j DROP")
+    host.execute("iptables -A FORWARD -j LATER")
     if "REJECT" not in refusal:
-        wait_until(lambda: not host.is_reached(HOST, 8080), "ours to go behind the new rule")
+        wait_until(lambda: not host.can_connect(HOST, 8080), "ours to go behind the new rule")
 
-    host.do("iptables -F")
-    host.do("iptables -X LATER")
-    host.do("iptables -P FORWARD ACCEPT")
+    host.execute("iptables -F")
+    host.execute("iptables -X LATER")
+    host.execute("iptables -P FORWARD ACCEPT")

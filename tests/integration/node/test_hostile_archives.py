@@ -1,6 +1,6 @@
-"""Hostile archives over the API: refused with a reason, or kept inside; nothing is left behind.
+"""Malicious image archives are refused or confined, and leave nothing behind.
 
-tests/SECURITY.md lists these attacks; the same for single layers is in test_images_unpack.
+tests/SECURITY.md lists these attacks. test_images_unpack.py covers single layers.
 """
 
 from __future__ import annotations
@@ -82,10 +82,10 @@ REFUSED: dict[str, Callable[[], bytes]] = {
 @pytest.mark.parametrize("name", REFUSED)
 def test_hostile_archive_is_refused(daemon: Node, name: str) -> None:
     content = REFUSED[name]()
-    with assert_stays_healthy(daemon), _nothing_new(daemon):
-        status, answer = _post(daemon, "/images/load", content)
+    with assert_stays_healthy(daemon), _NoNewFiles(daemon):
+        status, response = _post(daemon, "/images/load", content)
 
-        assert status >= 400 or "errorDetail" in answer, (status, answer[:300])
+        assert status >= 400 or "errorDetail" in response, (status, response[:300])
         assert "" == daemon.docker("images", "-q", "evil").stdout
 
 
@@ -95,14 +95,14 @@ def test_hostile_archive_is_refused(daemon: Node, name: str) -> None:
     ids=["no tar", "outside", "cut"],
 )
 def test_hostile_import_is_refused(daemon: Node, content: bytes) -> None:
-    with assert_stays_healthy(daemon), _nothing_new(daemon):
-        status, answer = _post(daemon, "/images/create?fromSrc=-&repo=evil&tag=1", content)
+    with assert_stays_healthy(daemon), _NoNewFiles(daemon):
+        status, response = _post(daemon, "/images/create?fromSrc=-&repo=evil&tag=1", content)
 
-        assert status >= 400 or "errorDetail" in answer, (status, answer[:300])
+        assert status >= 400 or "errorDetail" in response, (status, response[:300])
 
 
-def test_links_of_an_image_stay_inside_of_it(daemon: Node, tmp_path: Path) -> None:
-    """Written through by the image's own later entries and by a container: the host stays whole."""
+def test_image_symlinks_cannot_be_used_to_write_to_the_host(daemon: Node, tmp_path: Path) -> None:
+    """Neither a later layer entry nor a container can write through such a symlink."""
     outside = tmp_path / "outside"
     outside.mkdir()
     layer = make_layer(
@@ -120,37 +120,37 @@ def test_links_of_an_image_stay_inside_of_it(daemon: Node, tmp_path: Path) -> No
 def _post(node: Node, target: str, content: bytes) -> tuple[int, str]:
     connection = UnixConnection(node, 60)
     connection.request("POST", target, content, {"Content-Type": "application/x-tar"})
-    answer = connection.getresponse()
-    received = answer.read().decode()
+    response = connection.getresponse()
+    received = response.read().decode()
     connection.close()
-    return answer.status, received
+    return response.status, received
 
 
-class _nothing_new:  # noqa: N801 - reads like a verb where it is used
-    """Checks that the data root holds no more files afterwards than before."""
+class _NoNewFiles:
+    """Asserts that the block adds no files to the data root."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._before = _files(node)
+        self._before = _list_files(node)
 
     def __enter__(self) -> None:
-        """Nothing to do."""
+        """Do nothing: the constructor has listed the files."""
 
     def __exit__(self, kind: object, error: object, trace: object) -> None:
         """Compare, unless the test has failed anyway."""
         if kind is None:
             wait_until(
-                lambda: _files(self._node) <= self._before,
-                f"{_files(self._node) - self._before} to be gone",
+                lambda: _list_files(self._node) <= self._before,
+                f"{_list_files(self._node) - self._before} to be gone",
             )
 
 
-def _files(node: Node) -> set[Path]:
+def _list_files(node: Node) -> set[Path]:
     return set(_walk(node.root / "data"))
 
 
 def _walk(root: Path) -> Iterator[Path]:
-    # What is being deleted meanwhile is passed over.
+    # os.walk skips entries that are deleted meanwhile.
     for directory, names, files in os.walk(root):
         for path in (Path(directory, name) for name in (*names, *files)):
             if "engine.db" not in path.name and "containers" not in path.parts:

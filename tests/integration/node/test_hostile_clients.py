@@ -1,4 +1,4 @@
-"""Clients that vanish in the middle: what they held is let go, and what they began goes on or ends.
+"""Clients that disconnect abruptly leak no resources in the daemon.
 
 tests/SECURITY.md lists these attacks.
 """
@@ -19,8 +19,10 @@ from tests.integration.node.node import Node, wait_until
 CLIENTS = 20
 
 
-def _begin(node: Node, method: str, target: str, head: str = "", content: bytes = b"") -> None:
-    """Send a request, see the first bytes of the answer if any come, and vanish."""
+def _request_and_disconnect(
+    node: Node, method: str, target: str, head: str = "", content: bytes = b""
+) -> None:
+    """Send a request, read the first bytes of the response, and disconnect."""
     with connect(node, 1) as connection:
         connection.sendall(f"{method} {target} HTTP/1.1\r\nHost: x\r\n{head}\r\n".encode())
         connection.sendall(content)
@@ -36,34 +38,34 @@ def _begin(node: Node, method: str, target: str, head: str = "", content: bytes 
         "/containers/{id}/stats",
     ],
 )
-def test_reader_of_an_endless_stream(daemon: Node, target: str) -> None:
+def test_disconnect_from_an_endless_stream_leaks_nothing(daemon: Node, target: str) -> None:
     with assert_stays_healthy(daemon):
-        box = daemon.docker("run", "-d", "busybox", "yes").stdout.strip()
+        container = daemon.docker("run", "-d", "busybox", "yes").stdout.strip()
         for _ in range(CLIENTS):
-            _begin(daemon, "GET", target.format(id=box))
+            _request_and_disconnect(daemon, "GET", target.format(id=container))
 
 
-def test_waiter(daemon: Node) -> None:
-    """Nothing of the answer has come when the client leaves."""
+def test_disconnect_during_wait_leaks_nothing(daemon: Node) -> None:
+    """The client leaves before any of the response has arrived."""
     with assert_stays_healthy(daemon):
-        box = daemon.docker("run", "-d", "busybox", "sleep", "600").stdout.strip()
+        container = daemon.docker("run", "-d", "busybox", "sleep", "600").stdout.strip()
         for condition in ("not-running", "next-exit", "removed"):
             for _ in range(CLIENTS):
                 with connect(daemon) as connection:
                     connection.sendall(
-                        f"POST /containers/{box}/wait?condition={condition} HTTP/1.1\r\n"
+                        f"POST /containers/{container}/wait?condition={condition} HTTP/1.1\r\n"
                         "Host: x\r\nContent-Length: 0\r\n\r\n".encode()
                     )
 
 
 @pytest.mark.parametrize("reads", [True, False])
-def test_attached_client(daemon: Node, reads: bool) -> None:
-    """One that read a little, and one that never read so that the daemon was held back."""
+def test_disconnect_during_attach_leaks_nothing(daemon: Node, reads: bool) -> None:
+    """The client has either read a little, or never read and so caused back-pressure."""
     with assert_stays_healthy(daemon):
-        box = daemon.docker("run", "-d", "-i", "busybox", "yes").stdout.strip()
+        container = daemon.docker("run", "-d", "-i", "busybox", "yes").stdout.strip()
         for _ in range(CLIENTS):
             client = HijackedClient(
-                daemon.socket, f"/containers/{box}/attach?stream=1&stdout=1&stdin=1"
+                daemon.socket, f"/containers/{container}/attach?stream=1&stdout=1&stdin=1"
             )
             assert "HTTP/1.1 101 UPGRADED" == client.status
             if reads:
@@ -71,14 +73,14 @@ def test_attached_client(daemon: Node, reads: bool) -> None:
             client.socket.close()
 
 
-def test_exec_client(daemon: Node) -> None:
-    """The command goes on without a reader, as it would with a closed terminal."""
+def test_disconnect_during_exec_leaks_nothing(daemon: Node) -> None:
+    """The command keeps running without a reader, as it would with a closed terminal."""
     with assert_stays_healthy(daemon):
-        box = daemon.docker("run", "-d", "busybox", "sleep", "600").stdout.strip()
+        container = daemon.docker("run", "-d", "busybox", "sleep", "600").stdout.strip()
         for _ in range(5):
             exec_id = _post(
                 daemon,
-                f"/containers/{box}/exec",
+                f"/containers/{container}/exec",
                 {"Cmd": ["yes"], "AttachStdout": True, "AttachStdin": True},
             )["Id"]
             client = HijackedClient(daemon.socket, f"/exec/{exec_id}/start", {"Detach": False})
@@ -91,43 +93,43 @@ def _post(node: Node, target: str, content: object) -> dict[str, str]:
     connection = UnixConnection(node)
     body = json.dumps(content).encode()
     connection.request("POST", target, body, {"Content-Type": "application/json"})
-    answer: dict[str, str] = json.loads(connection.getresponse().read())
+    response: dict[str, str] = json.loads(connection.getresponse().read())
     connection.close()
-    return answer
+    return response
 
 
 @pytest.mark.parametrize("target", ["/images/load", "/images/create?fromSrc=-&repo=half"])
-def test_upload_that_stops_in_the_middle(daemon: Node, target: str) -> None:
-    """Half an archive is no image; what was staged of it is gone."""
+def test_aborted_upload_leaks_nothing(daemon: Node, target: str) -> None:
+    """A partial archive creates no image, and its temporary files are deleted."""
     archive = busybox_archive("half:latest")
-    before = _files(daemon)
+    before = _list_files(daemon)
     with assert_stays_healthy(daemon):
-        for half in (b"", archive[:700], archive[: len(archive) // 2]):
+        for part in (b"", archive[:700], archive[: len(archive) // 2]):
             with connect(daemon) as connection:
                 connection.sendall(
                     f"POST {target} HTTP/1.1\r\nHost: x\r\nContent-Type: application/x-tar\r\n"
                     f"Content-Length: {len(archive)}\r\n\r\n".encode()
                 )
-                connection.sendall(half)
+                connection.sendall(part)
 
     assert "" == daemon.docker("images", "-q", "half").stdout
-    wait_until(lambda: _files(daemon) == before, f"{_files(daemon) ^ before} to be gone")
+    wait_until(lambda: _list_files(daemon) == before, f"{_list_files(daemon) ^ before} to be gone")
 
 
-def _files(node: Node) -> set[str]:
-    """Return the files of the data root, other than the records' own."""
-    found = (node.root / "data").rglob("*")
-    return {str(path) for path in found if path.is_file() and "engine.db" not in path.name}
+def _list_files(node: Node) -> set[str]:
+    """Return the files in the data root, except for the database."""
+    paths = (node.root / "data").rglob("*")
+    return {str(path) for path in paths if path.is_file() and "engine.db" not in path.name}
 
 
-def test_download_that_stops_in_the_middle(daemon: Node) -> None:
+def test_aborted_download_leaks_nothing(daemon: Node) -> None:
     with assert_stays_healthy(daemon):
         for _ in range(CLIENTS):
-            _begin(daemon, "GET", "/images/busybox/get")
+            _request_and_disconnect(daemon, "GET", "/images/busybox/get")
 
 
-def test_pull_from_a_registry_that_never_answers(daemon: Node) -> None:
-    """When its last client goes the pull ends, and lets the registry go."""
+def test_pull_from_a_hanging_registry_stops_with_its_last_client(daemon: Node) -> None:
+    """The daemon also closes its connection to the registry."""
     with assert_stays_healthy(daemon), socket.create_server(("127.0.0.1", 0)) as registry:
         registry.settimeout(20)
         port = registry.getsockname()[1]
@@ -145,7 +147,7 @@ def test_pull_from_a_registry_that_never_answers(daemon: Node) -> None:
 
 
 def _accept_plain(registry: socket.socket) -> socket.socket:
-    """Return the first connection that speaks HTTP, its request read; TLS is tried before."""
+    """Return the first plain HTTP connection, with its request read. TLS is tried first."""
     while True:
         upstream, _ = registry.accept()
         upstream.settimeout(20)

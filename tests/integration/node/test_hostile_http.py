@@ -1,4 +1,4 @@
-"""Requests that no client of good faith sends; after each the daemon is as well as before.
+"""Malformed and malicious HTTP requests, after which the daemon must still be healthy.
 
 tests/SECURITY.md lists these attacks.
 """
@@ -49,36 +49,34 @@ SMUGGLED = {
 
 
 @pytest.mark.parametrize("request_name", SMUGGLED)
-def test_what_two_readers_might_read_differently_is_no_request(
-    daemon: Node, request_name: str
-) -> None:
-    """One 400, and the connection ends: nothing behind it becomes a second request."""
-    answer = exchange(daemon, SMUGGLED[request_name] + _PING + b"\r\n")
+def test_request_smuggling_attempts_are_rejected(daemon: Node, request_name: str) -> None:
+    """The daemon sends one 400 and closes, so trailing bytes never become a second request."""
+    response = exchange(daemon, SMUGGLED[request_name] + _PING + b"\r\n")
 
-    assert answer.startswith(b"HTTP/1.1 400 ")
-    assert 1 == answer.count(b"HTTP/1.1 ")
+    assert response.startswith(b"HTTP/1.1 400 ")
+    assert 1 == response.count(b"HTTP/1.1 ")
 
 
-def test_upgrade_to_http_2_is_not_taken(daemon: Node) -> None:
-    answer = exchange(
+def test_h2c_upgrade_is_ignored(daemon: Node) -> None:
+    response = exchange(
         daemon,
         _PING + b"Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\n"
         b"HTTP2-Settings: AAMAAABkAAQCAAAAAAIAAAAA\r\n\r\n" + _PING + b"\r\n",
     )
 
-    assert answer.startswith(b"HTTP/1.1 200 ")
-    assert 1 == answer.count(b"HTTP/1.1 ")
+    assert response.startswith(b"HTTP/1.1 200 ")
+    assert 1 == response.count(b"HTTP/1.1 ")
 
 
-def test_http_2_begins_no_later_than_the_connection(daemon: Node) -> None:
-    """Behind a request it would pass a filter before the daemon that knows requests alone."""
+def test_http2_preface_after_a_request_is_rejected(daemon: Node) -> None:
+    """It would bypass a filtering proxy that understands only HTTP/1.1 requests."""
     preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0"
 
-    answer = exchange(daemon, _PING + b"\r\n" + preface + _PING + b"\r\n")
+    response = exchange(daemon, _PING + b"\r\n" + preface + _PING + b"\r\n")
 
-    assert answer.startswith(b"HTTP/1.1 200 ")
-    assert 1 == answer.count(b"HTTP/1.1 400 ")
-    assert 2 == answer.count(b"HTTP/1.1 ")
+    assert response.startswith(b"HTTP/1.1 200 ")
+    assert 1 == response.count(b"HTTP/1.1 400 ")
+    assert 2 == response.count(b"HTTP/1.1 ")
 
 
 @pytest.mark.parametrize(
@@ -105,23 +103,23 @@ def test_http_2_begins_no_later_than_the_connection(daemon: Node) -> None:
         ("/events?until=1&since=99999999999999999999", 400),
     ],
 )
-def test_paths_mean_one_thing(daemon: Node, target: str, status: int) -> None:
-    """What a filter before the daemon reads as another path is not found here."""
-    answer = exchange(
+def test_ambiguous_paths_are_not_normalized(daemon: Node, target: str, status: int) -> None:
+    """A path that a filtering proxy could read differently must not match a route."""
+    response = exchange(
         daemon, f"GET {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".encode()
     )
 
-    assert f"HTTP/1.1 {status} " == answer[:13].decode()
+    assert f"HTTP/1.1 {status} " == response[:13].decode()
 
 
-def test_no_header_changes_the_method(daemon: Node) -> None:
-    answer = exchange(
+def test_method_override_header_is_ignored(daemon: Node) -> None:
+    response = exchange(
         daemon,
         b"POST /containers/json HTTP/1.1\r\nHost: x\r\nX-HTTP-Method-Override: GET\r\n"
         b"Content-Length: 0\r\nConnection: close\r\n\r\n",
     )
 
-    assert b"HTTP/1.1 404 " == answer[:13]
+    assert b"HTTP/1.1 404 " == response[:13]
 
 
 def _create(node: Node, content: bytes, query: str = "") -> tuple[int, str]:
@@ -129,14 +127,14 @@ def _create(node: Node, content: bytes, query: str = "") -> tuple[int, str]:
     connection.request(
         "POST", f"/containers/create{query}", content, {"Content-Type": "application/json"}
     )
-    answer = connection.getresponse()
-    message = json.loads(answer.read()).get("message", "")
+    response = connection.getresponse()
+    message = json.loads(response.read()).get("message", "")
     connection.close()
-    return answer.status, message
+    return response.status, message
 
 
 @pytest.mark.parametrize(
-    ("content", "words"),
+    ("content", "fragment"),
     [
         (b'{"Image":"busybox","Image":"other"}', "duplicate key"),
         (b'{"Image":"busybox","HostConfig":{"Privileged":false,"Privileged":true}}', "duplicate"),
@@ -158,25 +156,27 @@ def _create(node: Node, content: bytes, query: str = "") -> tuple[int, str]:
     ],
     ids=lambda value: value[:40] if isinstance(value, str) else None,
 )
-def test_a_body_is_one_plain_object(daemon: Node, content: bytes, words: str) -> None:
+def test_ambiguous_or_invalid_json_body_is_rejected(
+    daemon: Node, content: bytes, fragment: str
+) -> None:
     status, message = _create(daemon, content)
 
     assert 400 == status
-    assert words in message
+    assert fragment in message
     assert "" == daemon.docker("ps", "-aq").stdout
 
 
 @pytest.mark.parametrize(
     "name", ["..%2f..%2fx", "-x", "a%0ab", "a%00b", "%D0%B0", "a" * 5000 + "/"]
 )
-def test_a_name_is_no_path(daemon: Node, name: str) -> None:
+def test_container_name_with_path_characters_is_rejected(daemon: Node, name: str) -> None:
     status, message = _create(daemon, b'{"Image":"busybox"}', f"?name={name}")
 
     assert 400 == status
     assert "Invalid container name" in message
 
 
-def test_a_hundred_thousand_labels_are_carried(daemon: Node) -> None:
+def test_hundred_thousand_labels_are_accepted(daemon: Node) -> None:
     labels = {f"label-{number}": "v" for number in range(10**5)}
 
     with assert_stays_healthy(daemon):
@@ -188,45 +188,45 @@ def test_a_hundred_thousand_labels_are_carried(daemon: Node) -> None:
 
 @pytest.mark.parametrize("chunked", [False, True])
 def test_a_gigabyte_of_json_is_refused_early(daemon: Node, chunked: bool) -> None:
-    """Refused by its length, or after the limit; it takes no memory, nor long to be dropped."""
+    """The size limit applies to both encodings, and the body is neither buffered nor drained."""
     with assert_stays_healthy(daemon):
         before = resident_bytes(daemon)
         with connect(daemon) as connection:
             length = b"Transfer-Encoding: chunked" if chunked else b"Content-Length: 1073741824"
             connection.sendall(_CREATE + length + b"\r\n\r\n")
-            piece = b"x" * (1 << 20)
-            frame = b"100000\r\n" + piece + b"\r\n" if chunked else piece
+            chunk = b"x" * (1 << 20)
+            frame = b"100000\r\n" + chunk + b"\r\n" if chunked else chunk
             sent = 0
             try:
                 while sent < 1 << 30:
                     connection.sendall(frame)
-                    sent += len(piece)
+                    sent += len(chunk)
             except OSError:
                 pass
-            answer = connection.recv(4096)
+            response = connection.recv(4096)
 
-        assert answer.startswith(b"HTTP/1.1 413 ")
+        assert response.startswith(b"HTTP/1.1 413 ")
         assert sent < 64 << 20
         assert resident_bytes(daemon) - before < 32 << 20
 
 
-def test_a_thousand_silent_connections_keep_nobody_out(daemon: Node) -> None:
-    """Half say nothing, half begin a request and stop: others are served meanwhile."""
+def test_thousand_idle_connections_do_not_block_other_clients(daemon: Node) -> None:
+    """Half of the connections send nothing, and half stop in the middle of a request."""
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(4096, limit[1]), limit[1]))
-    silent: list[socket.socket] = []
+    idle: list[socket.socket] = []
     try:
         with assert_stays_healthy(daemon):
             for number in range(1000):
-                silent.append(connect(daemon))
+                idle.append(connect(daemon))
                 if number % 2:
-                    silent[-1].sendall(b"POST /containers/create HTTP/1.1\r\nHost: x\r\nA")
+                    idle[-1].sendall(b"POST /containers/create HTTP/1.1\r\nHost: x\r\nA")
 
             assert "well\n" == daemon.docker("run", "--rm", "busybox", "echo", "well").stdout
 
-            for connection in silent:
+            for connection in idle:
                 connection.close()
     finally:
-        for connection in silent:
+        for connection in idle:
             connection.close()
         resource.setrlimit(resource.RLIMIT_NOFILE, limit)

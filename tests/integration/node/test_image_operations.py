@@ -35,20 +35,20 @@ from process.linux import mount
 from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness, stream_chunks
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 
-NOW = (1, 56)
+API_VERSION = (1, 56)
 BASE = make_layer([ImageFile("etc/base", b"base", 0o644)], directories=("etc",))
 TOP = make_layer([ImageFile("top", b"top")])
 
 
 @pytest.fixture
 def images(tmp_path: Path) -> Iterator[ImageStoreHarness]:
-    """Lend an empty store."""
-    found = ImageStoreHarness(tmp_path)
-    yield found
-    found.snapshotter.close()
+    """Yield an empty store."""
+    store = ImageStoreHarness(tmp_path)
+    yield store
+    store.snapshotter.close()
 
 
-def archive(*tags: str, layers: tuple[bytes, ...] = (BASE, TOP), **config: object) -> bytes:
+def make_archive(*tags: str, layers: tuple[bytes, ...] = (BASE, TOP), **config: object) -> bytes:
     """Return a docker archive of one image."""
     return docker_archive([ImageSpec(tags, layers, config)])
 
@@ -56,22 +56,22 @@ def archive(*tags: str, layers: tuple[bytes, ...] = (BASE, TOP), **config: objec
 def _dig_holes(path: Path) -> None:
     content = path.read_bytes()
     with path.open("wb") as file:
-        for at in range(0, len(content), 4096):
-            if block := content[at : at + 4096].rstrip(b"\0"):
-                file.seek(at)
+        for offset in range(0, len(content), 4096):
+            if block := content[offset : offset + 4096].rstrip(b"\0"):
+                file.seek(offset)
                 file.write(block)
         file.truncate(len(content))
 
 
-async def _saved(images: ImageStoreHarness, *refs: str) -> bytes:
+async def _save_archive(images: ImageStoreHarness, *refs: str) -> bytes:
     return b"".join([chunk async for chunk in save(images.env, refs)])
 
 
-async def test_load_names_what_it_loaded_and_removal_leaves_nothing(
+async def test_load_reports_tags_and_removing_the_last_tag_frees_everything(
     images: ImageStoreHarness,
 ) -> None:
-    """The words are Docker's; blobs and layers go with the last name."""
-    lines = await images.load(archive("a:1", "b:2"))
+    """The messages are Docker's."""
+    lines = await images.load(make_archive("a:1", "b:2"))
     first = await remove(images.env, "a:1")
     second = await remove(images.env, "b:2")
 
@@ -82,20 +82,19 @@ async def test_load_names_what_it_loaded_and_removal_leaves_nothing(
     assert images.actions() == ["load", "untag", "untag", "delete"]
 
 
-async def test_an_untagged_image_is_told_by_id(images: ImageStoreHarness) -> None:
-    """An archive may name nothing."""
-    lines = await images.load(archive())
+async def test_untagged_image_is_reported_by_id(images: ImageStoreHarness) -> None:
+    lines = await images.load(make_archive())
 
     (image,) = images.env.store.all()
     assert lines == [{"stream": f"Loaded image ID: {image.id}\n"}]
 
 
 @pytest.mark.parametrize("step", [100, 65536])
-async def test_compressed_archives_load_whatever_the_chunks(
+async def test_compressed_archive_loads_with_any_chunk_size(
     images: ImageStoreHarness, step: int
 ) -> None:
-    """`docker save | gzip`, with layers compressed too."""
-    inner = archive("a:1", layers=(BASE, TOP))
+    """The archive is `docker save | gzip`, and its layers are compressed too."""
+    inner = make_archive("a:1", layers=(BASE, TOP))
     plain = io.BytesIO()
     with (
         tarfile.open(fileobj=io.BytesIO(inner)) as old,
@@ -116,33 +115,35 @@ async def test_compressed_archives_load_whatever_the_chunks(
 
 
 @pytest.mark.parametrize("form", ["gnu", "pax"])
-async def test_an_archive_packed_anew_with_holes_loads(
+async def test_archive_repacked_as_a_sparse_tar_loads(
     images: ImageStoreHarness, tmp_path: Path, form: str
 ) -> None:
-    """`tar --sparse`: the members are the same, their zeros are not in the tar."""
+    """`tar --sparse` keeps the same members, but omits their zeros."""
     layer = make_layer([ImageFile("hole", bytes(4 << 20)), ImageFile("end", b"x")])
     members = tmp_path / "members"
-    with tarfile.open(fileobj=io.BytesIO(archive("a:1", layers=(BASE, layer)))) as tar:
+    with tarfile.open(fileobj=io.BytesIO(make_archive("a:1", layers=(BASE, layer)))) as tar:
         tar.extractall(members, filter="data")
     for path in members.rglob("layer.tar"):
         _dig_holes(path)
     command = ["tar", "-C", members, "--sparse", f"--format={form}", "-c", "."]
-    done = await asyncio.to_thread(subprocess.run, command, capture_output=True, check=True)
+    result = await asyncio.to_thread(subprocess.run, command, capture_output=True, check=True)
 
-    lines = await images.load(done.stdout)
+    lines = await images.load(result.stdout)
 
-    assert len(done.stdout) < len(layer)
+    assert len(result.stdout) < len(layer)
     assert lines == [{"stream": "Loaded image: a:1\n"}]
 
 
-async def test_a_manifest_without_layers_or_of_another_kind_loads(
+async def test_load_accepts_null_layers_and_ignores_a_foreign_manifest_json(
     images: ImageStoreHarness,
 ) -> None:
-    """Null stands for none; what is not Docker's own manifest.json does not hide an OCI layout."""
-    written, null = b'["bare:1"], "Layers": []', b'["bare:1"],"Layers":null'
-    await images.load(archive("bare:1", layers=()).replace(written, null.ljust(len(written))))
-    await images.load(archive("a:1"))
-    saved = await _saved(images, "a:1")
+    """A manifest.json that is not Docker's must not hide an OCI layout."""
+    original, null = b'["bare:1"], "Layers": []', b'["bare:1"],"Layers":null'
+    await images.load(
+        make_archive("bare:1", layers=()).replace(original, null.ljust(len(original)))
+    )
+    await images.load(make_archive("a:1"))
+    saved = await _save_archive(images, "a:1")
     await remove(images.env, "a:1")
 
     lines = await images.load(saved.replace(b'[{"Config":', b' {"Config":'))
@@ -151,61 +152,60 @@ async def test_a_manifest_without_layers_or_of_another_kind_loads(
     assert lines == [{"stream": "Loaded image: a:1\n"}]
 
 
-async def test_a_commit_tells_what_it_was_made_on(images: ImageStoreHarness) -> None:
-    """As long as that is here; older clients get the field, and an event says what was made."""
-    await images.load(archive("a:1"))
+async def test_committed_image_reports_its_parent(images: ImageStoreHarness) -> None:
+    """Older clients get the field while the parent exists, and the commit emits events."""
+    await images.load(make_archive("a:1"))
     base = images.env.store.resolve("a:1")
-    order = CommitSpec(base.id, base.config, reference=commit_reference("b", "1"))
+    spec = CommitSpec(base.id, base.config, reference=commit_reference("b", "1"))
 
     async def write(file: int) -> None:
         os.write(file, make_layer([ImageFile("new", b"x")]))
 
-    made = await commit_image(images.env, order, write)
+    image = await commit_image(images.env, spec, write)
 
     assert base.id == inspect(images.env, "b:1", version=(1, 51)).Parent
     assert [base.id] == [
-        row.ParentId for row in list_images(images.env, {"since": [base.id]}, version=NOW)
+        row.ParentId for row in list_images(images.env, {"since": [base.id]}, version=API_VERSION)
     ]
     assert ["load", "create", "tag"] == images.actions()
     await remove(images.env, "a:1")
-    assert "" == inspect(images.env, made.id, version=(1, 51)).Parent
+    assert "" == inspect(images.env, image.id, version=(1, 51)).Parent
 
 
-async def test_an_image_with_a_digest_alone_does_not_dangle_for_lists_of_others(
+async def test_image_with_only_a_digest_matches_both_dangling_filters(
     images: ImageStoreHarness,
 ) -> None:
-    """`dangling=false` leaves out what has no name at all."""
-    await images.load(archive("a:1"))
+    """`dangling=false` omits only images that have no reference at all."""
+    await images.load(make_archive("a:1"))
     image = images.env.store.resolve("a:1")
     await images.env.store.tag(f"docker.io/library/a@{image.id}", image)
     await images.env.store.untag(["docker.io/library/a:1"])
 
     for dangling in ("true", "false"):
-        assert 1 == len(list_images(images.env, {"dangling": [dangling]}, version=NOW))
+        assert 1 == len(list_images(images.env, {"dangling": [dangling]}, version=API_VERSION))
 
 
 @pytest.mark.parametrize(
     ("version", "fields"),
     [((1, 49), {"Env", "OnBuild", "Tty"}), ((1, 51), {"Env", "OnBuild"}), ((1, 52), set())],
 )
-async def test_fields_that_are_not_set_are_shown_to_older_clients(
+async def test_unset_fields_are_included_for_older_clients(
     images: ImageStoreHarness, version: tuple[int, int], fields: set[str]
 ) -> None:
-    """Their programs read them without asking (api 1.52)."""
-    await images.load(archive("a:1", Env=None))
+    """Clients before API 1.52 read them without checking for their presence."""
+    await images.load(make_archive("a:1", Env=None))
 
-    shown = msgspec.to_builtins(inspect(images.env, "a:1", version=version))
+    details = msgspec.to_builtins(inspect(images.env, "a:1", version=version))
 
-    assert fields == {"Env", "OnBuild", "Tty"} & set(shown["Config"])
-    assert (version < (1, 52)) == ("Parent" in shown)
+    assert fields == {"Env", "OnBuild", "Tty"} & set(details["Config"])
+    assert (version < (1, 52)) == ("Parent" in details)
 
 
-async def test_save_and_load_keep_the_id_and_the_bytes(images: ImageStoreHarness) -> None:
-    """Saved twice it is the same archive; removed and loaded it is the same image."""
-    await images.load(archive("a:1", "a:2"))
+async def test_save_is_reproducible_and_load_keeps_the_id(images: ImageStoreHarness) -> None:
+    await images.load(make_archive("a:1", "a:2"))
     image = images.env.store.resolve("a:1")
-    first = await _saved(images, "a")
-    second = await _saved(images, "a")
+    first = await _save_archive(images, "a")
+    second = await _save_archive(images, "a")
     await remove(images.env, "a:1")
     await remove(images.env, "a:2")
 
@@ -217,9 +217,9 @@ async def test_save_and_load_keep_the_id_and_the_bytes(images: ImageStoreHarness
 
 
 async def test_a_saved_archive_loads_as_oci_layout_too(images: ImageStoreHarness) -> None:
-    """Without manifest.json the index says the same."""
-    await images.load(archive("a:1"))
-    saved = await _saved(images, "a:1")
+    """Without manifest.json, index.json describes the same image."""
+    await images.load(make_archive("a:1"))
+    saved = await _save_archive(images, "a:1")
     out = io.BytesIO()
     with tarfile.open(fileobj=io.BytesIO(saved)) as old, tarfile.open(fileobj=out, mode="w") as new:
         names = old.getnames()
@@ -236,7 +236,7 @@ async def test_a_saved_archive_loads_as_oci_layout_too(images: ImageStoreHarness
     assert images.env.store.resolve("a:1").id == before
 
 
-def _not_an_image(members: dict[str, bytes]) -> bytes:
+def _tar_of(members: dict[str, bytes]) -> bytes:
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w") as tar:
         for name, content in members.items():
@@ -249,30 +249,28 @@ def _not_an_image(members: dict[str, bytes]) -> bytes:
 HOSTILE = {
     "no tar": b"x" * 5000,
     "empty": b"",
-    "cut": archive("a:1")[:3000],
-    "damaged gzip": gzip.compress(archive("a:1"))[:-900],
-    "nested gzip": gzip.compress(gzip.compress(archive("a:1"))),
-    "no manifest": _not_an_image({"x": b"y"}),
-    "manifest is no json": _not_an_image({"manifest.json": b"{"}),
-    "deep json": _not_an_image({"manifest.json": b"[" * 1_000_000}),
-    "huge manifest": _not_an_image({"manifest.json": b" " * (5 << 20)}),
-    "missing config": _not_an_image(
+    "cut": make_archive("a:1")[:3000],
+    "damaged gzip": gzip.compress(make_archive("a:1"))[:-900],
+    "nested gzip": gzip.compress(gzip.compress(make_archive("a:1"))),
+    "no manifest": _tar_of({"x": b"y"}),
+    "manifest is no json": _tar_of({"manifest.json": b"{"}),
+    "deep json": _tar_of({"manifest.json": b"[" * 1_000_000}),
+    "huge manifest": _tar_of({"manifest.json": b" " * (5 << 20)}),
+    "missing config": _tar_of(
         {"manifest.json": b'[{"Config":"x.json","RepoTags":["a"],"Layers":[]}]'}
     ),
-    "config outside": _not_an_image(
+    "config outside": _tar_of(
         {"manifest.json": b'[{"Config":"../../../../etc/passwd","RepoTags":["a:1"],"Layers":[]}]'}
     ),
-    "layer is no tar": archive("a:1", layers=(b"rubbish" * 100,)),
-    "bad tag": archive("A B"),
-    "ambiguous index": _not_an_image(
-        {"index.json": b'{"schemaVersion":2,"manifests":[],"layers":[]}'}
-    ),
+    "layer is no tar": make_archive("a:1", layers=(b"rubbish" * 100,)),
+    "bad tag": make_archive("A B"),
+    "ambiguous index": _tar_of({"index.json": b'{"schemaVersion":2,"manifests":[],"layers":[]}'}),
 }
 
 
 @pytest.mark.parametrize("content", HOSTILE.values(), ids=HOSTILE.keys())
 async def test_a_refused_archive_leaves_nothing(images: ImageStoreHarness, content: bytes) -> None:
-    """Every refusal says why; no blob, no layer, no temporary file stays."""
+    """No blob, layer or temporary file remains."""
     with pytest.raises(SkepError) as refused:
         await images.load(content)
 
@@ -282,64 +280,63 @@ async def test_a_refused_archive_leaves_nothing(images: ImageStoreHarness, conte
 
 
 async def test_a_wrong_diff_id_is_refused(images: ImageStoreHarness) -> None:
-    """The configuration promises other content than the layer has."""
-    content = archive("a:1", layers=(TOP,))
+    """The layer's content does not match the diff id in the configuration."""
+    content = make_archive("a:1", layers=(TOP,))
     with tarfile.open(fileobj=io.BytesIO(content)) as old:
         files = {m.name: old.extractfile(m).read() for m in old}  # type: ignore[union-attr]  # all are files
     layer = next(name for name in files if name.endswith("layer.tar"))
     files[layer] = BASE
 
     with pytest.raises(InvalidArgument, match="wrong diff id"):
-        await images.load(_not_an_image(files))
+        await images.load(_tar_of(files))
 
     assert images.on_disk() == EMPTY_STORE
 
 
-async def test_a_client_that_vanishes_leaves_nothing(images: ImageStoreHarness) -> None:
-    """The upload ends in the middle, by an error or by cancellation."""
-    content = archive("a:1")
+async def test_aborted_upload_leaves_nothing(images: ImageStoreHarness) -> None:
+    content = make_archive("a:1")
 
-    async def cut() -> AsyncIterator[bytes]:
+    async def aborted_upload() -> AsyncIterator[bytes]:
         yield content[:3000]
         raise ConnectionResetError
 
     with pytest.raises((ConnectionResetError, SkepError)):
-        async for _ in load(images.env, cut()):
+        async for _ in load(images.env, aborted_upload()):
             pass
 
     assert images.on_disk() == EMPTY_STORE
 
 
-async def test_concurrent_loads_of_one_image_share_it(images: ImageStoreHarness) -> None:
-    """Both succeed; each layer is there once."""
-    await asyncio.gather(*[images.load(archive("a:1")) for _ in range(4)])
+async def test_concurrent_loads_of_one_image_store_each_layer_once(
+    images: ImageStoreHarness,
+) -> None:
+    await asyncio.gather(*[images.load(make_archive("a:1")) for _ in range(4)])
 
     assert len(images.on_disk()["layers"]) == 2
     await remove(images.env, "a:1")
     assert images.on_disk() == EMPTY_STORE
 
 
-async def test_shared_layers_stay_with_the_other_image(images: ImageStoreHarness) -> None:
-    """Only what nothing stands on goes."""
-    await images.load(archive("a:1", layers=(BASE,)))
-    await images.load(archive("b:1", layers=(BASE, TOP)))
+async def test_removal_keeps_layers_that_another_image_uses(images: ImageStoreHarness) -> None:
+    await images.load(make_archive("a:1", layers=(BASE,)))
+    await images.load(make_archive("b:1", layers=(BASE, TOP)))
 
     await remove(images.env, "b:1")
 
     assert len(images.on_disk()["layers"]) == 1
-    root = await _mounted(images, "a:1")
+    root = await _mount_image(images, "a:1")
     assert (root / "etc/base").read_bytes() == b"base"
     await images.snapshotter.remove("c1")
 
 
-async def _mounted(images: ImageStoreHarness, ref: str) -> Path:
+async def _mount_image(images: ImageStoreHarness, ref: str) -> Path:
     await images.snapshotter.prepare("c1", images.env.store.resolve(ref).chain_ids)
     return await images.snapshotter.mount("c1")
 
 
 async def test_layers_under_a_container_outlive_the_image(images: ImageStoreHarness) -> None:
-    """Its tree still mounts after a forced removal of the image; then the layers are freed."""
-    await images.load(archive("a:1"))
+    """The rootfs still mounts after a forced removal, and the layers are freed later."""
+    await images.load(make_archive("a:1"))
     await images.snapshotter.prepare("c1", images.env.store.resolve("a:1").chain_ids)
 
     await remove(images.env, "a:1", force=True)
@@ -351,9 +348,9 @@ async def test_layers_under_a_container_outlive_the_image(images: ImageStoreHarn
     assert images.on_disk() == EMPTY_STORE
 
 
-async def test_conflicts_have_docker_s_words(images: ImageStoreHarness) -> None:
-    """In use by a container, by a running one, by several names."""
-    await images.load(archive("a:1"))
+async def test_removal_conflicts_use_the_docker_messages(images: ImageStoreHarness) -> None:
+    """The image is used by a stopped container, by a running one, or has several tags."""
+    await images.load(make_archive("a:1"))
     image_id = images.env.store.resolve("a:1").id
     images.uses.append(ImageUse("c" * 64, image_id, running=False))
 
@@ -366,7 +363,7 @@ async def test_conflicts_have_docker_s_words(images: ImageStoreHarness) -> None:
         await remove(images.env, image_id[7:19], force=True)
     images.uses.clear()
     await tag(images.env, "a:1", "other/name", "")
-    with pytest.raises(Conflict) as several:
+    with pytest.raises(Conflict) as multi_tag:
         await remove(images.env, image_id)
 
     short = image_id[7:19]
@@ -382,60 +379,61 @@ async def test_conflicts_have_docker_s_words(images: ImageStoreHarness) -> None:
         f"conflict: unable to delete {short} (cannot be forced) - image is being used by running "
         "container cccccccccccc"
     )
-    assert several.value.message == (
+    assert multi_tag.value.message == (
         f"conflict: unable to delete {short} (must be forced) - image is referenced in multiple "
         "repositories"
     )
 
 
-async def test_import_makes_an_image_of_a_root_file_system(images: ImageStoreHarness) -> None:
-    """With changes, a message and a name; the answer is the id."""
+async def test_import_creates_an_image_from_a_rootfs_tar(images: ImageStoreHarness) -> None:
+    """The changes, message and tag are applied."""
     changes = ['CMD ["/x"]', "ENV A=1 B='2 3'", "EXPOSE 80"]
-    order = ImportSpec("made", "1", "by hand", partial(apply_changes, changes=changes))
-    made = await import_image(images.env, stream_chunks(gzip.compress(BASE)), order)
+    spec = ImportSpec("made", "1", "by hand", partial(apply_changes, changes=changes))
+    imported = await import_image(images.env, stream_chunks(gzip.compress(BASE)), spec)
 
     image = images.env.store.resolve("made:1")
-    assert made == image
+    assert imported == image
     assert image.config.Cmd == ["/x"]
     assert image.config.Env == ["A=1", "B=2 3"]
     assert image.config.ExposedPorts == {"80/tcp": {}}
     assert history(images.env, "made:1")[0].Comment == "by hand"
 
 
-async def test_list_inspect_and_history_tell_the_same(images: ImageStoreHarness) -> None:
-    """Sizes, names and layers of one image, from each side."""
-    await images.load(archive("a:1", Labels={"k": "v"}))
-    await images.load(archive(layers=(BASE,)))
+async def test_list_inspect_and_history_agree(images: ImageStoreHarness) -> None:
+    """They report the same sizes, tags and layers."""
+    await images.load(make_archive("a:1", Labels={"k": "v"}))
+    await images.load(make_archive(layers=(BASE,)))
 
-    rows = list_images(images.env, {"reference": ["a"]}, version=NOW)
-    dangling = list_images(images.env, {"dangling": ["true"]}, version=NOW)
-    labelled = list_images(images.env, {"label": ["k=v"]}, version=NOW)
-    shown = inspect(images.env, "a:1", version=NOW)
-    steps = history(images.env, "a:1")
+    rows = list_images(images.env, {"reference": ["a"]}, version=API_VERSION)
+    dangling = list_images(images.env, {"dangling": ["true"]}, version=API_VERSION)
+    labelled = list_images(images.env, {"label": ["k=v"]}, version=API_VERSION)
+    details = inspect(images.env, "a:1", version=API_VERSION)
+    entries = history(images.env, "a:1")
 
     assert [row.RepoTags for row in rows] == [["a:1"]]
     assert [row.RepoTags for row in dangling] == [[]]
-    assert [row.Id for row in labelled] == [shown.Id]
-    assert rows[0].Size == shown.Size == sum(step.Size for step in steps) == 7
-    assert [step.Id for step in steps] == [shown.Id, "<missing>"]
-    assert isinstance(shown.RootFS.Layers, list)
+    assert [row.Id for row in labelled] == [details.Id]
+    assert rows[0].Size == details.Size == sum(step.Size for step in entries) == 7
+    assert [step.Id for step in entries] == [details.Id, "<missing>"]
+    assert isinstance(details.RootFS.Layers, list)
 
 
-async def test_older_clients_see_older_shapes(images: ImageStoreHarness) -> None:
-    """API 1.43 has VirtualSize, 1.42 <none> names, 1.49 the whole configuration."""
-    await images.load(archive())
+async def test_older_api_versions_get_their_legacy_fields(images: ImageStoreHarness) -> None:
+    """API 1.43 has VirtualSize, 1.42 has <none> tags, and 1.49 has the full configuration."""
+    await images.load(make_archive())
 
     (old,) = list_images(images.env, {}, version=(1, 42))
-    shown = inspect(images.env, old.Id, version=(1, 42))
+    details = inspect(images.env, old.Id, version=(1, 42))
 
     assert (old.RepoTags, old.RepoDigests) == (["<none>:<none>"], ["<none>@<none>"])
-    assert old.VirtualSize == old.Size == shown.VirtualSize
-    assert hasattr(shown.Config, "Hostname")
+    assert old.VirtualSize == old.Size == details.VirtualSize
+    assert hasattr(details.Config, "Hostname")
 
 
-async def test_everything_is_there_after_a_restart(images: ImageStoreHarness) -> None:
-    """A new process reads the records; leftovers of a crash go."""
-    await images.load(archive("a:1"))
+async def test_restart_restores_images_and_removes_crash_leftovers(
+    images: ImageStoreHarness,
+) -> None:
+    await images.load(make_archive("a:1"))
     before = images.on_disk()
     (images.root / "images/incoming/half").write_bytes(b"x")
     (images.root / "images/blobs/sha256" / ("0" * 64)).write_bytes(b"x")
@@ -451,9 +449,9 @@ async def test_everything_is_there_after_a_restart(images: ImageStoreHarness) ->
 
 
 async def test_a_moved_tag_leaves_the_old_image_untagged(images: ImageStoreHarness) -> None:
-    """The name means the new image; the old one can be pruned."""
-    await images.load(archive("a:1", layers=(BASE,)))
-    await images.load(archive("a:1", layers=(TOP,)))
+    """The tag refers to the new image, and the old one can be pruned."""
+    await images.load(make_archive("a:1", layers=(BASE,)))
+    await images.load(make_archive("a:1", layers=(TOP,)))
 
     report = await prune(images.env, {})
 
@@ -464,7 +462,7 @@ async def test_a_moved_tag_leaves_the_old_image_untagged(images: ImageStoreHarne
 
 
 async def test_unknown_names_are_not_found(images: ImageStoreHarness) -> None:
-    """The words name the reference in full."""
+    """The message has the full reference."""
     with pytest.raises(NoSuchImage, match="No such image: nosuch:latest"):
         await remove(images.env, "nosuch")
     with pytest.raises(NoSuchImage):
@@ -472,12 +470,12 @@ async def test_unknown_names_are_not_found(images: ImageStoreHarness) -> None:
 
 
 @pytest.mark.parametrize("size", [4 << 20, 30 << 20], ids=["arriving", "unpacking"])
-async def test_a_full_disk_is_told_and_leaves_nothing(tmp_path: Path, size: int) -> None:
-    """A bomb of zeros ends where the disk does: in words, with everything taken back."""
+async def test_full_disk_is_reported_and_leaves_nothing(tmp_path: Path, size: int) -> None:
+    """A compression bomb of zeros fills the disk, and the load is rolled back."""
     mount("skep-test", tmp_path, "tmpfs", 0, f"size={size}")
     try:
         small = ImageStoreHarness(tmp_path)
-        bomb = archive("a:1", layers=(make_layer([ImageFile("zeros", bytes(20 << 20))]),))
+        bomb = make_archive("a:1", layers=(make_layer([ImageFile("zeros", bytes(20 << 20))]),))
 
         with pytest.raises(Internal, match=r"(?i)no space left on device"):
             await small.load(gzip.compress(bomb))
@@ -488,12 +486,12 @@ async def test_a_full_disk_is_told_and_leaves_nothing(tmp_path: Path, size: int)
         detach(tmp_path)
 
 
-async def test_a_failed_write_of_records_leaves_nothing(images: ImageStoreHarness) -> None:
-    """A full database: no layer or blob stays behind."""
+async def test_failed_database_write_leaves_nothing(images: ImageStoreHarness) -> None:
+    """No layer or blob remains."""
     images.records.is_failing = True
 
     with pytest.raises(SkepError):
-        await images.load(archive("a:1"))
+        await images.load(make_archive("a:1"))
 
     images.records.is_failing = False
     assert images.on_disk() == EMPTY_STORE

@@ -1,4 +1,4 @@
-"""The image routes over a socket: statuses, shapes, streams; names with slashes in the path."""
+"""The image routes over a socket: status codes, bodies, streams, and names with slashes."""
 
 from __future__ import annotations
 
@@ -22,42 +22,42 @@ NAME = "registry.example:5000/team/app:1"
 
 @pytest.fixture
 async def images(tmp_path: Path) -> AsyncIterator[ImageStoreHarness]:
-    """Lend an empty store."""
-    found = ImageStoreHarness(tmp_path)
-    yield found
-    found.snapshotter.close()
+    """Yield an empty store."""
+    store = ImageStoreHarness(tmp_path)
+    yield store
+    store.snapshotter.close()
 
 
 @pytest.fixture
 async def client(images: ImageStoreHarness, tmp_path: Path) -> AsyncIterator[Client]:
-    """Lend a client of the image routes on that store."""
+    """Yield a client of the image routes on that store."""
     app = Api()
     app.state.images_env = images.env
     app.include_router(router)
-    async with serve(app, tmp_path / "s") as found:
-        yield found
+    async with serve(app, tmp_path / "s") as api_client:
+        yield api_client
 
 
 async def test_load_list_inspect_tag_save_remove(client: Client, images: ImageStoreHarness) -> None:
-    """One image's life, by its name with slashes, plain and escaped."""
+    """The image name contains slashes, and is sent both plain and escaped."""
     loaded = await client.request("POST", "/v1.56/images/load?quiet=1", ARCHIVE)
     (row,) = (await client.request("GET", "/v1.56/images/json")).json()
     plain = await client.request("GET", f"/v1.56/images/{NAME}/json")
     escaped = await client.request("GET", f"/images/{quote(NAME, safe='')}/json")
     tagged = await client.request("POST", f"/images/{NAME}/tag?repo=other&tag=2")
     saved = await client.request("GET", "/images/other:2/get")
-    steps = await client.request("GET", f"/images/{NAME}/history")
+    history = await client.request("GET", f"/images/{NAME}/history")
     other = quote('{"os":"linux","architecture":"arm64"}')
     foreign = await client.request("DELETE", f"/images/{NAME}?platforms={other}")
-    several = await client.request("DELETE", f"/images/{row['Id']}")
+    conflict = await client.request("DELETE", f"/images/{row['Id']}")
     removed = await client.request("DELETE", f"/images/{row['Id']}?force=1")
 
     assert decode_lines(loaded.body) == [{"stream": f"Loaded image: {NAME}\n"}]
     assert row["RepoTags"] == [NAME]
     assert plain.json() == escaped.json()
-    assert (tagged.status, saved.status, steps.status) == (201, 200, 200)
+    assert (tagged.status, saved.status, history.status) == (201, 200, 200)
     assert saved.headers["content-type"] == "application/x-tar"
-    assert (foreign.status, several.status) == (404, 409)
+    assert (foreign.status, conflict.status) == (404, 409)
     assert [list(item) for item in removed.json()] == [["Untagged"]] * 2 + [["Deleted"]] * 2
     assert images.on_disk() == EMPTY_STORE
 
@@ -65,11 +65,11 @@ async def test_load_list_inspect_tag_save_remove(client: Client, images: ImageSt
 async def test_refused_upload_leaves_nothing(client: Client, images: ImageStoreHarness) -> None:
     """As in Docker, load reports its errors in the stream, and import by the status."""
     load = await client.request("POST", "/images/load", b"rubbish" * 100)
-    made = await client.request("POST", "/images/create?fromSrc=-&repo=a", b"rubbish" * 100)
+    imported = await client.request("POST", "/images/create?fromSrc=-&repo=a", b"rubbish" * 100)
     change = await client.request("POST", "/images/create?fromSrc=-&changes=RUN%20x", b"")
     url = await client.request("POST", "/images/create?fromSrc=http://x/y.tar")
 
-    assert (load.status, made.status, change.status, url.status) == (200, 400, 400, 501)
+    assert (load.status, imported.status, change.status, url.status) == (200, 400, 400, 501)
     assert [sorted(line) for line in decode_lines(load.body)] == [["error", "errorDetail"]]
     assert change.json() == {"message": "RUN is not a valid change command"}
     assert images.on_disk() == EMPTY_STORE
@@ -87,10 +87,10 @@ async def test_refused_upload_leaves_nothing(client: Client, images: ImageStoreH
         ('GET /images/json?filters={"until":["1h","2h"]}', "more than one until filter"),
     ],
 )
-async def test_bad_arguments_get_their_reason(
+async def test_invalid_arguments_get_400_with_a_reason(
     client: Client, request_line: str, reason: str
 ) -> None:
-    """400, also where nothing is here that they could apply to."""
+    """They are rejected even if no image exists that they could apply to."""
     await client.request("POST", "/images/load", ARCHIVE)
 
     refused = await client.request(*request_line.split())
@@ -100,7 +100,7 @@ async def test_bad_arguments_get_their_reason(
 
 
 async def test_unknown_images_and_filters_are_refused(client: Client) -> None:
-    """404 with the name in full, 400 for a filter that there is not."""
+    """A 404 has the full image name, and an unknown filter gets 400."""
     missing = await client.request("GET", "/images/nosuch/json")
     save = await client.request("GET", "/images/get?names=nosuch")
     bad = await client.request("GET", '/images/json?filters={"nosuch":["x"]}')

@@ -1,4 +1,4 @@
-"""Names of images for several platforms: what is kept, shown, saved, pushed and removed."""
+"""Multi-platform images (OCI indexes) in list, inspect, save, push and remove."""
 
 from __future__ import annotations
 
@@ -42,33 +42,33 @@ from tests.integration.node.registry import BINARY, run_registry
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 NAME = "docker.io/library/x:latest"
-NOW = (1, 56)
-AMD64, ARM64 = (OciPlatform(os="linux", architecture=each) for each in ("amd64", "arm64"))
+API_VERSION = (1, 56)
+AMD64, ARM64 = (OciPlatform(os="linux", architecture=arch) for arch in ("amd64", "arm64"))
 BASE = make_layer([ImageFile("base", b"base")])
 
 
 @pytest_asyncio.fixture
 async def images(tmp_path: Path) -> AsyncIterator[ImageStoreHarness]:
-    """Lend a store where `x` names an index: two images, and an attestation of the first."""
-    found = ImageStoreHarness(tmp_path)
+    """Yield a store where `x` is an index of two images and an attestation of the first."""
+    store = ImageStoreHarness(tmp_path)
     for architecture in ("amd64", "arm64"):
         layers = [BASE, make_layer([ImageFile("which", architecture.encode())])]
-        await found.load(docker_archive([ImageSpec([], layers, architecture=architecture)]))
-    await name(found)
-    yield found
-    await found.env.uploads.close()
-    await found.env.registry.close()
-    found.snapshotter.close()
+        await store.load(docker_archive([ImageSpec([], layers, architecture=architecture)]))
+    await tag_as_index(store)
+    yield store
+    await store.env.uploads.close()
+    await store.env.registry.close()
+    store.snapshotter.close()
 
 
-async def name(images: ImageStoreHarness) -> None:
-    """Let `x` name all images that are there."""
+async def tag_as_index(images: ImageStoreHarness) -> None:
+    """Tag an index of all images in the store as `x`."""
     env = images.env
     records = sorted(env.store.all(), key=lambda image: image.architecture)
-    with ExitStack() as held:
-        described, _ = manifest_of(env, records[0])
-        config = await store_document(env, b'{"os":"unknown"}', held)
-        statement = await store_document(env, b'{"predicate":{}}', held)
+    with ExitStack() as leases:
+        descriptor, _ = manifest_of(env, records[0])
+        config = await store_document(env, b'{"os":"unknown"}', leases)
+        statement = await store_document(env, b'{"predicate":{}}', leases)
         manifest = Manifest(
             schemaVersion=2,
             config=Descriptor(mediaType=OCI_CONFIG, digest=config, size=16),
@@ -76,45 +76,52 @@ async def name(images: ImageStoreHarness) -> None:
                 Descriptor(mediaType="application/vnd.in-toto+json", digest=statement, size=16)
             ],
         )
-        spoken = await store_attestation(env, described, manifest, held)
-        parts = [PlatformImage(image=each, platform=each.platform) for each in records]
-        parts[0] = PlatformImage(image=records[0], platform=AMD64, attestations=[spoken])
-        index = await create_index(env, IndexSpec(image=records[0].id, parts=parts), held)
+        attestation = await store_attestation(env, descriptor, manifest, leases)
+        parts = [PlatformImage(image=record, platform=record.platform) for record in records]
+        parts[0] = PlatformImage(image=records[0], platform=AMD64, attestations=[attestation])
+        index = await create_index(env, IndexSpec(image=records[0].id, parts=parts), leases)
         await tag_index(env, index, [NAME])
 
 
-def ids(images: ImageStoreHarness) -> list[str]:
-    """Return the ids of all images, that for amd64 first."""
-    return [each.id for each in sorted(images.env.store.all(), key=lambda each: each.architecture)]
+def image_ids(images: ImageStoreHarness) -> list[str]:
+    """Return the ids of all images, amd64 first."""
+    return [
+        image.id for image in sorted(images.env.store.all(), key=lambda image: image.architecture)
+    ]
 
 
-async def test_one_row_is_shown_and_each_platform_found(images: ImageStoreHarness) -> None:
-    """As Docker shows them: the other images are no `<none>` ones, and `--platform` finds them."""
-    amd64, arm64 = ids(images)
+async def test_index_is_listed_once_and_each_platform_can_be_inspected(
+    images: ImageStoreHarness,
+) -> None:
+    """As in Docker, the other platforms do not appear as `<none>` images."""
+    amd64, arm64 = image_ids(images)
 
-    (row,) = list_images(images.env, {}, manifests=True, version=NOW)
+    (row,) = list_images(images.env, {}, manifests=True, version=API_VERSION)
 
     manifests = msgspec.to_builtins(row)["Manifests"]
     assert (row.Id, row.RepoTags) == (amd64, ["x:latest"])
-    assert ["image", "image", "attestation"] == [each["Kind"] for each in manifests]
+    assert ["image", "image", "attestation"] == [manifest["Kind"] for manifest in manifests]
     assert manifests[0]["ID"] == manifests[2]["AttestationData"]["For"]
-    assert amd64 == inspect(images.env, "x", version=NOW).Id
-    assert arm64 == inspect(images.env, "x", version=NOW, platform=ARM64).Id
+    assert amd64 == inspect(images.env, "x", version=API_VERSION).Id
+    assert arm64 == inspect(images.env, "x", version=API_VERSION, platform=ARM64).Id
     with pytest.raises(NotFound):
         inspect(
-            images.env, "x", version=NOW, platform=OciPlatform(os="linux", architecture="s390x")
+            images.env,
+            "x",
+            version=API_VERSION,
+            platform=OciPlatform(os="linux", architecture="s390x"),
         )
 
 
-async def test_all_of_it_is_kept_while_it_has_a_name(images: ImageStoreHarness) -> None:
-    """From `prune`, from `rmi` of a part, over a restart; and all goes with the last name."""
+async def test_index_content_is_kept_while_the_index_is_tagged(images: ImageStoreHarness) -> None:
+    """It survives `prune`, `rmi` of one image and a restart, and goes with the last tag."""
     before = images.on_disk()
     await tag(images.env, "x", "y", "1")
     await remove(images.env, "x")
 
     report = await prune(images.env, {})
     with pytest.raises(Conflict, match=r"several platforms that y:1 names: remove that name"):
-        await remove(images.env, ids(images)[1], force=True)
+        await remove(images.env, image_ids(images)[1], force=True)
     with pytest.raises(Conflict, match="removed together"):
         await remove(images.env, "y:1", platforms=[ARM64])
     await restore(images.env)
@@ -126,9 +133,9 @@ async def test_all_of_it_is_kept_while_it_has_a_name(images: ImageStoreHarness) 
     assert images.on_disk() == EMPTY_STORE
 
 
-async def test_containers_of_any_platform_keep_it(images: ImageStoreHarness) -> None:
-    """`prune -a` and `rmi` see a container of the other image; by force only that image stays."""
-    images.uses.append(ImageUse("c" * 64, ids(images)[1], running=False))
+async def test_container_of_any_platform_protects_the_index(images: ImageStoreHarness) -> None:
+    """`prune -a` and `rmi` respect the container. After `rmi -f`, only its image stays."""
+    images.uses.append(ImageUse("c" * 64, image_ids(images)[1], running=False))
 
     report = await prune(images.env, {"dangling": ["false"]})
     with pytest.raises(Conflict, match="must force"):
@@ -136,23 +143,25 @@ async def test_containers_of_any_platform_keep_it(images: ImageStoreHarness) -> 
     await remove(images.env, "x", force=True)
 
     assert report.ImagesDeleted is None
-    assert ["arm64"] == [each.architecture for each in images.env.store.all()]
+    assert ["arm64"] == [image.architecture for image in images.env.store.all()]
     images.uses.clear()
     assert (await prune(images.env, {})).SpaceReclaimed == 9
     assert images.on_disk() == EMPTY_STORE
 
 
-async def test_a_name_that_moves_on_leaves_plain_images(images: ImageStoreHarness) -> None:
-    """They can be pruned, with all that only the index needed."""
+async def test_retagging_leaves_the_index_images_dangling(images: ImageStoreHarness) -> None:
+    """`prune` then deletes them, along with the blobs that only the index needed."""
     await images.load(docker_archive([ImageSpec(["x:latest"], [BASE])]))
 
-    assert 3 == len(list_images(images.env, {}, version=NOW))
+    assert 3 == len(list_images(images.env, {}, version=API_VERSION))
     await prune(images.env, {})
     assert (1, 2) == (len(images.on_disk()["layers"]), len(images.on_disk()["blobs"]))
 
 
-async def test_a_change_by_an_older_release_is_noticed(images: ImageStoreHarness) -> None:
-    """It knows no indexes: it moves names and deletes their blobs."""
+async def test_index_broken_by_an_older_release_is_dropped_at_startup(
+    images: ImageStoreHarness,
+) -> None:
+    """An older release knows no indexes, so it moves their tags and deletes their blobs."""
     index = images.env.store.index_of("x")
     assert index is not None
     images.blobs.path(index.entries[2].descriptor.digest).unlink()
@@ -161,36 +170,36 @@ async def test_a_change_by_an_older_release_is_noticed(images: ImageStoreHarness
 
     assert images.env.store.index_of("x") is None
     assert ("index", NAME) not in images.records.documents
-    assert 2 == len(list_images(images.env, {}, version=NOW))
+    assert 2 == len(list_images(images.env, {}, version=API_VERSION))
 
 
-async def saved(images: ImageStoreHarness, *platforms: OciPlatform) -> bytes:
+async def save_archive(images: ImageStoreHarness, *platforms: OciPlatform) -> bytes:
     """Return the archive of `x`."""
     return b"".join([chunk async for chunk in save(images.env, ["x"], platforms)])
 
 
-async def test_an_archive_carries_all_of_it(images: ImageStoreHarness) -> None:
-    """Loaded elsewhere it is the same index; for one platform it is an image alone."""
-    whole, both, one = (
-        await saved(images), await saved(images, AMD64, ARM64), await saved(images, ARM64),
-    )  # fmt: skip
+async def test_save_and_load_preserve_the_index(images: ImageStoreHarness) -> None:
+    """Saving a single platform yields a plain image."""
+    full = await save_archive(images)
+    both = await save_archive(images, AMD64, ARM64)
+    single = await save_archive(images, ARM64)
     index, disk = images.env.store.index_of("x"), images.on_disk()
     await remove(images.env, "x")
 
-    assert [{"stream": "Loaded image: x:latest\n"}] == await images.load(whole)
+    assert [{"stream": "Loaded image: x:latest\n"}] == await images.load(full)
 
     assert index == images.env.store.index_of("x")
     assert disk["blobs"] == images.on_disk()["blobs"]
-    assert whole == both
+    assert full == both
     await remove(images.env, "x")
-    await images.load(one)
+    await images.load(single)
     assert images.env.store.index_of("x") is None
     assert "arm64" == images.env.store.resolve("x").architecture
 
 
-async def test_an_archive_with_a_damaged_part_leaves_nothing(images: ImageStoreHarness) -> None:
-    """The second image is refused when the first is there already."""
-    archive = await saved(images)
+async def test_archive_with_one_corrupt_image_leaves_nothing(images: ImageStoreHarness) -> None:
+    """The second image is refused after the first has been stored."""
+    archive = await save_archive(images)
     damaged = archive.replace(b"arm64\0", b"arm65\0")
     await remove(images.env, "x")
 
@@ -202,8 +211,8 @@ async def test_an_archive_with_a_damaged_part_leaves_nothing(images: ImageStoreH
 
 
 @pytest.mark.skipif(BINARY is None, reason="needs docker-registry")
-async def test_a_push_brings_all_of_it(images: ImageStoreHarness) -> None:
-    """With `--platform` one image alone."""
+async def test_push_uploads_the_whole_index(images: ImageStoreHarness) -> None:
+    """With `--platform`, it uploads a single image."""
     with run_registry() as registry:
         await tag(images.env, "x", f"{registry.host}/x", "all")
         await tag(images.env, "x", f"{registry.host}/x", "one")
@@ -211,27 +220,27 @@ async def test_a_push_brings_all_of_it(images: ImageStoreHarness) -> None:
         (pushed,) = await push(images.env, f"{registry.host}/x", "all", None, None)
         await push(images.env, f"{registry.host}/x", "one", ARM64, None)
 
-        found = manifest(registry.host, "all")
+        remote_index = fetch_manifest(registry.host, "all")
         index = images.env.store.index_of("x")
         assert index is not None
-        assert (pushed.digest, OCI_INDEX) == (index.descriptor.digest, found["mediaType"])
+        assert (pushed.digest, OCI_INDEX) == (index.descriptor.digest, remote_index["mediaType"])
         assert ["amd64", "arm64", "unknown"] == [
-            each["platform"]["architecture"] for each in found["manifests"]
+            manifest["platform"]["architecture"] for manifest in remote_index["manifests"]
         ]
-        for each in found["manifests"]:
-            assert manifest(registry.host, each["digest"])["layers"]
-        assert "layers" in manifest(registry.host, "one")
+        for manifest in remote_index["manifests"]:
+            assert fetch_manifest(registry.host, manifest["digest"])["layers"]
+        assert "layers" in fetch_manifest(registry.host, "one")
         assert index == images.env.store.index_of(f"{registry.host}/x@{pushed.digest}")
 
 
-def manifest(host: str, reference: str) -> dict[str, Any]:
-    """Return a manifest of the repository `x`, whose blobs are there."""
+def fetch_manifest(host: str, reference: str) -> dict[str, Any]:
+    """Fetch a manifest of the repository `x`, and check that its blobs exist."""
     accepted = ", ".join(ACCEPTED_MANIFESTS)
     url = f"http://{host}/v2/x/manifests/{reference}"
     request = urllib.request.Request(url, headers={"Accept": accepted})
-    with urllib.request.urlopen(request, timeout=10) as answer:
-        found: dict[str, Any] = json.load(answer)
-    for blob in found.get("layers", []):
+    with urllib.request.urlopen(request, timeout=10) as response:
+        document: dict[str, Any] = json.load(response)
+    for blob in document.get("layers", []):
         with urllib.request.urlopen(f"http://{host}/v2/x/blobs/{blob['digest']}", timeout=10):
             pass
-    return found
+    return document

@@ -1,4 +1,4 @@
-"""Unpacking layers that nobody vouches for: what must come out, and what must never go in."""
+"""Unpacking of untrusted layers: valid entries are preserved, and malicious ones refused."""
 
 from __future__ import annotations
 
@@ -30,26 +30,26 @@ PARENT = f"sha256:{'0' * 64}"
 
 @pytest.fixture
 def store(tmp_path: Path) -> Iterator[OverlaySnapshotter]:
-    """Lend an empty snapshotter."""
-    found = OverlaySnapshotter(tmp_path)
-    yield found
-    found.close()
+    """Yield an empty snapshotter."""
+    snapshotter = OverlaySnapshotter(tmp_path)
+    yield snapshotter
+    snapshotter.close()
 
 
 def entry(name: str, kind: bytes = tarfile.REGTYPE, **fields: object) -> tarfile.TarInfo:
-    """Return a header."""
-    found = tarfile.TarInfo(name)
-    found.type = kind
+    """Return a tar header."""
+    header = tarfile.TarInfo(name)
+    header.type = kind
     for key, value in fields.items():
-        setattr(found, key, value)
-    return found
+        setattr(header, key, value)
+    return header
 
 
 def make_tar(*members: tarfile.TarInfo | tuple[tarfile.TarInfo, bytes], pax: bool = True) -> bytes:
-    """Return a tar of the members, their contents with them."""
+    """Return a tar of the members, each a header or a header with its content."""
     out = io.BytesIO()
-    form = tarfile.PAX_FORMAT if pax else tarfile.GNU_FORMAT
-    with tarfile.open(fileobj=out, mode="w", format=form) as tar:
+    tar_format = tarfile.PAX_FORMAT if pax else tarfile.GNU_FORMAT
+    with tarfile.open(fileobj=out, mode="w", format=tar_format) as tar:
         for member in members:
             header, content = member if isinstance(member, tuple) else (member, b"")
             header.size = len(content)
@@ -60,28 +60,28 @@ def make_tar(*members: tarfile.TarInfo | tuple[tarfile.TarInfo, bytes], pax: boo
 async def unpack(
     store: OverlaySnapshotter, root: Path, content: bytes, parent: str | None = None
 ) -> tuple[Path, Layer]:
-    """Unpack a blob under its digest's name, as the blob store has it."""
+    """Unpack a blob from a file named after its digest, as in the blob store."""
     blob = root / hashlib.sha256(content).hexdigest()
     blob.write_bytes(content)
     layer = await store.unpack(parent, blob)
     return store.layer_path(layer.chain_id), layer
 
 
-async def refused(store: OverlaySnapshotter, root: Path, content: bytes) -> str:
-    """Return why a blob was refused, after seeing that nothing of it is left."""
-    with pytest.raises(InvalidArgument) as found:
+async def assert_refused(store: OverlaySnapshotter, root: Path, content: bytes) -> str:
+    """Assert that a blob is refused and leaves nothing, and return the error message."""
+    with pytest.raises(InvalidArgument) as caught:
         await unpack(store, root, content)
-    assert [each.name for each in (root / "layers").iterdir() if each.name != "l"] == []
-    return found.value.message
+    assert [path.name for path in (root / "layers").iterdir() if path.name != "l"] == []
+    return caught.value.message
 
 
 async def test_every_kind_of_entry_keeps_its_attributes(
     store: OverlaySnapshotter, tmp_path: Path
 ) -> None:
-    """Owner, mode with setuid, times, links, devices, fifo, long names, xattrs."""
+    """The test covers owners, setuid, mtimes, links, devices, FIFOs, long names and xattrs."""
     long = "/".join(["d" * 90] * 3)
     capability = "\x01\x00\x00\x02\x00\x04\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"
-    tree, layer = await unpack(store, tmp_path, make_tar(
+    layer_dir, layer = await unpack(store, tmp_path, make_tar(
         entry("d", tarfile.DIRTYPE, mode=0o2751, uid=7, gid=8, mtime=1000),
         (entry("d/f", mode=0o4755, uid=70000, gid=3_000_000, mtime=2000.5,
                pax_headers={"SCHILY.xattr.user.k": "v",
@@ -94,28 +94,27 @@ async def test_every_kind_of_entry_keeps_its_attributes(
         (entry(f"{long}/x"), b"deep"),
     ))  # fmt: skip
 
-    found = (tree / "d/f").stat()
-    directory = (tree / "d").stat()
-    assert (found.st_mode & 0o7777, found.st_uid, found.st_gid) == (0o4755, 70000, 3_000_000)
-    assert found.st_mtime == 2000.5
-    assert found.st_nlink == 2
-    assert os.getxattr(tree / "d/f", "user.k") == b"v"
-    assert os.getxattr(tree / "d/f", "security.capability") == capability.encode("latin-1")
+    status = (layer_dir / "d/f").stat()
+    directory = (layer_dir / "d").stat()
+    assert (status.st_mode & 0o7777, status.st_uid, status.st_gid) == (0o4755, 70000, 3_000_000)
+    assert status.st_mtime == 2000.5
+    assert status.st_nlink == 2
+    assert os.getxattr(layer_dir / "d/f", "user.k") == b"v"
+    assert os.getxattr(layer_dir / "d/f", "security.capability") == capability.encode("latin-1")
     assert (directory.st_mode & 0o7777, directory.st_uid, directory.st_mtime) == (0o2751, 7, 1000)
-    assert (tree / "soft").readlink() == Path("/etc/passwd")
-    assert (tree / "soft").lstat().st_uid == 5
-    assert (tree / "null").stat().st_rdev == os.makedev(1, 3)
-    assert stat.S_ISBLK((tree / "disk").stat().st_mode)
-    assert stat.S_IMODE((tree / "pipe").stat().st_mode) == 0o622
-    assert (tree / long / "x").read_bytes() == b"deep"
+    assert (layer_dir / "soft").readlink() == Path("/etc/passwd")
+    assert (layer_dir / "soft").lstat().st_uid == 5
+    assert (layer_dir / "null").stat().st_rdev == os.makedev(1, 3)
+    assert stat.S_ISBLK((layer_dir / "disk").stat().st_mode)
+    assert stat.S_IMODE((layer_dir / "pipe").stat().st_mode) == 0o622
+    assert (layer_dir / long / "x").read_bytes() == b"deep"
     assert layer.size == 8
 
 
 @pytest.mark.parametrize("compress", [gzip.compress, zstandard.compress, bytes])
-async def test_the_diff_id_is_of_the_uncompressed_tar(
+async def test_diff_id_is_the_digest_of_the_uncompressed_tar(
     store: OverlaySnapshotter, tmp_path: Path, compress: Callable[[bytes], bytes]
 ) -> None:
-    """Whatever the blob is compressed by."""
     plain = make_tar((entry("f"), b"x" * 3_000_000))
 
     _, layer = await unpack(store, tmp_path, compress(plain))
@@ -124,47 +123,49 @@ async def test_the_diff_id_is_of_the_uncompressed_tar(
     assert layer.size == 3_000_000
 
 
-async def test_whiteouts_become_overlay_s_own(store: OverlaySnapshotter, tmp_path: Path) -> None:
-    """A removed file is a device 0/0, an opaque directory an attribute; a base hides nothing."""
+async def test_whiteouts_are_converted_to_overlayfs_format(
+    store: OverlaySnapshotter, tmp_path: Path
+) -> None:
+    """Deletions become 0/0 devices, opaque markers become xattrs, and a base layer drops both."""
     content = make_tar(
         entry("d", tarfile.DIRTYPE, mode=0o755), entry("d/.wh.gone"), entry("o/.wh..wh..opq"),
         entry("d/.wh..wh.plnk", tarfile.DIRTYPE),
     )  # fmt: skip
 
-    over, _ = await unpack(store, tmp_path, content, PARENT)
+    upper, _ = await unpack(store, tmp_path, content, PARENT)
     base, _ = await unpack(store, tmp_path, content)
 
-    gone = (over / "d/gone").lstat()
-    assert stat.S_ISCHR(gone.st_mode)
-    assert gone.st_rdev == 0
-    assert os.getxattr(over / "o", "trusted.overlay.opaque") == b"y"
-    assert os.listdir(over / "d") == ["gone"]
+    whiteout = (upper / "d/gone").lstat()
+    assert stat.S_ISCHR(whiteout.st_mode)
+    assert whiteout.st_rdev == 0
+    assert os.getxattr(upper / "o", "trusted.overlay.opaque") == b"y"
+    assert os.listdir(upper / "d") == ["gone"]
     assert os.listdir(base / "d") == []
 
 
 async def test_later_entries_replace_earlier_ones(
     store: OverlaySnapshotter, tmp_path: Path
 ) -> None:
-    """A file becomes a directory and back; a tree gives way to a link, which is not followed."""
-    tree, _ = await unpack(store, tmp_path, make_tar(
+    """Files, directories and symlinks replace each other, and no symlink is followed."""
+    layer_dir, _ = await unpack(store, tmp_path, make_tar(
         (entry("a"), b"1"), entry("a", tarfile.DIRTYPE, mode=0o755), (entry("a/in"), b"2"),
         (entry("b/deep/er"), b"3"), (entry("b"), b"4"),
         entry("c", tarfile.DIRTYPE, mode=0o755), (entry("c/x"), b"5"),
         entry("c", tarfile.SYMTYPE, linkname="a"), (entry("c"), b"6"),
     ))  # fmt: skip
 
-    assert (tree / "a/in").read_bytes() == b"2"
-    assert (tree / "b").read_bytes() == b"4"
-    assert (tree / "c").read_bytes() == b"6"
-    assert sorted(os.listdir(tree)) == ["a", "b", "c"]
+    assert (layer_dir / "a/in").read_bytes() == b"2"
+    assert (layer_dir / "b").read_bytes() == b"4"
+    assert (layer_dir / "c").read_bytes() == b"6"
+    assert sorted(os.listdir(layer_dir)) == ["a", "b", "c"]
 
 
-async def test_links_never_lead_outside(store: OverlaySnapshotter, tmp_path: Path) -> None:
-    """Writing through links lands inside the layer, where the container would see it too."""
+async def test_symlinks_cannot_escape_the_layer(store: OverlaySnapshotter, tmp_path: Path) -> None:
+    """A write through a symlink lands inside the layer, where the container would see it."""
     outside = tmp_path / "outside"
     outside.mkdir()
     up = "/".join([".."] * 20)
-    tree, _ = await unpack(store, tmp_path, make_tar(
+    layer_dir, _ = await unpack(store, tmp_path, make_tar(
         entry("tmp", tarfile.DIRTYPE, mode=0o755),
         entry("abs", tarfile.SYMTYPE, linkname=str(outside)),
         entry("rel", tarfile.SYMTYPE, linkname=f"{up}/tmp"),
@@ -172,8 +173,8 @@ async def test_links_never_lead_outside(store: OverlaySnapshotter, tmp_path: Pat
         (entry("/etc/absolute"), b"x"),
     ))  # fmt: skip
 
-    assert (tree / "tmp/pwned").read_bytes() == b"x"
-    assert (tree / "etc/absolute").read_bytes() == b"x"
+    assert (layer_dir / "tmp/pwned").read_bytes() == b"x"
+    assert (layer_dir / "etc/absolute").read_bytes() == b"x"
     assert os.listdir(outside) == []
 
 
@@ -257,35 +258,35 @@ HOSTILE: dict[str, tuple[bytes, str]] = {
 }
 
 
-@pytest.mark.parametrize(("content", "words"), HOSTILE.values(), ids=HOSTILE.keys())
+@pytest.mark.parametrize(("content", "message"), HOSTILE.values(), ids=HOSTILE.keys())
 async def test_a_hostile_layer_is_refused_and_leaves_nothing(
-    store: OverlaySnapshotter, tmp_path: Path, content: bytes, words: str
+    store: OverlaySnapshotter, tmp_path: Path, content: bytes, message: str
 ) -> None:
-    """Each attack gets its reason."""
-    assert words.lower() in (await refused(store, tmp_path, content)).lower()
+    """Each attack gets a specific error message."""
+    assert message.lower() in (await assert_refused(store, tmp_path, content)).lower()
 
 
-async def test_attributes_that_steer_overlayfs_are_dropped(
-    store: OverlaySnapshotter, tmp_path: Path
-) -> None:
+async def test_overlayfs_xattrs_are_dropped(store: OverlaySnapshotter, tmp_path: Path) -> None:
     """A layer cannot redirect a directory into another layer."""
     headers = {"SCHILY.xattr.trusted.overlay.redirect": "/etc"}
-    tree, _ = await unpack(
+    layer_dir, _ = await unpack(
         store, tmp_path, make_tar(entry("d", tarfile.DIRTYPE, pax_headers=headers))
     )
 
-    assert os.listxattr(tree / "d") == []
+    assert os.listxattr(layer_dir / "d") == []
 
 
 async def test_a_sparse_file_takes_no_space(store: OverlaySnapshotter, tmp_path: Path) -> None:
-    """A terabyte of holes, in the GNU form that tar --sparse writes and in PAX 0.1."""
+    """The file is a terabyte of holes, described by a PAX 0.1 sparse map."""
     size = 1 << 40
     headers = {"GNU.sparse.map": f"0,3,{size - 3},3", "GNU.sparse.size": str(size)}
-    tree, _ = await unpack(store, tmp_path, make_tar((entry("f", pax_headers=headers), b"abcxyz")))
+    layer_dir, _ = await unpack(
+        store, tmp_path, make_tar((entry("f", pax_headers=headers), b"abcxyz"))
+    )
 
-    found = (tree / "f").stat()
-    assert (found.st_size, found.st_blocks < 100) == (size, True)
-    with (tree / "f").open("rb") as file:
+    status = (layer_dir / "f").stat()
+    assert (status.st_size, status.st_blocks < 100) == (size, True)
+    with (layer_dir / "f").open("rb") as file:
         file.seek(size - 3)
         assert file.read() == b"xyz"
 
@@ -294,24 +295,24 @@ def _run_tar(command: str) -> None:
     subprocess.run(command.split(), check=True)
 
 
-async def test_gnu_tar_s_sparse_and_long_names_are_read(
+async def test_gnu_tar_sparse_files_and_long_names_are_read(
     store: OverlaySnapshotter, tmp_path: Path
 ) -> None:
-    """Type S as the tar program writes it."""
+    """GNU tar itself writes the archives, including entries of type S."""
     source = tmp_path / "source"
     source.mkdir()
     with (source / ("s" * 150)).open("wb") as file:
-        for at in range(0, 20 << 20, 1 << 20):
-            file.seek(at)
-            file.write(struct.pack("Q", at))
-    for form in ("gnu", "pax"):
-        archive = tmp_path / f"{form}.tar"
-        options = f"--sparse --format={form} --hole-detection=seek"
+        for offset in range(0, 20 << 20, 1 << 20):
+            file.seek(offset)
+            file.write(struct.pack("Q", offset))
+    for tar_format in ("gnu", "pax"):
+        archive = tmp_path / f"{tar_format}.tar"
+        options = f"--sparse --format={tar_format} --hole-detection=seek"
         _run_tar(f"tar -C {source} {options} -cf {archive} .")
 
-        tree, _ = await unpack(store, tmp_path, archive.read_bytes())
+        layer_dir, _ = await unpack(store, tmp_path, archive.read_bytes())
 
-        assert (tree / ("s" * 150)).read_bytes() == (source / ("s" * 150)).read_bytes()
+        assert (layer_dir / ("s" * 150)).read_bytes() == (source / ("s" * 150)).read_bytes()
 
 
 NAMES = st.lists(
@@ -332,15 +333,15 @@ MEMBERS = st.lists(
 
 @settings(max_examples=scaled(30), suppress_health_check=list(HealthCheck))
 @given(members=MEMBERS, parent=st.sampled_from([None, PARENT]))
-async def test_no_tar_touches_the_outside(
+async def test_no_generated_tar_escapes_the_layer(
     members: list[tuple[str, bytes, str, bytes]], parent: str | None
 ) -> None:
-    """Whatever the entries: unpacked or refused, a canary beside the layer stays as it was."""
-    with tempfile.TemporaryDirectory(prefix="skep-canary-") as place:
-        root = Path(place)
+    """Whether the tar is unpacked or refused, a canary file next to the layer is unchanged."""
+    with tempfile.TemporaryDirectory(prefix="skep-canary-") as directory:
+        root = Path(directory)
         (root / "canary").write_bytes(b"alive")
         content = make_tar(*[
-            (entry(name, kind, linkname=link.replace(OUTSIDE, place)),
+            (entry(name, kind, linkname=link.replace(OUTSIDE, directory)),
              data if kind == tarfile.REGTYPE else b"")
             for name, kind, link, data in members
         ])  # fmt: skip
@@ -350,7 +351,8 @@ async def test_no_tar_touches_the_outside(
         except InvalidArgument:
             assert [p.name for p in (root / "layers").iterdir() if p.name != "l"] == []
         finally:
-            # What was refused is deleted behind, and must not meet the deletion of all.
+            # Refused layers are deleted in the background, which must finish before the directory
+            # is removed.
             wait_until(lambda: not os.listdir(root / "trash"), "the trash to be empty")
             store.close()
 

@@ -1,4 +1,4 @@
-"""Directories that a layer does not list stay as the layers below have them (OCI image spec)."""
+"""Directories that a layer does not list keep the metadata of lower layers (OCI image spec)."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ BASE = make_tar(
 )  # fmt: skip
 
 
-class Stack:
+class LayerStack:
     """A snapshotter, and containers on layers that it unpacked."""
 
     def __init__(self, root: Path, ids: IdMaps | None = None) -> None:
@@ -46,131 +46,131 @@ class Stack:
         self.mounted: list[str] = []
 
     async def unpack(self, *layers: bytes) -> None:
-        """Unpack layers, given base first, the uppermost first: parents need not be there."""
-        self.chains = chain_ids([f"sha256:{sha256(each).hexdigest()}" for each in layers])
+        """Unpack layers (listed base first) from the top down; parents need not exist yet."""
+        self.chains = chain_ids([f"sha256:{sha256(layer).hexdigest()}" for layer in layers])
         for parent, content in reversed([*zip([None, *self.chains], layers, strict=False)]):
             await unpack(self.store, self.root, content, parent)
 
-    async def container(self, name: str = "box") -> Path:
-        """Return the mounted tree of a new container on all layers."""
+    async def mount_container(self, name: str = "box") -> Path:
+        """Return the mounted rootfs of a new container on all layers."""
         await self.store.prepare(name, self.chains)
         self.mounted.append(name)
         return await self.store.mount(name)
 
     def restart(self) -> None:
-        """Read the store anew, as the next daemon does."""
+        """Reopen the store, as the next daemon would."""
         self.store.close()
         self.store = OverlaySnapshotter(self.root, self.ids)
 
 
 @pytest.fixture
-async def stack(tmp_path: Path) -> AsyncIterator[Stack]:
-    """Lend an empty store; its mounts go behind the test."""
-    lent = Stack(tmp_path)
-    yield lent
-    for name in lent.mounted:
-        await lent.store.remove(name)
-    lent.store.close()
+async def stack(tmp_path: Path) -> AsyncIterator[LayerStack]:
+    """Yield an empty store, and remove its containers afterwards."""
+    layer_stack = LayerStack(tmp_path)
+    yield layer_stack
+    for name in layer_stack.mounted:
+        await layer_stack.store.remove(name)
+    layer_stack.store.close()
 
 
-def facts(path: Path) -> tuple[int, int, int]:
+def mode_and_owner(path: Path) -> tuple[int, int, int]:
     """Return mode, user and group."""
-    found = path.lstat()
-    return found.st_mode & 0o7777, found.st_uid, found.st_gid
+    status = path.lstat()
+    return status.st_mode & 0o7777, status.st_uid, status.st_gid
 
 
-async def test_a_directory_that_no_upper_layer_lists_stays_as_it_was(stack: Stack) -> None:
-    """Owner, mode, attributes and times; through a layer without it, and below a whiteout."""
+async def test_implicit_directory_keeps_its_lower_metadata(stack: LayerStack) -> None:
+    """Owner, mode, xattrs and mtime survive intermediate layers and whiteouts inside it."""
     await stack.unpack(
         BASE, make_tar(entry("home/app/new")), make_tar(entry("tmp/x")),
         make_tar(entry("home/app/.wh.old"), entry("home/app/made/deep")),
     )  # fmt: skip
 
-    box = await stack.container()
+    rootfs = await stack.mount_container()
 
-    assert (0o1777, 0, 0) == facts(box / "tmp")
-    assert (0o711, 0, 0) == facts(box / "home")
-    assert (0o2750, 70, 71) == facts(box / "home/app")
-    assert (0o755, 0, 0) == facts(box / "home/app/made")
-    assert b"v" == os.getxattr(box / "home/app", "user.k")
-    assert 2000.5 == (box / "home/app").stat().st_mtime
-    assert ["made", "new"] == sorted(os.listdir(box / "home/app"))
+    assert (0o1777, 0, 0) == mode_and_owner(rootfs / "tmp")
+    assert (0o711, 0, 0) == mode_and_owner(rootfs / "home")
+    assert (0o2750, 70, 71) == mode_and_owner(rootfs / "home/app")
+    assert (0o755, 0, 0) == mode_and_owner(rootfs / "home/app/made")
+    assert b"v" == os.getxattr(rootfs / "home/app", "user.k")
+    assert 2000.5 == (rootfs / "home/app").stat().st_mtime
+    assert ["made", "new"] == sorted(os.listdir(rootfs / "home/app"))
 
 
-async def test_what_a_layer_says_of_a_directory_holds(stack: Stack) -> None:
-    """Also when it says so after the directory's content."""
+async def test_explicit_directory_entry_overrides_lower_metadata(stack: LayerStack) -> None:
+    """The same holds even if the entry follows the directory's content."""
     await stack.unpack(
         BASE, make_tar(entry("tmp/x"), entry("tmp", DIRECTORY, mode=0o700, uid=5)),
         make_tar(entry("tmp/y")),
     )  # fmt: skip
 
-    assert (0o700, 5, 0) == facts(await stack.container() / "tmp")
+    assert (0o700, 5, 0) == mode_and_owner(await stack.mount_container() / "tmp")
 
 
-async def test_a_directory_made_anew_has_nothing_of_the_old_one(stack: Stack) -> None:
-    """Deleted and made again it is another one; only emptied it is the same."""
+async def test_recreated_directory_inherits_nothing(stack: LayerStack) -> None:
+    """A deleted and recreated directory is new, but an opaque one keeps its metadata."""
     whiteout, new = entry("home/.wh.app"), entry("home/app/new")
-    emptied = make_tar(entry("home/app/.wh..wh..opq"), new)
-    for anew in (
+    opaque = make_tar(entry("home/app/.wh..wh..opq"), new)
+    for layer in (
         make_tar(whiteout, new),
         make_tar(new, whiteout),
         make_tar(whiteout, entry("home/app", DIRECTORY, mode=0o755), new),
     ):
-        await stack.unpack(BASE, anew)
-        box = await stack.container(f"box{len(stack.mounted)}")
-        assert (0o755, 0, 0) == facts(box / "home/app")
-        assert ["new"] == os.listdir(box / "home/app")
-    await stack.unpack(BASE, emptied)
-    box = await stack.container()
+        await stack.unpack(BASE, layer)
+        rootfs = await stack.mount_container(f"box{len(stack.mounted)}")
+        assert (0o755, 0, 0) == mode_and_owner(rootfs / "home/app")
+        assert ["new"] == os.listdir(rootfs / "home/app")
+    await stack.unpack(BASE, opaque)
+    rootfs = await stack.mount_container()
 
-    assert (0o2750, 70, 71) == facts(box / "home/app")
-    assert ["new"] == os.listdir(box / "home/app")
+    assert (0o2750, 70, 71) == mode_and_owner(rootfs / "home/app")
+    assert ["new"] == os.listdir(rootfs / "home/app")
 
 
-async def test_nothing_is_left_of_whiteouts_that_hide_nothing(stack: Stack) -> None:
-    """In a directory that is emptied as a whole they would be names without a file."""
+async def test_redundant_whiteouts_are_removed(stack: LayerStack) -> None:
+    """In an opaque directory, they would appear as names without a file."""
     await stack.unpack(BASE, make_tar(entry("home/app/.wh.old"), entry("home/app/.wh..wh..opq")))
 
-    assert [] == os.listdir(await stack.container() / "home/app")
+    assert [] == os.listdir(await stack.mount_container() / "home/app")
 
 
-async def test_directories_made_for_their_content_are_root_s(stack: Stack) -> None:
-    """Also where the one above hands its group down."""
+async def test_new_implicit_directories_are_owned_by_root(stack: LayerStack) -> None:
+    """The same holds even under a setgid parent."""
     await stack.unpack(make_tar(entry("d", DIRECTORY, mode=0o2750, gid=7), entry("d/made/x")))
 
-    assert (0o755, 0, 0) == facts(await stack.container() / "d/made")
+    assert (0o755, 0, 0) == mode_and_owner(await stack.mount_container() / "d/made")
 
 
-async def test_content_put_through_a_layer_s_own_link_counts_where_it_lands(stack: Stack) -> None:
+async def test_entries_written_through_a_symlink_apply_at_its_target(stack: LayerStack) -> None:
     await stack.unpack(BASE, make_tar(
         entry("home/new"), entry("l", LINK, linkname="home"), entry("l/app/x"),
     ))  # fmt: skip
 
-    box = await stack.container()
+    rootfs = await stack.mount_container()
 
-    assert (0o2750, 70, 71) == facts(box / "home/app")
+    assert (0o2750, 70, 71) == mode_and_owner(rootfs / "home/app")
 
 
-async def test_owners_of_a_user_namespace_stay_too(tmp_path: Path) -> None:
-    one = IdMap(((0, 100_000, 65536),))
-    stack = Stack(tmp_path, IdMaps(one, one))
+async def test_inherited_owners_are_mapped_into_the_user_namespace(tmp_path: Path) -> None:
+    id_map = IdMap(((0, 100_000, 65536),))
+    stack = LayerStack(tmp_path, IdMaps(id_map, id_map))
     await stack.unpack(BASE, make_tar(entry("home/app/x"), entry("home/app/made/x")))
 
-    box = await stack.container()
+    rootfs = await stack.mount_container()
 
     try:
-        assert (0o2750, 100_070, 100_071) == facts(box / "home/app")
-        assert (0o755, 100_000, 100_000) == facts(box / "home/app/made")
+        assert (0o2750, 100_070, 100_071) == mode_and_owner(rootfs / "home/app")
+        assert (0o755, 100_000, 100_000) == mode_and_owner(rootfs / "home/app/made")
     finally:
         await stack.store.remove("box")
         stack.store.close()
 
 
 @pytest.mark.parametrize("container", ["old", "new"])
-async def test_layers_of_the_first_release_are_mended(stack: Stack, container: str) -> None:
-    """It kept no list of such directories; what it made itself tells by its times."""
+async def test_layers_of_the_first_release_are_repaired(stack: LayerStack, container: str) -> None:
+    """That release kept no list of implicit directories, so their mtimes identify them."""
     await stack.unpack(BASE, make_tar(entry("home/app/x"), entry("tmp", DIRECTORY, mode=0o755)))
-    await stack.container("old")
+    await stack.mount_container("old")
     await stack.store.unmount("old")
     for chain in stack.chains:
         (stack.store.layer_path(chain).parent / "unlisted").unlink()
@@ -181,39 +181,41 @@ async def test_layers_of_the_first_release_are_mended(stack: Stack, container: s
     stack.restart()
 
     if container == "new":
-        await stack.container("new")
-    box = await stack.store.mount(container)
+        await stack.mount_container("new")
+    rootfs = await stack.store.mount(container)
 
-    assert (0o2750, 70, 71) == facts(box / "home/app")
-    assert (0o755, 0, 0) == facts(box / "tmp")
+    assert (0o2750, 70, 71) == mode_and_owner(rootfs / "home/app")
+    assert (0o755, 0, 0) == mode_and_owner(rootfs / "tmp")
 
 
-async def test_a_daemon_killed_before_any_container_goes_on_behind(stack: Stack) -> None:
+async def test_metadata_is_inherited_after_a_restart_before_the_first_container(
+    stack: LayerStack,
+) -> None:
     await stack.unpack(BASE, make_tar(entry("tmp/x")))
     stack.restart()
 
-    assert (0o1777, 0, 0) == facts(await stack.container() / "tmp")
+    assert (0o1777, 0, 0) == mode_and_owner(await stack.mount_container() / "tmp")
 
 
-async def test_the_root_of_a_container_is_open_to_all(stack: Stack) -> None:
+async def test_container_root_directory_is_world_readable(stack: LayerStack) -> None:
     """An archive of a private directory (mktemp -d) names it `./`, with its mode 0700 and owner."""
     await stack.unpack(make_tar(entry("./", DIRECTORY, mode=0o700, uid=1000), entry("x")))
 
-    assert (0o755, 0, 0) == facts(await stack.container())
+    assert (0o755, 0, 0) == mode_and_owner(await stack.mount_container())
 
 
-def test_users_other_than_root_keep_what_the_base_gave_them(daemon: Node) -> None:
-    """In a container, in a volume that the image's content is copied to, and after a commit."""
+def test_non_root_user_can_write_to_an_inherited_tmp(daemon: Node) -> None:
+    """The same holds in a container, in a volume populated from the image, and after a commit."""
     upper = make_layer([ImageFile("tmp/x", b"x")])
     image = ImageSpec(["upper:1"], [busybox_layer(), upper])
     daemon.docker("load", stdin=docker_archive([image]))
-    touch = ("--user", "www", "--network", "none", "--rm")
+    flags = ("--user", "www", "--network", "none", "--rm")
 
-    daemon.docker("run", *touch, "upper:1", "touch", "/tmp/mine")
-    daemon.docker("run", *touch, "-v", "/tmp", "upper:1", "touch", "/tmp/mine")
+    daemon.docker("run", *flags, "upper:1", "touch", "/tmp/mine")
+    daemon.docker("run", *flags, "-v", "/tmp", "upper:1", "touch", "/tmp/mine")
     daemon.docker("run", "--name", "box", "--network", "none", "upper:1", "rm", "/tmp/x")
     daemon.docker("commit", "box", "upper:2")
-    daemon.docker("run", *touch, "upper:2", "touch", "/tmp/mine")
+    daemon.docker("run", *flags, "upper:2", "touch", "/tmp/mine")
 
     daemon.remove_containers()
     daemon.docker("rmi", "upper:1", "upper:2")

@@ -1,4 +1,4 @@
-"""Writable trees whose creation a kill interrupts, at each of its calls in turn."""
+"""A kill at any system call during rootfs creation leaves no partial rootfs."""
 
 import signal
 import subprocess
@@ -27,20 +27,20 @@ asyncio.run(snapshotter.prepare("tree", [*snapshotter.layers()]))
 
 
 def is_killed_at(root, call):
-    ended = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", _PREPARE_UNTIL_KILLED, root, str(call)], check=False
     )
-    assert ended.returncode in {0, -signal.SIGKILL}
-    return ended.returncode != 0
+    assert result.returncode in {0, -signal.SIGKILL}
+    return result.returncode != 0
 
 
-async def test_a_tree_appears_whole_or_not_at_all(tmp_path):
+async def test_rootfs_creation_is_atomic(tmp_path):
     (tmp_path / "blob").write_bytes(make_layer([ImageFile("file", b"content")]))
     with closing(OverlaySnapshotter(tmp_path)) as snapshotter:
         await snapshotter.unpack(None, tmp_path / "blob")
 
     for call in count():
-        # A kill during the last sync comes after the rename, and must leave a whole tree.
+        # A kill during the last sync comes after the rename, and must leave a complete rootfs.
         if not is_killed_at(tmp_path, call) or (tmp_path / "roots/tree").exists():
             break
         with closing(OverlaySnapshotter(tmp_path)) as snapshotter:
@@ -58,7 +58,7 @@ async def test_a_tree_appears_whole_or_not_at_all(tmp_path):
             await snapshotter.remove("tree")
 
 
-async def test_a_directory_of_unknown_origin_stays(tmp_path):
+async def test_sweep_keeps_an_unknown_directory(tmp_path):
     foreign = tmp_path / "roots" / "foreign"
     foreign.mkdir(parents=True)
 

@@ -12,26 +12,28 @@ from tests.integration.node.node import Node
 ATTACH = "/v1.47/containers/{}/attach?stream=1&stdin=1&stdout=1&stderr=1"
 
 
-def create(daemon: Node, name: str, *command: str, options: tuple[str, ...] = ("-i",)) -> str:
+def create_container(
+    daemon: Node, name: str, *command: str, options: tuple[str, ...] = ("-i",)
+) -> str:
     """Create a container and return its id."""
     return daemon.docker("create", "--name", name, *options, "busybox", *command).stdout.strip()
 
 
-def test_megabytes_through_cat_are_whole(daemon: Node) -> None:
-    """`docker run -i … cat < file`: half-close ends it, nothing is lost."""
+def test_large_stdin_passes_through_cat_intact(daemon: Node) -> None:
+    """With `docker run -i … cat < file`, a half-close ends the input."""
     data = os.urandom(1 << 20) * 20
 
-    done = subprocess.run(
+    result = subprocess.run(
         ["docker", "-H", daemon.url, "run", "--rm", "-i", "busybox", "cat"],
         input=data, capture_output=True, timeout=60, check=True,
     )  # fmt: skip
 
-    assert done.stdout == data
+    assert result.stdout == data
 
 
 def test_streams_are_framed_from_the_first_byte(daemon: Node) -> None:
-    """Attach, then start: what runs for a moment is seen whole."""
-    name = create(daemon, "io-first", "sh", "-c", "echo out; echo err >&2")
+    """A client that attaches before the start sees all output of a short-lived container."""
+    name = create_container(daemon, "io-first", "sh", "-c", "echo out; echo err >&2")
     client = HijackedClient(daemon.socket, ATTACH.format(name))
     assert client.status == "HTTP/1.1 101 UPGRADED"
 
@@ -41,10 +43,10 @@ def test_streams_are_framed_from_the_first_byte(daemon: Node) -> None:
     client.close()
 
 
-def test_history_joins_the_present_without_gap_or_repetition(daemon: Node) -> None:
-    """logs=1 with stream=1, while the container writes; it ends when the client asks for it."""
+def test_logs_and_live_stream_join_without_gap_or_duplicate(daemon: Node) -> None:
+    """The client attaches with logs=1 and stream=1 while the container writes."""
     script = "for i in $(seq 3000); do echo $i; done; read x; seq 3001 6000"
-    name = create(daemon, "io-history", "sh", "-c", script)
+    name = create_container(daemon, "io-history", "sh", "-c", script)
     daemon.docker("start", name)
 
     target = f"/v1.47/containers/{name}/attach?logs=1&stream=1&stdout=1&stdin=1"
@@ -55,9 +57,9 @@ def test_history_joins_the_present_without_gap_or_repetition(daemon: Node) -> No
     client.close()
 
 
-def test_client_that_vanishes_harms_nobody(daemon: Node) -> None:
-    """The container goes on, and the next client is served."""
-    name = create(daemon, "io-vanish", "sh", "-c", "while echo tick; do sleep 0.05; done")
+def test_client_disconnect_does_not_affect_the_container(daemon: Node) -> None:
+    """The next client is served normally."""
+    name = create_container(daemon, "io-vanish", "sh", "-c", "while echo tick; do sleep 0.05; done")
     first = HijackedClient(daemon.socket, ATTACH.format(name))
     daemon.docker("start", name)
     first.read_until(b"tick")
@@ -73,9 +75,9 @@ def test_client_that_vanishes_harms_nobody(daemon: Node) -> None:
 FLOOD = "read x; head -c 20000000 /dev/zero | tr '\\0' x; echo; echo done >&2"
 
 
-def test_client_that_reads_late_gets_every_byte(daemon: Node) -> None:
-    """The process feels a slow reader as it feels a slow pipe; nothing is dropped."""
-    name = create(daemon, "io-late", "sh", "-c", FLOOD)
+def test_slow_client_gets_every_byte(daemon: Node) -> None:
+    """A slow reader applies back-pressure like a pipe, so nothing is dropped."""
+    name = create_container(daemon, "io-late", "sh", "-c", FLOOD)
     late = HijackedClient(daemon.socket, ATTACH.format(name))
     daemon.docker("start", name)
     other = HijackedClient(daemon.socket, f"/v1.47/containers/{name}/attach?stream=1&stderr=1")
@@ -88,9 +90,9 @@ def test_client_that_reads_late_gets_every_byte(daemon: Node) -> None:
     other.close()
 
 
-def test_client_that_never_reads_frees_the_container_when_it_goes(daemon: Node) -> None:
-    """A forgotten terminal that is closed must not have frozen the others for good."""
-    name = create(daemon, "io-stuck", "sh", "-c", FLOOD)
+def test_stalled_client_unblocks_the_container_when_it_disconnects(daemon: Node) -> None:
+    """Closing a forgotten terminal must let the other clients continue."""
+    name = create_container(daemon, "io-stuck", "sh", "-c", FLOOD)
     stuck = HijackedClient(daemon.socket, ATTACH.format(name))
     daemon.docker("start", name)
     other = HijackedClient(daemon.socket, f"/v1.47/containers/{name}/attach?stream=1&stderr=1")
@@ -102,9 +104,9 @@ def test_client_that_never_reads_frees_the_container_when_it_goes(daemon: Node) 
     other.close()
 
 
-def test_detach_keys_leave_a_terminal_running(daemon: Node) -> None:
-    """The server's side of them, for clients that do not watch themselves."""
-    name = create(daemon, "io-detach", "sh", options=("-it",))
+def test_detach_keys_leave_the_container_running(daemon: Node) -> None:
+    """The daemon detects them, for clients that do not do so themselves."""
+    name = create_container(daemon, "io-detach", "sh", options=("-it",))
     target = f"{ATTACH.format(name)}&detachKeys=a,ctrl-b"
     client = HijackedClient(daemon.socket, target)
     daemon.docker("start", name)
@@ -118,8 +120,7 @@ def test_detach_keys_leave_a_terminal_running(daemon: Node) -> None:
     client.close()
 
 
-def test_paused_container_refuses_attach(daemon: Node) -> None:
-    """409, no upgrade."""
+def test_attach_to_a_paused_container_gets_409(daemon: Node) -> None:
     daemon.docker("run", "-d", "--name", "io-paused", "busybox", "sleep", "60")
     daemon.docker("pause", "io-paused")
 

@@ -1,4 +1,4 @@
-"""Commands in real containers."""
+"""`docker exec` in real containers."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from tests.integration.node.node import Node, wait_until
 
 
 @pytest.fixture
-def box(daemon: Node) -> Iterator[str]:
-    """Give a container that sleeps."""
+def container_id(daemon: Node) -> Iterator[str]:
+    """Yield a sleeping container."""
     yield daemon.docker(
         "run", "-d", "--name", "io-box", "-e", "FROM=container", "busybox", "sleep", "300"
     ).stdout.strip()
@@ -21,7 +21,7 @@ def box(daemon: Node) -> Iterator[str]:
 
 
 @pytest.mark.parametrize(
-    ("command", "code", "words"),
+    ("command", "code", "message"),
     [
         (["true"], 0, ""),
         (["sh", "-c", "exit 3"], 3, ""),
@@ -30,73 +30,75 @@ def box(daemon: Node) -> Iterator[str]:
         (["sh", "-c", "kill -9 $$"], 137, ""),
     ],
 )
-def test_exit_codes(daemon: Node, box: str, command: list[str], code: int, words: str) -> None:
-    """As the CLI passes them on; 126 and 127 with the runtime's words."""
-    done = daemon.docker("exec", box, *command, check=False)
+def test_exit_codes(
+    daemon: Node, container_id: str, command: list[str], code: int, message: str
+) -> None:
+    """The CLI passes them on, and 126 and 127 come with the runtime's message."""
+    result = daemon.docker("exec", container_id, *command, check=False)
 
-    assert done.returncode == code
-    assert words in done.stderr + done.stdout
+    assert result.returncode == code
+    assert message in result.stderr + result.stdout
 
 
-def test_variables_user_and_directory(daemon: Node, box: str) -> None:
-    """The container's variables, and the command's own."""
-    done = daemon.docker(
-        "exec", "-e", "OWN=x", "-u", "1000:1001", "-w", "/tmp", box,
+def test_exec_env_user_and_workdir(daemon: Node, container_id: str) -> None:
+    """The command gets the container's environment and its own variables."""
+    result = daemon.docker(
+        "exec", "-e", "OWN=x", "-u", "1000:1001", "-w", "/tmp", container_id,
         "sh", "-c", "echo $FROM $OWN $(id -u):$(id -g) $(pwd)",
     )  # fmt: skip
 
-    assert done.stdout == "container x 1000:1001 /tmp\n"
+    assert result.stdout == "container x 1000:1001 /tmp\n"
 
 
-def test_unknown_user_is_an_error(daemon: Node, box: str) -> None:
-    """Docker's words."""
-    done = daemon.docker("exec", "-u", "nobodyhere", box, "true", check=False)
+def test_unknown_user_is_an_error(daemon: Node, container_id: str) -> None:
+    """The message is Docker's."""
+    result = daemon.docker("exec", "-u", "nobodyhere", container_id, "true", check=False)
 
-    assert done.returncode != 0
-    assert "unable to find user nobodyhere" in done.stderr + done.stdout
+    assert result.returncode != 0
+    assert "unable to find user nobodyhere" in result.stderr + result.stdout
 
 
-def test_privileged_has_all_capabilities(daemon: Node, box: str) -> None:
-    """And without it, no more than the container."""
+def test_privileged_exec_has_all_capabilities(daemon: Node, container_id: str) -> None:
+    """A plain exec has no more capabilities than its container."""
     script = "grep CapEff /proc/self/status"
 
-    plain = daemon.docker("exec", box, "sh", "-c", script).stdout.split()[1]
-    privileged = daemon.docker("exec", "--privileged", box, "sh", "-c", script).stdout.split()[1]
+    plain = daemon.docker("exec", container_id, "sh", "-c", script).stdout.split()[1]
+    privileged = daemon.docker(
+        "exec", "--privileged", container_id, "sh", "-c", script
+    ).stdout.split()[1]
 
     assert int(plain, 16) & int(privileged, 16) == int(plain, 16)
     assert int(plain, 16) < int(privileged, 16)
 
 
-def test_stdin_goes_through_to_its_end(daemon: Node, box: str) -> None:
-    """`docker exec -i … cat < file`."""
+def test_exec_stdin_is_delivered_until_eof(daemon: Node, container_id: str) -> None:
     data = bytes(range(256)) * 4096
 
-    done = subprocess.run(
-        ["docker", "-H", daemon.url, "exec", "-i", box, "cat"],
+    result = subprocess.run(
+        ["docker", "-H", daemon.url, "exec", "-i", container_id, "cat"],
         input=data, capture_output=True, timeout=60, check=True,
     )  # fmt: skip
 
-    assert done.stdout == data
+    assert result.stdout == data
 
 
-@pytest.mark.parametrize("verb", [["exec", "-i", "io-box"], ["run", "--rm", "-i", "busybox"]])
-def test_command_that_leaves_its_stdin_unread_is_told_whole(
-    daemon: Node, box: str, verb: list[str]
+@pytest.mark.parametrize("arguments", [["exec", "-i", "io-box"], ["run", "--rm", "-i", "busybox"]])
+def test_exec_that_ignores_stdin_still_returns_output_and_exit_code(
+    daemon: Node, container_id: str, arguments: list[str]
 ) -> None:
-    """`generate | docker exec -i … head -n 1`: the output, and the command's own exit code."""
+    """An example is `generate | docker exec -i … head -n 1`."""
     for _ in range(5):
-        done = subprocess.run(
-            ["docker", "-H", daemon.url, *verb, "sh", "-c", "echo result; exit 3"],
+        result = subprocess.run(
+            ["docker", "-H", daemon.url, *arguments, "sh", "-c", "echo result; exit 3"],
             input=bytes(4_000_000), capture_output=True, timeout=60, check=False,
         )  # fmt: skip
 
-        assert (3, b"result\n", b"") == (done.returncode, done.stdout, done.stderr)
+        assert (3, b"result\n", b"") == (result.returncode, result.stdout, result.stderr)
 
 
-def test_detached_command_runs_on_and_is_inspected(daemon: Node, box: str) -> None:
-    """`docker exec -d`."""
+def test_detached_exec_keeps_running_and_can_be_inspected(daemon: Node, container_id: str) -> None:
     api = daemon.api().api
-    created = api.exec_create(box, ["sh", "-c", "sleep 0.2; exit 5"])
+    created = api.exec_create(container_id, ["sh", "-c", "sleep 0.2; exit 5"])
 
     api.exec_start(created["Id"], detach=True)
 
@@ -105,10 +107,10 @@ def test_detached_command_runs_on_and_is_inspected(daemon: Node, box: str) -> No
     assert not api.exec_inspect(created["Id"])["Running"]
 
 
-def test_terminal_has_its_size_from_the_start(daemon: Node, box: str) -> None:
-    """ConsoleSize, api 1.42."""
+def test_console_size_applies_from_the_start(daemon: Node, container_id: str) -> None:
+    """`ConsoleSize` was added in API 1.42."""
     request = {"Cmd": ["stty", "size"], "AttachStdin": True, "AttachStdout": True, "Tty": True}
-    exec_id = daemon.api().api.exec_create(box, request["Cmd"], stdin=True, tty=True)["Id"]
+    exec_id = daemon.api().api.exec_create(container_id, request["Cmd"], stdin=True, tty=True)["Id"]
 
     client = HijackedClient(
         daemon.socket, f"/v1.47/exec/{exec_id}/start", {"Tty": True, "ConsoleSize": [33, 77]}
@@ -118,9 +120,10 @@ def test_terminal_has_its_size_from_the_start(daemon: Node, box: str) -> None:
     client.close()
 
 
-def test_input_sent_behind_the_request_reaches_the_command(daemon: Node, box: str) -> None:
-    """Clients need not wait for the answer before they type."""
-    exec_id = daemon.api().api.exec_create(box, ["cat"], stdin=True)["Id"]
+def test_stdin_sent_before_the_response_reaches_the_command(
+    daemon: Node, container_id: str
+) -> None:
+    exec_id = daemon.api().api.exec_create(container_id, ["cat"], stdin=True)["Id"]
 
     client = HijackedClient(
         daemon.socket, f"/v1.47/exec/{exec_id}/start", {"Detach": False}, early=b"early"
@@ -131,10 +134,10 @@ def test_input_sent_behind_the_request_reaches_the_command(daemon: Node, box: st
     client.close()
 
 
-def test_client_that_vanishes_leaves_the_command_running(daemon: Node, box: str) -> None:
-    """As Docker does."""
+def test_client_disconnect_leaves_the_exec_running(daemon: Node, container_id: str) -> None:
+    """Docker behaves the same way."""
     api = daemon.api().api
-    exec_id = api.exec_create(box, ["sh", "-c", "echo up; sleep 60"])["Id"]
+    exec_id = api.exec_create(container_id, ["sh", "-c", "echo up; sleep 60"])["Id"]
     client = HijackedClient(daemon.socket, f"/v1.47/exec/{exec_id}/start", {})
     client.read_until(b"up\n")
 
@@ -143,9 +146,8 @@ def test_client_that_vanishes_leaves_the_command_running(daemon: Node, box: str)
     assert api.exec_inspect(exec_id)["Running"]
 
 
-def test_second_start_is_a_conflict(daemon: Node, box: str) -> None:
-    """409, no upgrade."""
-    exec_id = daemon.api().api.exec_create(box, ["sleep", "60"])["Id"]
+def test_second_exec_start_gets_409(daemon: Node, container_id: str) -> None:
+    exec_id = daemon.api().api.exec_create(container_id, ["sleep", "60"])["Id"]
     daemon.api().api.exec_start(exec_id, detach=True)
 
     client = HijackedClient(daemon.socket, f"/v1.47/exec/{exec_id}/start", {})
@@ -154,24 +156,26 @@ def test_second_start_is_a_conflict(daemon: Node, box: str) -> None:
     client.close()
 
 
-def test_top_shows_the_containers_processes_alone(daemon: Node, box: str) -> None:
-    """With the columns of `ps`."""
-    # A container counts as started a moment before the runtime has become its command.
-    wait_until(lambda: "sleep" in daemon.docker("top", box).stdout, "the command to run")
-    default = daemon.docker("top", box).stdout.splitlines()
-    chosen = daemon.docker("top", box, "-o", "pid,comm").stdout.splitlines()
+def test_top_lists_only_the_container_processes(daemon: Node, container_id: str) -> None:
+    """The columns are those of `ps`."""
+    # A container is reported as started shortly before the runtime execs its command.
+    wait_until(lambda: "sleep" in daemon.docker("top", container_id).stdout, "the command to run")
+    default = daemon.docker("top", container_id).stdout.splitlines()
+    custom = daemon.docker("top", container_id, "-o", "pid,comm").stdout.splitlines()
 
     assert [line.split()[-2:] for line in default[1:]] == [["sleep", "300"]]
-    assert chosen[0].split() == ["PID", "COMMAND"]
-    assert [line.split()[1] for line in chosen[1:]] == ["sleep"]
+    assert custom[0].split() == ["PID", "COMMAND"]
+    assert [line.split()[1] for line in custom[1:]] == ["sleep"]
 
 
-@pytest.mark.parametrize("verb", [["exec", "io-off", "true"], ["top", "io-off"]])
-def test_stopped_container_is_a_conflict(daemon: Node, verb: list[str]) -> None:
-    """Docker's words."""
+@pytest.mark.parametrize("arguments", [["exec", "io-off", "true"], ["top", "io-off"]])
+def test_exec_and_top_on_a_stopped_container_are_refused(
+    daemon: Node, arguments: list[str]
+) -> None:
+    """The message is Docker's."""
     daemon.docker("create", "--name", "io-off", "busybox", "true")
 
-    refused = daemon.docker(*verb, check=False)
+    refused = daemon.docker(*arguments, check=False)
 
     assert refused.returncode == 1
     assert "is not running" in refused.stderr

@@ -8,8 +8,7 @@ from pathlib import Path
 from tests.integration.node.node import Node, wait_until
 
 
-def test_streams_come_apart_and_complete(daemon: Node) -> None:
-    """What the CLI prints to its stdout and stderr."""
+def test_logs_separate_stdout_and_stderr(daemon: Node) -> None:
     daemon.docker("run", "--name", "io-both", "busybox", "sh", "-c", "echo out; echo err >&2")
 
     logs = daemon.docker("logs", "io-both")
@@ -17,8 +16,8 @@ def test_streams_come_apart_and_complete(daemon: Node) -> None:
     assert (logs.stdout, logs.stderr) == ("out\n", "err\n")
 
 
-def test_any_bytes_and_long_lines_come_back(daemon: Node) -> None:
-    """Longer than any buffer in between, without a newline at the end."""
+def test_binary_data_and_long_lines_are_preserved(daemon: Node) -> None:
+    """The line is longer than any buffer on the way, and has no final newline."""
     script = "head -c 300000 /dev/zero | tr '\\0' x; printf '\\r\\n\\377\\001end'"
     container = daemon.api().containers.run("busybox", ["sh", "-c", script], detach=True)
 
@@ -27,8 +26,8 @@ def test_any_bytes_and_long_lines_come_back(daemon: Node) -> None:
     assert container.logs() == b"x" * 300000 + b"\r\n\xff\x01end"
 
 
-def test_following_ends_with_the_container_and_misses_nothing(daemon: Node) -> None:
-    """10,000 lines as fast as they come."""
+def test_follow_ends_with_the_container_and_misses_nothing(daemon: Node) -> None:
+    """The container writes 10,000 lines at full speed."""
     script = "for i in $(seq 10000); do echo line $i; done"
     daemon.docker("run", "-d", "--name", "io-follow", "busybox", "sh", "-c", script)
 
@@ -38,7 +37,6 @@ def test_following_ends_with_the_container_and_misses_nothing(daemon: Node) -> N
 
 
 def test_tail_since_and_timestamps(daemon: Node) -> None:
-    """As a person looks for the last words."""
     daemon.docker("run", "--name", "io-tail", "busybox", "sh", "-c", "seq 5; sleep 0.2; echo late")
 
     stamped = daemon.docker("logs", "-t", "--tail", "1", "io-tail").stdout
@@ -50,8 +48,8 @@ def test_tail_since_and_timestamps(daemon: Node) -> None:
     assert daemon.docker("logs", "--tail", "0", "io-tail").stdout == ""
 
 
-def test_driver_none_says_so(daemon: Node) -> None:
-    """Docker's words."""
+def test_logs_with_driver_none_is_refused(daemon: Node) -> None:
+    """The message is Docker's."""
     daemon.docker("run", "--name", "io-none", "--log-driver", "none", "busybox", "true")
 
     logs = daemon.docker("logs", "io-none", check=False)
@@ -60,8 +58,7 @@ def test_driver_none_says_so(daemon: Node) -> None:
     assert "configured logging driver does not support reading" in logs.stderr
 
 
-def test_follower_that_vanishes_leaves_no_open_log(daemon: Node) -> None:
-    """A hundred dashboards that come and go."""
+def test_disconnected_follower_leaves_no_log_file_open(daemon: Node) -> None:
     daemon.docker("run", "-d", "--name", "io-open", "busybox", "sh", "-c", "echo x; sleep 60")
     assert daemon.process is not None
     fds = Path(f"/proc/{daemon.process.pid}/fd")

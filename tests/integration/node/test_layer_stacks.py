@@ -1,4 +1,4 @@
-"""Any stack of layers shows what the OCI image specification says, whatever the entries' order."""
+"""Any stack of layers mounts as the OCI image specification says, in any entry order."""
 
 from __future__ import annotations
 
@@ -13,53 +13,56 @@ from hypothesis import strategies as st
 from tests.examples import scaled
 from tests.integration.node.node import wait_until
 from tests.integration.node.test_images_unpack import entry, make_tar
-from tests.integration.node.test_implicit_directories import Stack
+from tests.integration.node.test_implicit_directories import LayerStack
 
 PATHS = ("a", "b", "a/c", "a/b", "a/c/d", "b/c", "b/c/d/e")
-MADE = 0o755
-# A directory with its mode, a file, a whiteout of the path, an opaque mark in it.
+IMPLICIT_MODE = 0o755
+# A step adds a directory with a mode (d), a file (f), a whiteout (w) or an opaque marker (o).
 STEPS = st.tuples(st.sampled_from("dfwo"), st.sampled_from(PATHS), st.sampled_from([0o700, 0o1777]))
 Step = tuple[str, str, int]
-Seen = dict[str, int | None]  # the mode of a directory, None for a file
+Listing = dict[str, int | None]  # the mode of a directory, None for a file
 
 
-def above(path: str) -> list[str]:
-    """Return the directories above a path."""
+def ancestors(path: str) -> list[str]:
+    """Return the ancestor directories of a path."""
     parts = path.split("/")
     return ["/".join(parts[:count]) for count in range(1, len(parts))]
 
 
-def applied(lower: Seen, steps: list[Step]) -> Seen:
-    """Return what is to be seen when a layer lies on others; -1 is a directory it does not list."""
-    own: Seen = {}
-    gone, emptied = set(), set()
+def apply_layer(lower: Listing, steps: list[Step]) -> Listing:
+    """Model a layer applied to `lower`. Mode -1 marks a directory that the layer omits."""
+    upper: Listing = {}
+    deleted, opaque = set(), set()
     for kind, path, mode in steps:
-        needed = [*above(path), path] if kind == "o" else above(path)
-        assume(all(own.get(each, 0) is not None for each in needed))  # else it is refused
-        own.update({each: -1 for each in needed if each not in own})
+        needed = [*ancestors(path), path] if kind == "o" else ancestors(path)
+        assume(all(upper.get(parent, 0) is not None for parent in needed))  # else it is refused
+        upper.update({parent: -1 for parent in needed if parent not in upper})
         if kind == "d":
-            if own.get(path, 0) is None:  # the file has already replaced the lower directory
-                emptied.add(path)
-            own[path] = mode
+            if upper.get(path, 0) is None:  # the file has already replaced the lower directory
+                opaque.add(path)
+            upper[path] = mode
         elif kind == "f":
-            own = {each: own[each] for each in own if path not in {each, *above(each)}}
-            own[path] = None
+            upper = {name: upper[name] for name in upper if path not in {name, *ancestors(name)}}
+            upper[path] = None
         elif kind == "w":
-            gone.add(path)
-            own.update({path: MADE} if own.get(path) == -1 else {})
+            deleted.add(path)
+            upper.update({path: IMPLICIT_MODE} if upper.get(path) == -1 else {})
         else:
-            emptied.add(path)
-    files = {path for path, mode in own.items() if mode is None}
-    kept = {
+            opaque.add(path)
+    files = {path for path, mode in upper.items() if mode is None}
+    visible = {
         path: mode
         for path, mode in lower.items()
-        if not {path, *above(path)} & (gone | files) and not {*above(path)} & emptied
+        if not {path, *ancestors(path)} & (deleted | files) and not {*ancestors(path)} & opaque
     }
-    found = {path: kept.get(path) or MADE if mode == -1 else mode for path, mode in own.items()}
-    return {**kept, **found}
+    merged = {
+        path: visible.get(path) or IMPLICIT_MODE if mode == -1 else mode
+        for path, mode in upper.items()
+    }
+    return {**visible, **merged}
 
 
-def packed_steps(steps: list[Step]) -> bytes:
+def make_layer_tar(steps: list[Step]) -> bytes:
     """Return the layer's tar."""
     members = []
     for kind, path, mode in steps:
@@ -70,8 +73,8 @@ def packed_steps(steps: list[Step]) -> bytes:
     return make_tar(*members)
 
 
-def seen(root: Path) -> Seen:
-    """Return what a container sees; a whiteout that hides nothing is a name without a file."""
+def list_rootfs(root: Path) -> Listing:
+    """List what a container sees, skipping whiteouts that hide nothing and have no file."""
     paths = [path for path in root.rglob("*") if path.exists() and path.name != ".dockerenv"]
     return {
         str(path.relative_to(root)): stat.S_IMODE(path.stat().st_mode) if path.is_dir() else None
@@ -93,18 +96,18 @@ def seen(root: Path) -> Seen:
     base=st.lists(STEPS.filter(lambda step: step[0] in "df"), min_size=1, max_size=4),
     uppers=st.lists(st.lists(STEPS, min_size=1, max_size=5), min_size=1, max_size=2),
 )
-async def test_a_container_sees_what_its_layers_say(
+async def test_mounted_rootfs_matches_the_layer_model(
     base: list[Step], uppers: list[list[Step]]
 ) -> None:
-    expected: Seen = {}
+    expected: Listing = {}
     for steps in (base, *uppers):
-        expected = applied(expected, steps)
+        expected = apply_layer(expected, steps)
 
-    with tempfile.TemporaryDirectory(prefix="skep-layers-") as place:
-        stack = Stack(Path(place))
+    with tempfile.TemporaryDirectory(prefix="skep-layers-") as directory:
+        stack = LayerStack(Path(directory))
         try:
-            await stack.unpack(*map(packed_steps, (base, *uppers)))
-            assert expected == seen(await stack.container())
+            await stack.unpack(*map(make_layer_tar, (base, *uppers)))
+            assert expected == list_rootfs(await stack.mount_container())
         finally:
             await stack.store.remove("box")
             trash = stack.root / "trash"

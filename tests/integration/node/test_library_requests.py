@@ -1,4 +1,4 @@
-"""Requests that libraries send and the docker command does not, with dockerd's results."""
+"""Requests that client libraries send but the docker CLI does not, with dockerd's results."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ import pytest
 from tests.integration.node.daemon_health import UnixConnection
 from tests.integration.node.hijacked import HijackedClient
 from tests.integration.node.node import Node, wait_until
-from tests.integration.node.test_requests import SLEEPER, ask
+from tests.integration.node.test_requests import SLEEPER, send_request
 
 
 def _create(daemon: Node, version: str = "1.56", **body: object) -> str:
     path = f"/v{version}/containers/create"
-    status, answer = ask(daemon, "POST", path, {"Image": "busybox", **body})
-    assert status == 201, answer
-    return str(answer["Id"])
+    status, response = send_request(daemon, "POST", path, {"Image": "busybox", **body})
+    assert status == 201, response
+    return str(response["Id"])
 
 
 def _read(daemon: Node, path: str, size: int | None = None) -> bytes:
@@ -32,11 +32,11 @@ def _read(daemon: Node, path: str, size: int | None = None) -> bytes:
 
 
 def _row(daemon: Node, container_id: str) -> Any:
-    _, rows = ask(daemon, "GET", "/containers/json?all=1")
+    _, rows = send_request(daemon, "GET", "/containers/json?all=1")
     return next(row for row in rows if row["Id"] == container_id)
 
 
-def test_client_that_hangs_up_does_not_spoil_the_next_request(daemon: Node) -> None:
+def test_client_disconnect_does_not_corrupt_the_next_request(daemon: Node) -> None:
     prefix = f"/containers/{_create(daemon)}"
     expected = len(_read(daemon, f"{prefix}/export"))
     sizes = set()
@@ -56,9 +56,9 @@ def test_state_has_the_exit_code_when_the_attached_output_ends(daemon: Node) -> 
         attached = HijackedClient(
             daemon.socket, f"/containers/{container_id}/attach?stream=1&stdout=1"
         )
-        ask(daemon, "POST", f"/containers/{container_id}/start")
+        send_request(daemon, "POST", f"/containers/{container_id}/start")
         attached.read_all()
-        state = ask(daemon, "GET", f"/containers/{container_id}/json")[1]["State"]
+        state = send_request(daemon, "GET", f"/containers/{container_id}/json")[1]["State"]
         attached.close()
         states.add((state["Status"], state["ExitCode"]))
 
@@ -68,15 +68,15 @@ def test_state_has_the_exit_code_when_the_attached_output_ends(daemon: Node) -> 
 def test_auto_removed_container_still_gives_its_log_and_exit_code(daemon: Node) -> None:
     command = ["sh", "-c", "echo hi; exit 4"]
     prefix = f"/containers/{_create(daemon, Cmd=command, HostConfig={'AutoRemove': True})}"
-    ask(daemon, "POST", f"{prefix}/start")
-    wait_until(lambda: ask(daemon, "GET", f"{prefix}/json")[0] == 404, "the removal")
+    send_request(daemon, "POST", f"{prefix}/start")
+    wait_until(lambda: send_request(daemon, "GET", f"{prefix}/json")[0] == 404, "the removal")
 
     log = _read(daemon, f"{prefix}/logs?stdout=1&follow=1")
-    inspects = [ask(daemon, "GET", f"{prefix}/json")[0] for _ in range(2)]
-    status, answer = ask(daemon, "POST", f"{prefix}/wait")
+    inspects = [send_request(daemon, "GET", f"{prefix}/json")[0] for _ in range(2)]
+    status, response = send_request(daemon, "POST", f"{prefix}/wait")
 
     assert inspects == [200, 404]
-    assert (log[8:], status, answer["StatusCode"]) == (b"hi\n", 200, 4)
+    assert (log[8:], status, response["StatusCode"]) == (b"hi\n", 200, 4)
 
 
 def test_docker_py_runs_a_short_command_with_auto_remove(daemon: Node) -> None:
@@ -123,21 +123,25 @@ def test_container_without_networks_has_no_route(daemon: Node, body: dict[str, A
 def test_invalid_container_is_refused_at_create(
     daemon: Node, body: dict[str, Any], message: str
 ) -> None:
-    status, answer = ask(daemon, "POST", "/containers/create", {"Image": "busybox", **body})
+    status, response = send_request(
+        daemon, "POST", "/containers/create", {"Image": "busybox", **body}
+    )
 
-    assert (status, message in answer["message"]) == (400, True)
+    assert (status, message in response["message"]) == (400, True)
 
 
 def test_exec_of_an_unknown_user_is_refused_at_create(daemon: Node) -> None:
     daemon.docker("run", "-d", "--name", "web", *SLEEPER)
     daemon.docker("exec", "-u", "www", "web", "true")
 
-    status, _ = ask(daemon, "POST", "/containers/web/exec", {"User": "nosuch", "Cmd": ["id"]})
+    status, _ = send_request(
+        daemon, "POST", "/containers/web/exec", {"User": "nosuch", "Cmd": ["id"]}
+    )
 
     assert (status, daemon.inspect("web")["ExecIDs"]) == (400, None)
 
 
-def test_arguments_may_come_as_a_form(daemon: Node) -> None:
+def test_query_arguments_may_be_sent_as_a_form(daemon: Node) -> None:
     container_id = _create(daemon)
     connection = UnixConnection(daemon)
     headers = {"Content-Type": "application/x-www-form-urlencoded"}
@@ -150,10 +154,10 @@ def test_arguments_may_come_as_a_form(daemon: Node) -> None:
 
 
 @pytest.mark.parametrize("network", ["host", "none"])
-def test_list_shows_no_ports_without_an_own_network(daemon: Node, network: str) -> None:
-    done = daemon.docker("run", "-d", "--network", network, "--expose", "80", *SLEEPER)
+def test_list_shows_no_ports_in_host_or_none_network_mode(daemon: Node, network: str) -> None:
+    result = daemon.docker("run", "-d", "--network", network, "--expose", "80", *SLEEPER)
 
-    assert _row(daemon, done.stdout.strip())["Ports"] == []
+    assert _row(daemon, result.stdout.strip())["Ports"] == []
 
 
 def test_list_shows_the_image_id_once_its_name_is_gone(daemon: Node) -> None:
@@ -171,9 +175,9 @@ def test_task_containers_are_found_by_is_task(daemon: Node) -> None:
     task = _create(daemon, Labels={"com.docker.swarm.task": ""})
     _create(daemon)
 
-    found = daemon.docker("ps", "-aq", "--no-trunc", "--filter", "is-task=true").stdout.split()
+    ids = daemon.docker("ps", "-aq", "--no-trunc", "--filter", "is-task=true").stdout.split()
 
-    assert found == [task]
+    assert ids == [task]
 
 
 def test_privileged_container_has_no_masked_paths(daemon: Node) -> None:
@@ -201,25 +205,25 @@ def test_read_only_bind_is_recursive_from_1_44_on(
     subprocess.run(["mount", "-t", "tmpfs", "l-inner", inner], check=True)
 
     try:
-        done = daemon.docker("start", "-a", container_id, check=False)
+        result = daemon.docker("start", "-a", container_id, check=False)
     finally:
         subprocess.run(["umount", inner], check=True)
 
-    assert (done.returncode == 0) == is_writable
+    assert (result.returncode == 0) == is_writable
 
 
 def test_old_versions_ignore_newer_arguments(daemon: Node) -> None:
     daemon.docker("run", "-d", "--name", "web", *SLEEPER)
 
-    stopped, _ = ask(daemon, "POST", "/v1.41/containers/web/stop?t=0&signal=nosuch")
-    _, waited = ask(daemon, "POST", "/v1.29/containers/web/wait?condition=removed")
-    _, usage = ask(daemon, "GET", "/v1.41/system/df?type=volume")
+    stopped, _ = send_request(daemon, "POST", "/v1.41/containers/web/stop?t=0&signal=nosuch")
+    _, waited = send_request(daemon, "POST", "/v1.29/containers/web/wait?condition=removed")
+    _, usage = send_request(daemon, "GET", "/v1.41/system/df?type=volume")
 
     assert (stopped, waited["StatusCode"], "Images" in usage) == (204, 137, True)
 
 
-def test_old_versions_list_images_in_their_own_form(daemon: Node) -> None:
-    _, filtered = ask(daemon, "GET", "/v1.40/images/json?filter=nosuch")
+def test_old_api_versions_get_the_legacy_image_list(daemon: Node) -> None:
+    _, filtered = send_request(daemon, "GET", "/v1.40/images/json?filter=nosuch")
     counts = [
         json.loads(_read(daemon, f"/v{version}/images/json"))[0]["Containers"]
         for version in ("1.50", "1.51")

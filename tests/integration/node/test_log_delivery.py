@@ -1,4 +1,4 @@
-"""Logs of real containers on their way to log servers that the tests open."""
+"""Delivery of container logs to log servers that the tests run."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.integration.node.node import Node, wait_until
 
 
 class SyslogServer:
-    """Keeps the text of each message that comes to a unix socket."""
+    """Records the text of each syslog message that arrives on a unix socket."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -24,7 +24,7 @@ class SyslogServer:
         self._thread.start()
 
     def close(self) -> None:
-        """End; who sends then is refused."""
+        """Stop the server, so that senders are refused."""
         self._socket.shutdown(socket.SHUT_RDWR)
         self._thread.join()
         self._socket.close()
@@ -37,26 +37,32 @@ class SyslogServer:
 
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[SyslogServer]:
-    """Lend a server."""
-    found = SyslogServer(tmp_path / "log")
-    yield found
-    found.close()
+    """Yield a syslog server."""
+    syslog = SyslogServer(tmp_path / "log")
+    yield syslog
+    syslog.close()
 
 
-def options(path: Path, *more: str) -> list[str]:
-    """Return the flags of `docker run`."""
-    words = [f"syslog-address=unix://{path}", *more]
-    return ["--log-driver", "syslog", *(part for word in words for part in ("--log-opt", word))]
+def syslog_flags(path: Path, *more: str) -> list[str]:
+    """Return the `docker run` flags that log to the socket at `path`."""
+    log_options = [f"syslog-address=unix://{path}", *more]
+    return [
+        "--log-driver",
+        "syslog",
+        *(part for option in log_options for part in ("--log-opt", option)),
+    ]
 
 
-def numbered(lines: int) -> list[str]:
-    """Return what the containers here write."""
+def numbered_lines(lines: int) -> list[str]:
+    """Return the lines that the test containers write."""
     return [f"line {number}" for number in range(1, lines + 1)]
 
 
-def test_all_of_a_short_life_arrives(daemon: Node, server: SyslogServer) -> None:
-    """Also of a container that is removed at its end; a line without an end is one too."""
-    flags = options(server.path)
+def test_all_output_of_a_short_lived_container_is_delivered(
+    daemon: Node, server: SyslogServer
+) -> None:
+    """The test includes `--rm` containers, and a last line without a newline."""
+    flags = syslog_flags(server.path)
     script = "echo out; echo err >&2; printf open"
 
     daemon.docker("run", "--rm", *flags, "busybox", "sh", "-c", script)
@@ -67,11 +73,13 @@ def test_all_of_a_short_life_arrives(daemon: Node, server: SyslogServer) -> None
     assert daemon.docker("logs", "kept").stdout == "again\n"
 
 
-def test_a_killed_daemon_loses_nothing(killable_daemon: Node, server: SyslogServer) -> None:
-    """Nor do rotations; what was under way comes twice at most."""
+def test_daemon_crash_and_log_rotation_lose_no_line(
+    killable_daemon: Node, server: SyslogServer
+) -> None:
+    """Lines that were in flight may be delivered twice."""
     node = killable_daemon
     script = "trap exit USR1; i=0; while :; do i=$((i+1)); echo line $i; usleep 500; done"
-    flags = options(server.path, "cache-max-size=20k", "cache-max-file=1000")
+    flags = syslog_flags(server.path, "cache-max-size=20k", "cache-max-file=1000")
     node.docker("run", "-d", "--name", "long", *flags, "busybox", "sh", "-c", script)
     wait_until(lambda: len(server.texts) > 500, "lines")
     node.kill()
@@ -82,21 +90,23 @@ def test_a_killed_daemon_loses_nothing(killable_daemon: Node, server: SyslogServ
 
     written = node.docker("logs", "long").stdout.splitlines()
     wait_until(lambda: written[-1] in server.texts[-1:], "the last line")
-    assert written == numbered(len(written))
+    assert written == numbered_lines(len(written))
     assert list(dict.fromkeys(server.texts)) == written
 
 
-def test_a_dead_server_stops_no_container(daemon: Node, tmp_path: Path) -> None:
-    """It gets all when it is back; only a start needs it."""
+def test_unreachable_server_does_not_stop_running_containers(daemon: Node, tmp_path: Path) -> None:
+    """The backlog is delivered when the server returns. Only a start needs the server."""
     path = tmp_path / "log"
     server = SyslogServer(path)
     script = "while [ ! -e /go ]; do usleep 10000; done; echo one; sleep 100"
-    daemon.docker("run", "-d", "--name", "going", *options(path), "busybox", "sh", "-c", script)
+    daemon.docker(
+        "run", "-d", "--name", "going", *syslog_flags(path), "busybox", "sh", "-c", script
+    )
     server.close()
 
     daemon.docker("exec", "going", "touch", "/go")
     wait_until(lambda: daemon.docker("logs", "going").stdout == "one\n", "the line")
-    refused = daemon.docker("run", "--rm", *options(path), "busybox", "true", check=False)
+    refused = daemon.docker("run", "--rm", *syslog_flags(path), "busybox", "true", check=False)
     assert "failed to initialize logging driver: dial unix" in refused.stderr
 
     server = SyslogServer(path)
@@ -106,11 +116,11 @@ def test_a_dead_server_stops_no_container(daemon: Node, tmp_path: Path) -> None:
 
 
 def test_without_a_cache_docker_logs_is_refused(daemon: Node, server: SyslogServer) -> None:
-    """In Docker's words."""
-    flags = options(server.path, "cache-disabled=true")
+    """The message is Docker's."""
+    flags = syslog_flags(server.path, "cache-disabled=true")
     daemon.docker("run", "--name", "uncached", *flags, "busybox", "echo", "hi")
 
-    done = daemon.docker("logs", "uncached", check=False)
+    result = daemon.docker("logs", "uncached", check=False)
 
-    assert "configured logging driver does not support reading" in done.stderr
+    assert "configured logging driver does not support reading" in result.stderr
     wait_until(lambda: server.texts == ["hi"], "the line")

@@ -1,4 +1,4 @@
-"""Rotation of the logs of real containers: bounds are kept, and not one line is lost."""
+"""Log rotation of real containers keeps the size limits and loses no line."""
 
 from __future__ import annotations
 
@@ -20,51 +20,58 @@ _ENDLESS = "i=0; while true; do i=$((i+1)); echo line $i; [ $((i % 20)) = 0 ] &&
 
 def _run(node: Node, name: str, script: str, **options: str) -> Path:
     """Start a container that writes numbered lines; return its log's path."""
-    words = [word for key, value in options.items() for word in ("--log-opt", f"{key}={value}")]
-    words = [word.replace("max_", "max-") for word in words]
-    node.docker("run", "-d", "--name", name, *words, "busybox", "sh", "-c", script)
+    flags = [flag for key, value in options.items() for flag in ("--log-opt", f"{key}={value}")]
+    flags = [flag.replace("max_", "max-") for flag in flags]
+    node.docker("run", "-d", "--name", name, *flags, "busybox", "sh", "-c", script)
     return Path(str(node.inspect(name)["LogPath"]))
 
 
-def _writer(lines: int) -> str:
+def _writer_script(lines: int) -> str:
     return f"i=0; while [ $i -lt {lines} ]; do i=$((i+1)); echo line $i; done"
 
 
-def _aside(path: Path) -> list[str]:
+def _rotated_suffixes(path: Path) -> list[str]:
     return sorted(
-        each.name.removeprefix(f"{path.name}.") for each in path.parent.glob(f"{path.name}.*")
+        file.name.removeprefix(f"{path.name}.") for file in path.parent.glob(f"{path.name}.*")
     )
 
 
-def _has_aside(path: Path, count: int) -> bool:
-    return len(_aside(path)) >= count
+def _has_rotated(path: Path, count: int) -> bool:
+    return len(_rotated_suffixes(path)) >= count
 
 
-def _numbered(lines: int) -> list[str]:
+def _numbered_lines(lines: int) -> list[str]:
     return [f"line {number}" for number in range(1, lines + 1)]
 
 
-def test_no_line_is_lost_or_doubled_at_full_speed(daemon: Node) -> None:
-    """The monitor writes on while its log is renamed under its hands."""
-    path = _run(daemon, "rot-all", _writer(40_000), max_size="100k", max_file="1000")
+def test_no_line_is_lost_or_duplicated_at_full_speed(daemon: Node) -> None:
+    """The monitor keeps writing while its log file is renamed."""
+    path = _run(daemon, "rot-all", _writer_script(40_000), max_size="100k", max_file="1000")
 
     daemon.docker("wait", "rot-all")
 
-    assert len(_aside(path)) >= 3
-    assert daemon.docker("logs", "rot-all").stdout.splitlines() == _numbered(40_000)
+    assert len(_rotated_suffixes(path)) >= 3
+    assert daemon.docker("logs", "rot-all").stdout.splitlines() == _numbered_lines(40_000)
 
 
 def test_a_follower_reads_through_rotations(daemon: Node) -> None:
-    """From the first line to the last, compressed under its eyes."""
-    _run(daemon, "rot-follow", _writer(40_000), max_size="100k", max_file="1000", compress="true")
+    """The follower gets every line, even while rotated files are being compressed."""
+    _run(
+        daemon,
+        "rot-follow",
+        _writer_script(40_000),
+        max_size="100k",
+        max_file="1000",
+        compress="true",
+    )
 
     followed = daemon.docker("logs", "-f", "rot-follow").stdout.splitlines()
 
-    assert followed == _numbered(40_000)
+    assert followed == _numbered_lines(40_000)
 
 
-def test_as_many_files_as_asked_for_are_kept(daemon: Node) -> None:
-    """`max-file` counts the present one; the newest lines are those that stay."""
+def test_max_file_limits_the_number_of_files(daemon: Node) -> None:
+    """The count includes the current file, and the newest lines are kept."""
     path = _run(daemon, "rot-few", _ENDLESS, max_size="50k", max_file="3")
 
     def first_line() -> str:
@@ -73,51 +80,49 @@ def test_as_many_files_as_asked_for_are_kept(daemon: Node) -> None:
     wait_until(lambda: first_line() != "line 1", "the oldest lines to be deleted", 60)
     daemon.docker("kill", "rot-few")
 
-    wait_until(lambda: _aside(path) == ["1", "2"], "the surplus to be deleted")
-    kept = daemon.docker("logs", "rot-few").stdout.splitlines()
-    last = int(kept[-1].removeprefix("line "))
-    assert kept == _numbered(last)[-len(kept) :]
-    assert len(kept) < last
+    wait_until(lambda: _rotated_suffixes(path) == ["1", "2"], "the surplus to be deleted")
+    lines = daemon.docker("logs", "rot-few").stdout.splitlines()
+    last = int(lines[-1].removeprefix("line "))
+    assert lines == _numbered_lines(last)[-len(lines) :]
+    assert len(lines) < last
 
 
-def test_the_tail_reaches_into_compressed_files(daemon: Node) -> None:
-    """And no further than it must."""
+def test_tail_reads_into_compressed_files(daemon: Node) -> None:
     path = _run(
-        daemon, "rot-tail", _writer(30_000), max_size="100k", max_file="100", compress="true"
+        daemon, "rot-tail", _writer_script(30_000), max_size="100k", max_file="100", compress="true"
     )
     daemon.docker("wait", "rot-tail")
 
     tail = daemon.docker("logs", "--tail", "10000", "rot-tail").stdout.splitlines()
 
-    assert tail == _numbered(30_000)[-10_000:]
-    assert any(name.endswith(".gz") for name in _aside(path))
+    assert tail == _numbered_lines(30_000)[-10_000:]
+    assert any(name.endswith(".gz") for name in _rotated_suffixes(path))
 
 
-def test_the_local_driver_is_bounded_without_options(daemon: Node) -> None:
-    """Read back as any other."""
+def test_local_driver_works_without_options(daemon: Node) -> None:
     daemon.docker("run", "--name", "rot-local", "--log-driver", "local", "busybox", "echo", "hi")
 
     assert daemon.docker("logs", "rot-local").stdout == "hi\n"
 
 
-def test_a_crash_in_the_middle_of_a_rotation_loses_nothing(killable_daemon: Node) -> None:
-    """Killed at whatever moment, over and over, while a container writes all the time."""
+def test_crash_during_rotation_loses_nothing(killable_daemon: Node) -> None:
+    """The daemon is killed repeatedly while a container writes continuously."""
     node = killable_daemon
     path = _run(node, "rot-crash", _ENDLESS, max_size="50k", max_file="10000", compress="true")
     for _ in range(2):
-        wanted = len(_aside(path)) + 2
-        wait_until(partial(_has_aside, path, wanted), "rotations")
+        rotations = len(_rotated_suffixes(path)) + 2
+        wait_until(partial(_has_rotated, path, rotations), "rotations")
         node.kill()
         node.start()
 
     node.docker("kill", "rot-crash")
 
     lines = node.docker("logs", "rot-crash").stdout.splitlines()
-    assert lines[:-1] == _numbered(len(lines) - 1)
+    assert lines[:-1] == _numbered_lines(len(lines) - 1)
 
 
-def test_cut_between_rename_and_reopening_is_finished(killable_daemon: Node) -> None:
-    """What a crash right after the rename leaves behind: the next daemon has the log reopened."""
+def test_rotation_interrupted_after_the_rename_is_completed(killable_daemon: Node) -> None:
+    """The next daemon makes the monitor reopen its log."""
     node = killable_daemon
     script = "echo before; while [ ! -e /go ]; do sleep 0.05; done; echo after; sleep 60"
     options = ["--log-opt", "max-size=1m", "--log-opt", "max-file=3"]
@@ -135,8 +140,8 @@ def test_cut_between_rename_and_reopening_is_finished(killable_daemon: Node) -> 
     assert node.docker("logs", "rot-cut").stdout == "before\nafter\n"
 
 
-def test_bad_options_are_refused_with_the_words_of_docker(daemon: Node) -> None:
-    """At creation, where they can still be mended."""
+def test_invalid_log_options_are_refused_at_create(daemon: Node) -> None:
+    """The messages are Docker's."""
     refused = {
         "foo=1": "unknown log opt 'foo' for json-file log driver",
         "max-size=abc": "failed to initialize logging driver: invalid size: 'abc'",
@@ -144,12 +149,12 @@ def test_bad_options_are_refused_with_the_words_of_docker(daemon: Node) -> None:
         "tag={{.Foo}}": "can't evaluate field Foo",
     }
 
-    for option, words in refused.items():
-        done = daemon.docker("create", "--log-opt", option, "busybox", check=False)
-        assert words in done.stderr
+    for option, message in refused.items():
+        result = daemon.docker("create", "--log-opt", option, "busybox", check=False)
+        assert message in result.stderr
 
 
-def test_tag_reads_the_labels_and_a_label_of_services_gets_a_warning(daemon: Node) -> None:
+def test_tag_template_reads_labels_and_a_service_only_label_warns(daemon: Node) -> None:
     created = daemon.docker(
         "run", "--name", "rot-labels", "--label", "site=north", "--label", "skep.depends_on=db",
         "--log-opt", "tag={{upper .ContainerLabels.site}}", "busybox", "echo", "hi",
@@ -159,16 +164,15 @@ def test_tag_reads_the_labels_and_a_label_of_services_gets_a_warning(daemon: Nod
     assert daemon.docker("logs", "--details", "rot-labels").stdout == "tag=NORTH hi\n"
 
 
-def test_details_show_the_tag_and_the_chosen_labels(daemon: Node) -> None:
-    """Docker's `--details`."""
+def test_logs_details_show_the_tag_and_the_selected_labels(daemon: Node) -> None:
     daemon.docker(
         "run", "--name", "rot-tag", "--label", "tier=web", "--log-opt", "labels=tier",
         "--log-opt", "tag={{.Name}}/{{.ImageName}}", "busybox", "echo", "hi",
     )  # fmt: skip
 
-    shown = daemon.docker("logs", "--details", "rot-tag").stdout
+    output = daemon.docker("logs", "--details", "rot-tag").stdout
 
-    assert shown == "tag=rot-tag%2Fbusybox,tier=web hi\n"
+    assert output == "tag=rot-tag%2Fbusybox,tier=web hi\n"
 
 
 @pytest.fixture
@@ -180,7 +184,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 
 
 async def test_a_full_disk_stops_compression_and_loses_nothing(small_disk: Path) -> None:
-    """The plain file stays, no half of a compressed one does."""
+    """The uncompressed file stays, and the partial gzip file is deleted."""
     rotator = DiskLogRotator(threading.Lock())
     path = small_disk / "x.log"
     text = os.urandom(200_000)
@@ -193,6 +197,6 @@ async def test_a_full_disk_stops_compression_and_loses_nothing(small_disk: Path)
             await rotator.prune(path, 3, compress=True)
 
         assert path.with_name("x.log.1").read_bytes() == text
-        assert _aside(path) == ["1"]
+        assert _rotated_suffixes(path) == ["1"]
     finally:
         rotator.close()

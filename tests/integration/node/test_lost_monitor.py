@@ -1,4 +1,4 @@
-"""kill -9 of a container's monitor: the container ends with it, and all say the same of it."""
+"""SIGKILL of a container's monitor stops the container, and all APIs report it consistently."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _COUNT = "i=0; while :; do i=$((i+1)); echo $i; usleep 1000; done"
 
 
 def _run(node: Node) -> tuple[str, int]:
-    """Start a container that counts; return its id and its process."""
+    """Start a container that prints a counter; return its id and pid."""
     ref = node.docker("run", "-d", "busybox", "sh", "-c", _COUNT).stdout.strip()
     wait_until(lambda: node.docker("logs", ref).stdout.count("\n") > 10, "output")
     return ref, int(node.docker("inspect", "-f", "{{.State.Pid}}", ref).stdout)
@@ -28,14 +28,14 @@ def _kill_monitor(directory: Path) -> None:
 
 
 @pytest.mark.parametrize("paused", [False, True])
-def test_container_ends_with_137_and_can_start_again(daemon: Node, *, paused: bool) -> None:
-    """As in Docker; no process runs on unseen, and the log has all that clients were sent."""
+def test_container_exits_with_137_and_can_start_again(daemon: Node, *, paused: bool) -> None:
+    """As in Docker, no process survives, and the log has all that attached clients received."""
     ref, process = _run(daemon)
     attached = subprocess.Popen(
         ["docker", "-H", daemon.url, "attach", "--no-stdin", ref], stdout=subprocess.PIPE, bufsize=0
     )
     assert attached.stdout is not None
-    seen = attached.stdout.readline()
+    received = attached.stdout.readline()
     if paused:
         daemon.docker("pause", ref)
 
@@ -43,39 +43,41 @@ def test_container_ends_with_137_and_can_start_again(daemon: Node, *, paused: bo
 
     assert "137\n" == daemon.docker("wait", ref).stdout
     assert start_time(process) is None
-    seen += attached.communicate(timeout=30)[0]
+    received += attached.communicate(timeout=30)[0]
     assert 137 == attached.returncode
     lines = daemon.docker("logs", ref).stdout
     assert lines.split() == [str(n + 1) for n in range(lines.count("\n"))]
-    assert seen.decode() in lines
+    assert received.decode() in lines
     assert "exited 137" in daemon.docker(
         "inspect", "-f", "{{.State.Status}} {{.State.ExitCode}}", ref
     ).stdout  # fmt: skip
     daemon.docker("start", ref)
 
 
-def test_command_ends_with_137_and_its_container_goes_on(daemon: Node) -> None:
-    """An exec has a monitor of its own."""
+def test_exec_exits_with_137_and_its_container_keeps_running(daemon: Node) -> None:
+    """Each exec has its own monitor."""
     ref, process = _run(daemon)
     command = subprocess.Popen(
         ["docker", "-H", daemon.url, "exec", ref, "sh", "-c", "echo $$; exec sleep 1000"],
         stdout=subprocess.PIPE,
     )
     assert command.stdout is not None
-    number = command.stdout.readline().decode().strip()
-    inside = Path("/proc", str(process), "root", "proc", number, "cmdline")
-    wait_until(lambda: b"1000" in inside.read_bytes(), "the command")
+    pid = command.stdout.readline().decode().strip()
+    cmdline = Path("/proc", str(process), "root", "proc", pid, "cmdline")
+    wait_until(lambda: b"1000" in cmdline.read_bytes(), "the command")
     (directory,) = (daemon.root / "exec" / "containers" / ref / "exec").iterdir()
 
     _kill_monitor(directory)
 
     assert 137 == command.wait(30)
-    wait_until(lambda: not inside.exists() or not inside.read_bytes(), "the command's end")
+    wait_until(lambda: not cmdline.exists() or not cmdline.read_bytes(), "the command's end")
     assert start_time(process)
 
 
-def test_monitor_that_dies_with_the_daemon_is_told_at_the_next_start(killable_daemon: Node) -> None:
-    """The container runs on meanwhile, and must not afterwards."""
+def test_monitor_killed_with_the_daemon_is_detected_at_the_next_start(
+    killable_daemon: Node,
+) -> None:
+    """The container keeps running until then, and must be killed at startup."""
     ref, process = _run(killable_daemon)
     killable_daemon.kill()
     _kill_monitor(killable_daemon.root / "exec" / "containers" / ref)

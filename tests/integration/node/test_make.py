@@ -1,4 +1,4 @@
-"""`make up` and `make down` as a newcomer types them, on names of the test's own."""
+"""`make up` and `make down`, with private directories and names."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ REPOSITORY = Path(__file__).parents[3]
 
 
 @dataclass
-class Place:
-    """Where a node of this test lives; `run` calls a script of packaging/."""
+class NodeSandbox:
+    """The directory and name of a test node. `run` calls a script in packaging/."""
 
     root: Path
     name: str
 
     def run(self, script: str, **more: str) -> subprocess.CompletedProcess[str]:
-        """Run a script with the settings of this place."""
+        """Run a script with this sandbox's settings."""
         flags = (
             f"--config-file {self.root}/none.json --data-root {self.root}/data "
             f"--exec-root {self.root}/run --bridge {self.name} --firewall-table {self.name}"
@@ -47,52 +47,52 @@ class Place:
 
 
 @pytest.fixture
-def place(tmp_path: Path) -> Iterator[Place]:
-    """Return a place without a node; what a failed test leaves is taken down."""
-    chosen = Place(tmp_path, f"mk{secrets.token_hex(3)}")
+def sandbox(tmp_path: Path) -> Iterator[NodeSandbox]:
+    """Yield a sandbox without a node, and take down anything that the test leaves."""
+    new_sandbox = NodeSandbox(tmp_path, f"mk{secrets.token_hex(3)}")
     (tmp_path / "none.json").write_text("{}")
-    yield chosen
-    chosen.run("down.sh", PURGE="1")
-    for family in ("ip", "ip6"):  # it stays as long as forwarding does
-        table = [family, f"{chosen.name}-router"]
+    yield new_sandbox
+    new_sandbox.run("down.sh", PURGE="1")
+    for family in ("ip", "ip6"):  # down.sh keeps these tables while forwarding is on
+        table = [family, f"{new_sandbox.name}-router"]
         subprocess.run(["nft", "delete", "table", *table], capture_output=True, check=False)
 
 
-def test_up_demonstrates_and_down_leaves_nothing(place: Place) -> None:
-    up = place.run("up.sh")
+def test_up_runs_the_demo_and_down_leaves_nothing(sandbox: NodeSandbox) -> None:
+    up = sandbox.run("up.sh")
 
     assert 0 == up.returncode, up.stdout + up.stderr
     assert "Hello from container" in up.stdout
-    assert f"docker context create skep --docker host=unix://{place.root}/skep.sock" in up.stdout
+    assert f"docker context create skep --docker host=unix://{sandbox.root}/skep.sock" in up.stdout
 
-    again = place.run("up.sh")
-    down = place.run("down.sh", PURGE="1")
+    again = sandbox.run("up.sh")
+    down = sandbox.run("down.sh", PURGE="1")
 
     assert "answers" in again.stdout
     assert 0 == down.returncode, down.stdout + down.stderr
-    assert ["none.json", "state"] == sorted(each.name for each in place.root.iterdir())
-    assert str(place.root) not in Path("/proc/self/mountinfo").read_text()
-    assert not Path("/sys/class/net", place.name).exists()
+    assert ["none.json", "state"] == sorted(path.name for path in sandbox.root.iterdir())
+    assert str(sandbox.root) not in Path("/proc/self/mountinfo").read_text()
+    assert not Path("/sys/class/net", sandbox.name).exists()
     tables = subprocess.run(["nft", "list", "tables"], capture_output=True, text=True, check=True)
-    assert place.name not in tables.stdout.split()
+    assert sandbox.name not in tables.stdout.split()
 
 
-def test_down_without_a_node_is_fine(place: Place) -> None:
-    assert 0 == place.run("down.sh").returncode
+def test_down_without_a_node_succeeds(sandbox: NodeSandbox) -> None:
+    assert 0 == sandbox.run("down.sh").returncode
 
 
-def test_down_deletes_no_directory_of_somebody_else(place: Place) -> None:
-    precious = place.root / "data" / "volumes" / "db"
+def test_down_keeps_a_foreign_data_directory(sandbox: NodeSandbox) -> None:
+    precious = sandbox.root / "data" / "volumes" / "db"
     precious.mkdir(parents=True)
 
-    down = place.run("down.sh", PURGE="1")
+    down = sandbox.run("down.sh", PURGE="1")
 
-    assert f"{place.root}/data is not deleted: it is not Skep's" in down.stderr
+    assert f"{sandbox.root}/data is not deleted: it is not Skep's" in down.stderr
     assert precious.exists()
 
 
-def test_daemon_that_cannot_start_says_why(place: Place) -> None:
-    up = place.run("up.sh", SKEP_FLAGS="--no-such-flag")
+def test_up_reports_why_the_daemon_cannot_start(sandbox: NodeSandbox) -> None:
+    up = sandbox.run("up.sh", SKEP_FLAGS="--no-such-flag")
 
     assert 1 == up.returncode
     assert "no-such-flag" in up.stderr

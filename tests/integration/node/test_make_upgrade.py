@@ -31,20 +31,20 @@ SOURCE = (
 
 @dataclass
 class Clone:
-    """A repository with two commits, release 0.1.0 and this tree, and the node that it runs."""
+    """A repository with two commits, release 0.1.0 and this checkout, and the node that it runs."""
 
-    folder: Path
+    directory: Path
     host: UpgradableHost
 
-    def git(self, *words: str) -> str:
+    def git(self, *arguments: str) -> str:
         identity = ("-c", "user.name=test", "-c", "user.email=test@example.test")
-        command = ["git", "-C", str(self.folder), *identity, *words]
+        command = ["git", "-C", str(self.directory), *identity, *arguments]
         return subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()
 
     def commit(self, tag: str) -> None:
-        """Commit the files, with scripts that install nothing: the tests' environment serves."""
+        """Commit the files, with install scripts stubbed out: the tests' environment is used."""
         for name in ("environment.sh", "system_packages.sh"):
-            (self.folder / "packaging" / name).write_text("#!/bin/sh\n")
+            (self.directory / "packaging" / name).write_text("#!/bin/sh\n")
         self.git("add", "--all")
         self.git("commit", "-qm", tag)
         self.git("tag", tag)
@@ -52,14 +52,14 @@ class Clone:
     def run(self, commands: str) -> tuple[int, str]:
         """Run commands in the clone on the host; return their exit code and output."""
         settings = {"SKEP_SOCKET": str(self.host.socket), "SKEP_STATE": str(self.host.root)}
-        space = f"--net=/run/netns/{self.host.network.namespace(self.host.number)}"
-        done = subprocess.run(
-            ["nsenter", space, "bash", "-ec", commands],
-            cwd=self.folder,
+        netns_flag = f"--net=/run/netns/{self.host.network.namespace(self.host.number)}"
+        result = subprocess.run(
+            ["nsenter", netns_flag, "bash", "-ec", commands],
+            cwd=self.directory,
             env={**os.environ, **settings},
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
         )  # fmt: skip
-        return done.returncode, done.stdout
+        return result.returncode, result.stdout
 
     @property
     def pid(self) -> int:
@@ -68,22 +68,22 @@ class Clone:
 
 @pytest.fixture
 def clone(tmp_path: Path) -> Iterator[Clone]:
-    folder = tmp_path / "clone"
-    (folder / ".venv/bin").mkdir(parents=True)
-    program = folder / ".venv/bin/skep"
-    program.write_text(f'#!/bin/sh\nexec {sys.executable} -m agent "$@"\n')
-    program.chmod(0o755)
-    unpack_release(FIRST_RELEASE, "0.1.0", folder)
+    directory = tmp_path / "clone"
+    (directory / ".venv/bin").mkdir(parents=True)
+    launcher = directory / ".venv/bin/skep"
+    launcher.write_text(f'#!/bin/sh\nexec {sys.executable} -m agent "$@"\n')
+    launcher.chmod(0o755)
+    unpack_release(FIRST_RELEASE, "0.1.0", directory)
     for name in ("tests", "docs", "bench"):
-        shutil.rmtree(folder / name)
+        shutil.rmtree(directory / name)
     with hosts_on_a_lan(1, UpgradableHost) as (host,):
-        host.program = folder
-        clone = Clone(folder, host)
+        host.program = directory
+        clone = Clone(directory, host)
         clone.git("init", "-qb", "main")
         clone.git("add", "--force", "skep-0.1.0.dist-info")
         clone.commit("old")
         clone.git("rm", "-rq", "--ignore-unmatch", "skep-0.1.0.dist-info", *SOURCE)
-        subprocess.run(["cp", "-r", *SOURCE, str(folder)], cwd=REPOSITORY, check=True)
+        subprocess.run(["cp", "-r", *SOURCE, str(directory)], cwd=REPOSITORY, check=True)
         clone.commit("new")
         try:
             yield clone
@@ -93,7 +93,7 @@ def clone(tmp_path: Path) -> Iterator[Clone]:
 
 
 @pytest.mark.timeout(600)  # five starts of a daemon, and five checks
-def test_upgrade_checks_the_configuration_and_guards_the_way_back(clone: Clone) -> None:
+def test_upgrade_checks_the_configuration_and_refuses_an_unsafe_downgrade(clone: Clone) -> None:
     host = clone.host
     files = make_certificates(host.root)
     keys = {

@@ -11,12 +11,12 @@ import pytest
 from tests.integration.node.node import Node, answers_ping, wait_until
 
 
-def _mount(node: Node, spec: str, script: str) -> str:
+def _run_with_mount(node: Node, spec: str, script: str) -> str:
     return node.docker("run", "--rm", "--mount", spec, "busybox", "sh", "-c", script).stdout
 
 
-def test_a_read_only_bind_is_so_to_its_depth(daemon: Node, tmp_path: Path) -> None:
-    """Docker 25: what is mounted inside is read-only too, unless it is asked for otherwise."""
+def test_read_only_bind_is_recursive(daemon: Node, tmp_path: Path) -> None:
+    """Since Docker 25, submounts are read-only too unless `bind-recursive` says otherwise."""
     inner = tmp_path / "inner"
     inner.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "m-inner", inner], check=True)
@@ -24,40 +24,44 @@ def test_a_read_only_bind_is_so_to_its_depth(daemon: Node, tmp_path: Path) -> No
     spec = f"type=bind,src={tmp_path},dst=/x,readonly"
 
     try:
-        deep = _mount(daemon, spec, script)
-        shallow = _mount(daemon, f"{spec},bind-recursive=writable", script)
-        alone = _mount(daemon, f"{spec},bind-recursive=disabled", "ls /x/inner | wc -l")
+        deep = _run_with_mount(daemon, spec, script)
+        shallow = _run_with_mount(daemon, f"{spec},bind-recursive=writable", script)
+        non_recursive = _run_with_mount(
+            daemon, f"{spec},bind-recursive=disabled", "ls /x/inner | wc -l"
+        )
     finally:
         subprocess.run(["umount", inner], check=True)
 
-    assert (deep, shallow, alone) == ("refused\n", "written\n", "0\n")
+    assert (deep, shallow, non_recursive) == ("refused\n", "written\n", "0\n")
 
 
-def test_a_subpath_of_a_volume(daemon: Node) -> None:
-    """A directory or a file; what lies beside it is not seen."""
-    _mount(
+def test_volume_subpath_mounts_a_directory_or_a_file(daemon: Node) -> None:
+    """The rest of the volume is not visible."""
+    _run_with_mount(
         daemon,
         "type=volume,src=m-sub,dst=/v",
         "mkdir -p /v/a/b; echo hi > /v/a/b/f; echo no > /v/n",
     )
 
-    shown = _mount(daemon, "type=volume,src=m-sub,dst=/x,volume-subpath=a/b", "ls /x; cat /x/f")
-    file = _mount(daemon, "type=volume,src=m-sub,dst=/y,volume-subpath=n", "cat /y")
+    output = _run_with_mount(
+        daemon, "type=volume,src=m-sub,dst=/x,volume-subpath=a/b", "ls /x; cat /x/f"
+    )
+    file = _run_with_mount(daemon, "type=volume,src=m-sub,dst=/y,volume-subpath=n", "cat /y")
 
-    assert (shown, file) == ("f\nhi\n", "no\n")
+    assert (output, file) == ("f\nhi\n", "no\n")
 
 
 def test_a_missing_subpath_is_refused(daemon: Node) -> None:
-    """Docker makes none."""
+    """Docker does not create it either."""
     spec = "type=volume,src=m-sub2,dst=/x,volume-subpath=nope"
-    done = daemon.docker("run", "--rm", "--mount", spec, "busybox", check=False)
+    result = daemon.docker("run", "--rm", "--mount", spec, "busybox", check=False)
 
-    assert "cannot access path" in done.stderr
-    assert "no such file or directory" in done.stderr
+    assert "cannot access path" in result.stderr
+    assert "no such file or directory" in result.stderr
 
 
-def test_a_subpath_swapped_for_a_link_never_shows_the_host(daemon: Node, tmp_path: Path) -> None:
-    """Attack, CVE-2021-25741: another container of the volume exchanges it in a loop."""
+def test_subpath_symlink_swap_cannot_expose_the_host(daemon: Node, tmp_path: Path) -> None:
+    """CVE-2021-25741: another container swaps the subpath for a symlink in a loop."""
     (tmp_path / "secret").write_text("secret")
     swap = (
         f"cd /v; mkdir -p real; ln -s {tmp_path} link; cp -a real sub; touch ready;"
@@ -66,19 +70,17 @@ def test_a_subpath_swapped_for_a_link_never_shows_the_host(daemon: Node, tmp_pat
     daemon.docker("run", "-d", "--name", "m-swap", "-v", "m-race:/v", "busybox", "sh", "-c", swap)
     spec = "type=volume,src=m-race,dst=/x,volume-subpath=sub"
 
-    shown = [
+    output = [
         daemon.docker("run", "--rm", "--mount", spec, "busybox", "ls", "/x", check=False).stdout
         for _ in range(8)
     ]
     daemon.docker("rm", "-f", "m-swap")
 
-    assert "secret" not in "".join(shown)
+    assert "secret" not in "".join(output)
 
 
-def test_a_mount_point_swapped_for_a_link_never_reaches_the_host(
-    daemon: Node, tmp_path: Path
-) -> None:
-    """Attack, CVE-2023-27561's kin: a mount inside a volume whose place is exchanged in a loop."""
+def test_mount_point_symlink_swap_cannot_reach_the_host(daemon: Node, tmp_path: Path) -> None:
+    """Like CVE-2023-27561: a mount point inside a volume is swapped for a symlink in a loop."""
     outside = tmp_path / "outside"
     outside.mkdir()
     swap = (
@@ -97,28 +99,32 @@ def test_a_mount_point_swapped_for_a_link_never_reaches_the_host(
     daemon.docker("rm", "-f", "m-swap2")
 
 
-def test_an_image_is_mounted_read_only(daemon: Node) -> None:
-    """Whole and in part; it cannot be removed while a container has it."""
+def test_image_mount_is_read_only(daemon: Node) -> None:
+    """Both the whole image and a subpath can be mounted."""
     daemon.docker("tag", "busybox", "m-image:1")
-    whole = _mount(
+    full = _run_with_mount(
         daemon, "type=image,src=m-image:1,dst=/i", "ls /i/bin/busybox; touch /i/x || true"
     )
-    part = _mount(daemon, "type=image,src=m-image:1,dst=/i,image-subpath=bin", "ls /i/busybox")
+    part = _run_with_mount(
+        daemon, "type=image,src=m-image:1,dst=/i,image-subpath=bin", "ls /i/busybox"
+    )
 
-    assert (whole, part) == ("/i/bin/busybox\n", "/i/busybox\n")
+    assert (full, part) == ("/i/bin/busybox\n", "/i/busybox\n")
     views = str(daemon.root / "exec" / "mounts")
     wait_until(lambda: views not in Path("/proc/self/mountinfo").read_text(), "the views to go")
 
 
-def test_missing_bind_sources(daemon: Node, tmp_path: Path) -> None:
-    """--mount refuses them unless told to make them; -v makes them."""
+def test_missing_bind_source_is_refused_by_mount_and_created_by_v(
+    daemon: Node, tmp_path: Path
+) -> None:
+    """`--mount` creates it only with `bind-create-src`."""
     spec = f"type=bind,src={tmp_path}/no,dst=/x"
 
-    done = daemon.docker("run", "--rm", "--mount", spec, "busybox", check=False)
-    _mount(daemon, f"{spec},bind-create-src", "true") if _cli_can_create(daemon) else None
+    result = daemon.docker("run", "--rm", "--mount", spec, "busybox", check=False)
+    _run_with_mount(daemon, f"{spec},bind-create-src", "true") if _cli_can_create(daemon) else None
     daemon.docker("run", "--rm", "-v", f"{tmp_path}/made:/x", "busybox")
 
-    assert f"bind source path does not exist: {tmp_path}/no" in done.stderr
+    assert f"bind source path does not exist: {tmp_path}/no" in result.stderr
     assert (tmp_path / "made").is_dir()
 
 
@@ -126,17 +132,16 @@ def _cli_can_create(node: Node) -> bool:
     return "bind-create-src" in node.docker("run", "--help").stdout
 
 
-def test_a_tmpfs_has_its_size_and_mode(daemon: Node) -> None:
-    """As asked for."""
+def test_tmpfs_mount_has_the_requested_size_and_mode(daemon: Node) -> None:
     spec = "type=tmpfs,dst=/t,tmpfs-size=1m,tmpfs-mode=0700"
 
-    shown = _mount(daemon, spec, "stat -c %a /t; df -k /t | tail -1 | awk '{print $2}'")
+    output = _run_with_mount(daemon, spec, "stat -c %a /t; df -k /t | tail -1 | awk '{print $2}'")
 
-    assert shown == "700\n1024\n"
+    assert output == "700\n1024\n"
 
 
 @pytest.mark.parametrize(
-    ("arguments", "words"),
+    ("arguments", "message"),
     [
         (("-v", "va:relative"), "mount path must be absolute"),
         (("-v", "va:/"), "destination can't be '/'"),
@@ -146,33 +151,32 @@ def test_a_tmpfs_has_its_size_and_mode(daemon: Node) -> None:
         (("--mount", "type=image,src=nope,dst=/x"), "No such image: nope"),
     ],
 )
-def test_mounts_without_sense_are_refused(
-    daemon: Node, arguments: tuple[str, ...], words: str
+def test_invalid_mounts_are_refused_with_the_docker_messages(
+    daemon: Node, arguments: tuple[str, ...], message: str
 ) -> None:
-    """In Docker's words."""
-    done = daemon.docker("create", *arguments, "busybox", check=False)
+    result = daemon.docker("create", *arguments, "busybox", check=False)
 
-    assert words in done.stderr
+    assert message in result.stderr
 
 
 def test_options_of_the_local_driver(daemon: Node) -> None:
-    """A tmpfs by a volume; a quota is refused; a second creation changes nothing."""
+    """A tmpfs volume works, a quota is refused, and a second create changes nothing."""
     options = ["--opt", "type=tmpfs", "--opt", "device=tmpfs", "--opt", "o=size=1m"]
     daemon.docker("volume", "create", *options, "m-opt")
 
-    shown = daemon.docker(
+    output = daemon.docker(
         "run", "--rm", "-v", "m-opt:/v", "busybox", "sh", "-c", "df -k /v | tail -1"
     )
     refused = daemon.docker("volume", "create", "--opt", "size=10m", "m-quota", check=False)
     again = daemon.docker("volume", "create", "--opt", "type=nfs", "--opt", "device=:/x", "m-opt")
 
-    assert "1024" in shown.stdout
+    assert "1024" in output.stdout
     assert "create m-quota: quota size requested but no quota support" in refused.stderr
     assert again.stdout == "m-opt\n"
 
 
-def test_an_image_that_is_mounted_stays_usable(daemon: Node) -> None:
-    """Docker's conflict; and even a forced removal leaves the layers to the container."""
+def test_mounted_image_survives_forced_removal(daemon: Node) -> None:
+    """A plain `rmi` gets Docker's conflict, and `rmi -f` leaves the layers to the container."""
     daemon.docker("run", "--name", "m-from", "busybox", "touch", "/mine")
     daemon.docker("commit", "m-from", "m-held:1")
     spec = "type=image,src=m-held:1,dst=/i"
@@ -186,15 +190,17 @@ def test_an_image_that_is_mounted_stays_usable(daemon: Node) -> None:
 
 
 def test_a_volume_over_proc_is_refused(daemon: Node) -> None:
-    """Attack, CVE-2019-19921: nothing of the kernel's may be covered by what a container wrote."""
-    done = daemon.docker("run", "--rm", "-v", "m-proc:/proc", "busybox", "echo", "ran", check=False)
+    """CVE-2019-19921: container-controlled files must not cover kernel file systems."""
+    result = daemon.docker(
+        "run", "--rm", "-v", "m-proc:/proc", "busybox", "echo", "ran", check=False
+    )
 
-    assert done.returncode != 0
-    assert done.stdout == ""
+    assert result.returncode != 0
+    assert result.stdout == ""
 
 
 def _socket_in(node: Node, container: str, path: str) -> Path:
-    """Return the host's way to a path in a running container."""
+    """Return the host path of a file in a running container."""
     pid = node.docker("inspect", "-f", "{{.State.Pid}}", container).stdout.strip()
     return Path(f"/proc/{pid}/root{path}")
 
@@ -228,18 +234,18 @@ def test_objects_can_be_removed_while_a_container_mounts_the_data_root(daemon: N
     daemon.docker("rm", "-f", "m-other")
     daemon.docker("volume", "rm", "m-held")
 
-    shown = daemon.docker("inspect", "-f", "{{(index .Mounts 0).Propagation}}", "m-monitor")
+    output = daemon.docker("inspect", "-f", "{{(index .Mounts 0).Propagation}}", "m-monitor")
     own_id = str(daemon.inspect("m-monitor")["Id"])
 
     def holds_only_its_own_mounts() -> bool:
         mounts = daemon.docker("exec", "m-monitor", "cut", "-d ", "-f5", "/proc/1/mountinfo").stdout
         return all(own_id in line for line in mounts.split() if line.startswith("/host/"))
 
-    assert shown.stdout == "rslave\n"
+    assert output.stdout == "rslave\n"
     wait_until(holds_only_its_own_mounts, "the other container's mounts to be released")
 
 
 def test_private_bind_of_the_data_root_is_refused(daemon: Node) -> None:
-    done = daemon.docker("create", "-v", f"{daemon.root}:/host:rprivate", "busybox", check=False)
+    result = daemon.docker("create", "-v", f"{daemon.root}:/host:rprivate", "busybox", check=False)
 
-    assert 'must use either propagation mode "rslave" or "rshared"' in done.stderr
+    assert 'must use either propagation mode "rslave" or "rshared"' in result.stderr

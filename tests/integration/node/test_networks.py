@@ -1,4 +1,4 @@
-"""Sandboxes on the real kernel: reachable, isolated, and without a trace when they are gone."""
+"""Network sandboxes on the real kernel: reachability, isolation and cleanup."""
 
 from __future__ import annotations
 
@@ -48,17 +48,17 @@ while True:
 
 @pytest.fixture
 async def harness() -> AsyncIterator[NetworkHarness]:
-    """Lend a bed."""
-    made = await create_harness()
+    """Yield a networking harness."""
+    networking = await create_harness()
     try:
-        yield made
+        yield networking
     finally:
-        await made.destroy()
+        await networking.destroy()
 
 
 @contextlib.contextmanager
-def serving(namespace: str) -> Iterator[None]:
-    """Answer on port 80 inside a namespace, over tcp and udp."""
+def serve_hello(namespace: str) -> Iterator[None]:
+    """Run a server on TCP and UDP port 80 inside a namespace."""
     enter = ["nsenter", f"--net={namespace}"]
     server = subprocess.Popen([*enter, sys.executable, "-c", _SERVER], stdout=subprocess.PIPE)
     assert server.stdout is not None
@@ -71,18 +71,18 @@ def serving(namespace: str) -> Iterator[None]:
         server.stdout.close()
 
 
-async def ask(address: str, port: str, *, namespace: str = "") -> str:
-    """Return what a server says, "" when it cannot be reached within a second."""
-    inside = ["nsenter", f"--net={namespace}"] if namespace else []
-    done = await asyncio.to_thread(run, *inside, "busybox", "nc", "-w", "1", address, port)
-    return done.stdout.strip()
+async def read_greeting(address: str, port: str, *, namespace: str = "") -> str:
+    """Return a server's greeting, or "" if it is unreachable within a second."""
+    nsenter = ["nsenter", f"--net={namespace}"] if namespace else []
+    result = await asyncio.to_thread(run, *nsenter, "busybox", "nc", "-w", "1", address, port)
+    return result.stdout.strip()
 
 
-async def is_greeted(address: str, port: str, *, namespace: str = "") -> bool:
-    """Tell whether a server says hello, however slow the machine is."""
+async def is_reachable(address: str, port: str, *, namespace: str = "") -> bool:
+    """Return whether the server greets us, with retries for slow machines."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(20 * TIMEOUT_SCALE):
-            while await ask(address, port, namespace=namespace) != "hello":
+            while await read_greeting(address, port, namespace=namespace) != "hello":
                 pass
             return True
     return False
@@ -94,36 +94,36 @@ def bindings(host_ip: str = "", key: str = "80/tcp") -> dict[str, list[PortBindi
 
 
 @pytest.mark.parametrize("host_ip", ["", "::1"])
-async def test_a_published_port_is_reached_over_ipv6_without_ipv6_in_the_container(
+async def test_published_port_is_reachable_over_ipv6_for_an_ipv4_only_container(
     harness: NetworkHarness, host_ip: str
 ) -> None:
-    """Clients take `localhost` for ::1. It is so after a restart too, and while it lasts."""
-    box = await open_sandbox(harness.env, request("a1", bindings(host_ip)))
+    """Clients resolve `localhost` to ::1. The port also survives a daemon restart."""
+    sandbox = await open_sandbox(harness.env, request("a1", bindings(host_ip)))
 
-    with serving(box.netns_path):
-        before = await is_greeted("::1", _PORT)
+    with serve_hello(sandbox.netns_path):
+        before = await is_reachable("::1", _PORT)
         await harness.restart(["a1"])
-        after = await is_greeted("::1", _PORT)
+        after = await is_reachable("::1", _PORT)
     await close_sandbox(harness.env, "a1")
     with pytest.raises(ConnectionRefusedError):
         socket.create_connection(("::1", int(_PORT)))
 
     assert (True, True) == (before, after)
-    assert PortBinding(host_ip or "::", _PORT) in (box.ports["80/tcp"] or [])
+    assert PortBinding(host_ip or "::", _PORT) in (sandbox.ports["80/tcp"] or [])
 
 
-async def test_ipv6_loopback_leads_to_a_container_with_ipv6(harness: NetworkHarness) -> None:
-    """No rule can translate what comes from ::1, so it is forwarded there as well."""
-    wanted = NetworkCreateRequest(Name="dual", EnableIPv6=True)
-    await create(harness.env, wanted)
-    box = await open_sandbox(harness.env, request("a1", bindings(), dual=""))
+async def test_ipv6_loopback_reaches_a_dual_stack_container(harness: NetworkHarness) -> None:
+    """NAT cannot translate traffic from ::1, so the userland proxy forwards it here too."""
+    spec = NetworkCreateRequest(Name="dual", EnableIPv6=True)
+    await create(harness.env, spec)
+    sandbox = await open_sandbox(harness.env, request("a1", bindings(), dual=""))
 
-    with serving(box.netns_path):
-        assert await is_greeted("::1", _PORT)
+    with serve_hello(sandbox.netns_path):
+        assert await is_reachable("::1", _PORT)
 
 
 async def test_a_port_that_cannot_be_published_is_refused(harness: NetworkHarness) -> None:
-    """SCTP is not forwarded, and the container has no address of the family."""
+    """The userland proxy does not forward SCTP, and the container has no IPv6 address."""
     with pytest.raises(PublishingFailed, match="the container has no IPv6 address"):
         await open_sandbox(harness.env, request("a1", bindings("::1", "80/sctp")))
 
@@ -131,53 +131,53 @@ async def test_a_port_that_cannot_be_published_is_refused(harness: NetworkHarnes
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "gateway"])
-async def test_a_published_port_is_reached_over_the_hosts_addresses(
+async def test_published_port_is_reachable_on_all_host_addresses(
     harness: NetworkHarness, address: str
 ) -> None:
-    """Loopback included: route_localnet and the masquerade of 127/8 make it so."""
-    box = await open_sandbox(harness.env, request("a1", bindings()))
-    target = box.endpoints["bridge"].Gateway if address == "gateway" else address
+    """Loopback works through route_localnet and the masquerading of 127/8."""
+    sandbox = await open_sandbox(harness.env, request("a1", bindings()))
+    target = sandbox.endpoints["bridge"].Gateway if address == "gateway" else address
 
-    with serving(box.netns_path):
-        assert await is_greeted(target, _PORT)
+    with serve_hello(sandbox.netns_path):
+        assert await is_reachable(target, _PORT)
 
 
-async def test_a_container_reaches_its_own_and_anothers_published_port(
+async def test_hairpin_nat_reaches_published_ports(
     harness: NetworkHarness,
 ) -> None:
-    """Hairpin: out to the host's address and back over the same bridge."""
+    """Traffic goes out to the host's address and back over the same bridge."""
     server = await open_sandbox(harness.env, request("a1", bindings()))
     client = await open_sandbox(harness.env, request("a2"))
     gateway = server.endpoints["bridge"].Gateway
 
-    with serving(server.netns_path):
-        assert await is_greeted(gateway, _PORT, namespace=client.netns_path)
-        assert await is_greeted(gateway, _PORT, namespace=server.netns_path)
+    with serve_hello(server.netns_path):
+        assert await is_reachable(gateway, _PORT, namespace=client.netns_path)
+        assert await is_reachable(gateway, _PORT, namespace=server.netns_path)
 
 
 async def test_published_port_is_reached_between_isolated_containers(
     harness: NetworkHarness,
 ) -> None:
-    """Also if an earlier release isolated their ports; the containers themselves stay apart."""
+    """The same holds even if an earlier release isolated the bridge ports. ICC stays off."""
     options = {"com.docker.network.bridge.enable_icc": "false"}
     await create(harness.env, NetworkCreateRequest(Name="apart", Options=options))
     server = await open_sandbox(harness.env, request("a1", bindings(), apart=""))
     client = await open_sandbox(harness.env, request("a2", apart=""))
     endpoint = server.endpoints["apart"]
-    for box in harness.env.store.all_sandboxes():
-        link = ("ip", "link", "set", box.endpoints[0].link)
+    for sandbox in harness.env.store.all_sandboxes():
+        link = ("ip", "link", "set", sandbox.endpoints[0].link)
         run(*link, "group", "default", "type", "bridge_slave", "isolated", "on").check_returncode()
 
     await harness.restart(["a1", "a2"])
 
-    with serving(server.netns_path):
-        assert await is_greeted(endpoint.Gateway, _PORT, namespace=client.netns_path)
-        assert await ask(endpoint.IPAddress, "80", namespace=client.netns_path) == ""
-    inside = ("nsenter", f"--net={client.netns_path}")
-    assert "lladdr" not in run(*inside, "ip", "neighbour", "show", endpoint.IPAddress).stdout
+    with serve_hello(server.netns_path):
+        assert await is_reachable(endpoint.Gateway, _PORT, namespace=client.netns_path)
+        assert await read_greeting(endpoint.IPAddress, "80", namespace=client.netns_path) == ""
+    nsenter = ("nsenter", f"--net={client.netns_path}")
+    assert "lladdr" not in run(*nsenter, "ip", "neighbour", "show", endpoint.IPAddress).stdout
 
 
-async def test_isolation_table_is_restored_and_ends_with_the_last_container(
+async def test_icc_table_is_restored_and_removed_with_the_last_container(
     harness: NetworkHarness,
 ) -> None:
     options = {"com.docker.network.bridge.enable_icc": "false"}
@@ -198,18 +198,18 @@ async def test_isolation_table_is_restored_and_ends_with_the_last_container(
 async def test_a_port_published_on_loopback_is_not_reached_over_other_addresses(
     harness: NetworkHarness,
 ) -> None:
-    """Other containers and hosts count as strangers (tests/SECURITY.md)."""
-    box = await open_sandbox(harness.env, request("a1", bindings("127.0.0.1")))
+    """Other containers and hosts are untrusted (tests/SECURITY.md)."""
+    sandbox = await open_sandbox(harness.env, request("a1", bindings("127.0.0.1")))
     other = await open_sandbox(harness.env, request("a2"))
-    gateway = box.endpoints["bridge"].Gateway
+    gateway = sandbox.endpoints["bridge"].Gateway
 
-    with serving(box.netns_path):
-        assert await is_greeted("127.0.0.1", _PORT)
-        assert await ask(gateway, _PORT, namespace=other.netns_path) == ""
+    with serve_hello(sandbox.netns_path):
+        assert await is_reachable("127.0.0.1", _PORT)
+        assert await read_greeting(gateway, _PORT, namespace=other.netns_path) == ""
 
 
-async def test_a_taken_port_is_refused_and_nothing_is_left(harness: NetworkHarness) -> None:
-    """Docker's words, for ours and for another program's."""
+async def test_allocated_port_is_refused_and_leaks_nothing(harness: NetworkHarness) -> None:
+    """The message is Docker's."""
     await open_sandbox(harness.env, request("a1", bindings()))
     before = harness.leftovers()
 
@@ -219,20 +219,20 @@ async def test_a_taken_port_is_refused_and_nothing_is_left(harness: NetworkHarne
     assert before == harness.leftovers()
 
 
-async def test_a_port_of_another_program_is_refused(harness: NetworkHarness) -> None:
-    """The reservation is a bound socket, so the kernel tells."""
+async def test_port_bound_by_another_process_is_refused(harness: NetworkHarness) -> None:
+    """A reservation is a bound socket, so the kernel detects the conflict."""
     with socket.create_server(("127.0.0.1", 0)) as foreign:
         port = str(foreign.getsockname()[1])
-        wanted: dict[str, list[PortBinding] | None] = {"80/tcp": [PortBinding("127.0.0.1", port)]}
+        ports: dict[str, list[PortBinding] | None] = {"80/tcp": [PortBinding("127.0.0.1", port)]}
 
         with pytest.raises(PublishingFailed, match="address already in use"):
-            await open_sandbox(harness.env, request("a1", wanted))
+            await open_sandbox(harness.env, request("a1", ports))
 
     assert harness.leftovers() == {"ports": [], "namespaces": [], "published": []}
 
 
-async def test_closing_leaves_nothing_and_the_port_is_free_at_once(harness: NetworkHarness) -> None:
-    """A container may be replaced by the next one on the same port without waiting."""
+async def test_close_leaks_nothing_and_frees_the_port_immediately(harness: NetworkHarness) -> None:
+    """The next container can take the same port without waiting."""
     await open_sandbox(harness.env, request("a1", bindings()))
     closing = asyncio.create_task(close_sandbox(harness.env, "a1"))
     await asyncio.sleep(0)
@@ -246,10 +246,10 @@ async def test_closing_leaves_nothing_and_the_port_is_free_at_once(harness: Netw
 
 
 @pytest.mark.parametrize("part", ["links", "firewall", "records"])
-async def test_a_failure_in_any_part_leaves_nothing(
+async def test_failure_in_any_step_of_open_is_rolled_back(
     harness: NetworkHarness, part: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The steps run at once, so each is undone whichever failed."""
+    """The steps run concurrently, so all are undone whichever one fails."""
     if part == "records":
         harness.records.is_failing = True
     elif part == "links":
@@ -263,24 +263,24 @@ async def test_a_failure_in_any_part_leaves_nothing(
         await open_sandbox(harness.env, request("a1", bindings()))
 
     assert harness.env.store.all_sandboxes() == []
-    left = harness.leftovers()
-    assert (left["ports"], left["namespaces"]) == ([], [])
+    leftovers = harness.leftovers()
+    assert (leftovers["ports"], leftovers["namespaces"]) == ([], [])
 
 
-async def test_cancelled_opening_leaves_nothing(
+async def test_cancelled_open_leaks_nothing(
     harness: NetworkHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A client that gives up in the middle: while the kernel makes its part."""
-    begun = asyncio.Event()
-    make = harness.env.links.open_namespace
+    """The client cancels while the namespace is being created."""
+    started = asyncio.Event()
+    open_namespace = harness.env.links.open_namespace
 
-    async def tell_and_make(*order: Any) -> None:
-        begun.set()
-        await make(*order)
+    async def signal_and_open(*arguments: Any) -> None:
+        started.set()
+        await open_namespace(*arguments)
 
-    monkeypatch.setattr(harness.env.links, "open_namespace", tell_and_make)
+    monkeypatch.setattr(harness.env.links, "open_namespace", signal_and_open)
     opening = asyncio.create_task(open_sandbox(harness.env, request("a1", bindings())))
-    await begun.wait()
+    await started.wait()
 
     opening.cancel()
     with contextlib.suppress(asyncio.CancelledError):
@@ -293,65 +293,64 @@ async def test_cancelled_opening_leaves_nothing(
 async def test_a_restart_keeps_running_containers_and_clears_the_others(
     harness: NetworkHarness,
 ) -> None:
-    """After kill -9: the port still works, is still held, and the dead container left nothing."""
-    box = await open_sandbox(harness.env, request("a1", bindings()))
+    """After SIGKILL the port still works and is reserved, and the dead sandbox is removed."""
+    sandbox = await open_sandbox(harness.env, request("a1", bindings()))
     await open_sandbox(harness.env, request("a2"))
 
     await harness.restart(["a1"])
 
-    assert [each.container_id for each in harness.env.store.all_sandboxes()] == ["a1"]
+    assert [record.container_id for record in harness.env.store.all_sandboxes()] == ["a1"]
     assert harness.leftovers()["namespaces"] == ["a1"]
-    with serving(box.netns_path):
-        assert await is_greeted("127.0.0.1", _PORT)
+    with serve_hello(sandbox.netns_path):
+        assert await is_reachable("127.0.0.1", _PORT)
     with pytest.raises(PublishingFailed):
         await open_sandbox(harness.env, request("a3", bindings()))
     fresh = await open_sandbox(harness.env, request("a4"))
-    assert fresh.endpoints["bridge"].IPAddress != box.endpoints["bridge"].IPAddress
+    assert fresh.endpoints["bridge"].IPAddress != sandbox.endpoints["bridge"].IPAddress
 
 
-async def test_a_restart_mends_what_somebody_deleted(harness: NetworkHarness) -> None:
-    """Bridge and table gone while the daemon was down."""
-    box = await open_sandbox(harness.env, request("a1", bindings()))
+async def test_restart_recreates_a_deleted_bridge_and_table(harness: NetworkHarness) -> None:
+    sandbox = await open_sandbox(harness.env, request("a1", bindings()))
     run("ip", "link", "del", harness.settings.bridge)
     run("nft", "delete", "table", "inet", harness.settings.firewall_table)
 
     await harness.restart(["a1"])
 
-    with serving(box.netns_path):
-        assert await is_greeted("127.0.0.1", _PORT)
+    with serve_hello(sandbox.netns_path):
+        assert await is_reachable("127.0.0.1", _PORT)
 
 
-async def test_the_namespace_has_no_ipv6_where_the_network_has_none(
+async def test_sandbox_has_no_ipv6_on_an_ipv4_only_network(
     harness: NetworkHarness,
 ) -> None:
-    """CVE-2024-32473, CVE-2020-13401: no address makes itself, no router is believed."""
-    box = await open_sandbox(harness.env, request("a1"))
+    """CVE-2024-32473, CVE-2020-13401: no autoconfiguration, and no router advertisements."""
+    sandbox = await open_sandbox(harness.env, request("a1"))
 
-    shown = run("nsenter", f"--net={box.netns_path}", "ip", "-6", "addr", "show", "eth0")
+    result = run("nsenter", f"--net={sandbox.netns_path}", "ip", "-6", "addr", "show", "eth0")
 
-    assert "inet6" not in shown.stdout
+    assert "inet6" not in result.stdout
 
 
-async def test_the_host_cannot_be_reached_on_its_loopback(harness: NetworkHarness) -> None:
+async def test_container_cannot_reach_the_host_loopback(harness: NetworkHarness) -> None:
     """CVE-2020-8558: route_localnet on the bridge does not open the host's 127/8."""
-    box = await open_sandbox(harness.env, request("a1"))
-    gateway = box.endpoints["bridge"].Gateway
-    inside = ["nsenter", f"--net={box.netns_path}"]
-    run(*inside, "ip", "addr", "del", "127.0.0.1/8", "dev", "lo")
-    run(*inside, "sysctl", "-w", "net.ipv4.conf.eth0.route_localnet=1")
-    run(*inside, "ip", "route", "add", "127.0.0.0/8", "via", gateway, "dev", "eth0")
+    sandbox = await open_sandbox(harness.env, request("a1"))
+    gateway = sandbox.endpoints["bridge"].Gateway
+    nsenter = ["nsenter", f"--net={sandbox.netns_path}"]
+    run(*nsenter, "ip", "addr", "del", "127.0.0.1/8", "dev", "lo")
+    run(*nsenter, "sysctl", "-w", "net.ipv4.conf.eth0.route_localnet=1")
+    run(*nsenter, "ip", "route", "add", "127.0.0.0/8", "via", gateway, "dev", "eth0")
 
     with socket.create_server(("127.0.0.1", 0)) as secret:
         port = str(secret.getsockname()[1])
-        answer = run(*inside, "busybox", "nc", "-w", "1", "127.0.0.1", port)
+        response = run(*nsenter, "busybox", "nc", "-w", "1", "127.0.0.1", port)
 
-    assert answer.returncode != 0
+    assert response.returncode != 0
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "::1"])
 async def test_a_udp_port_is_published(harness: NetworkHarness, address: str) -> None:
-    """One map for all protocols, and the forwarder for the other family."""
-    box = await open_sandbox(harness.env, request("a1", bindings(key="80/udp")))
+    """One nftables map serves all protocols, and the userland proxy serves IPv6."""
+    sandbox = await open_sandbox(harness.env, request("a1", bindings(key="80/udp")))
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
 
     def exchange() -> bytes:
@@ -363,13 +362,13 @@ async def test_a_udp_port_is_published(harness: NetworkHarness, address: str) ->
                     return client.recv(100)
         return b""
 
-    with serving(box.netns_path):
+    with serve_hello(sandbox.netns_path):
         assert await asyncio.to_thread(exchange) == b"hello"
 
 
 @pytest.fixture
 def outside(harness: NetworkHarness) -> Iterator[str]:
-    """Lend a namespace that is a neighbour on the host's network, 10.213.77.2 beside our .1."""
+    """Yield a namespace on the host's LAN, at 10.213.77.2; the host is 10.213.77.1."""
     name = f"{harness.settings.bridge}-out"
     for command in (
         f"netns add {name}",
@@ -381,8 +380,8 @@ def outside(harness: NetworkHarness) -> Iterator[str]:
         f"-n {name} link set lo up",
         f"-n {name} route add default via 10.213.77.1",
     ):
-        done = run("ip", *command.split())
-        assert done.returncode == 0, done.stderr
+        result = run("ip", *command.split())
+        assert result.returncode == 0, result.stderr
     try:
         yield f"/run/netns/{name}"
     finally:
@@ -390,40 +389,38 @@ def outside(harness: NetworkHarness) -> Iterator[str]:
         run("ip", "link", "del", name)
 
 
-async def test_a_neighbour_reaches_what_is_published_and_nothing_else(
+async def test_lan_neighbour_reaches_only_published_ports(
     harness: NetworkHarness, outside: str
 ) -> None:
-    """Not the container's own address, though a route leads there (as Docker 28)."""
-    box = await open_sandbox(harness.env, request("a1", bindings()))
-    address = box.endpoints["bridge"].IPAddress
+    """As in Docker 28, the container's own address is blocked even if a route exists."""
+    sandbox = await open_sandbox(harness.env, request("a1", bindings()))
+    address = sandbox.endpoints["bridge"].IPAddress
 
-    with serving(box.netns_path):
-        assert await is_greeted("10.213.77.1", _PORT, namespace=outside)
-        assert await ask(address, "80", namespace=outside) == ""
+    with serve_hello(sandbox.netns_path):
+        assert await is_reachable("10.213.77.1", _PORT, namespace=outside)
+        assert await read_greeting(address, "80", namespace=outside) == ""
 
 
-async def test_a_neighbour_cannot_reach_what_is_published_on_loopback(
+async def test_lan_neighbour_cannot_reach_ports_published_on_loopback(
     harness: NetworkHarness, outside: str
 ) -> None:
     """Packets to 127/8 from the wire are never translated."""
-    box = await open_sandbox(harness.env, request("a1", bindings("127.0.0.1")))
-    inside = ["nsenter", f"--net={outside}"]
-    run(*inside, "ip", "addr", "del", "127.0.0.1/8", "dev", "lo")
-    run(*inside, "sysctl", "-w", "net.ipv4.conf.eth0.route_localnet=1")
-    run(*inside, "ip", "route", "add", "127.0.0.0/8", "via", "10.213.77.1", "dev", "eth0")
+    sandbox = await open_sandbox(harness.env, request("a1", bindings("127.0.0.1")))
+    nsenter = ["nsenter", f"--net={outside}"]
+    run(*nsenter, "ip", "addr", "del", "127.0.0.1/8", "dev", "lo")
+    run(*nsenter, "sysctl", "-w", "net.ipv4.conf.eth0.route_localnet=1")
+    run(*nsenter, "ip", "route", "add", "127.0.0.0/8", "via", "10.213.77.1", "dev", "eth0")
 
-    with serving(box.netns_path):
-        assert await is_greeted("127.0.0.1", _PORT)
-        assert await ask("127.0.0.1", _PORT, namespace=outside) == ""
-        assert await ask("10.213.77.1", _PORT, namespace=outside) == ""
+    with serve_hello(sandbox.netns_path):
+        assert await is_reachable("127.0.0.1", _PORT)
+        assert await read_greeting("127.0.0.1", _PORT, namespace=outside) == ""
+        assert await read_greeting("10.213.77.1", _PORT, namespace=outside) == ""
 
 
-async def test_a_container_reaches_the_outside_under_the_hosts_address(
-    harness: NetworkHarness, outside: str
-) -> None:
-    """Masquerade: the neighbour knows no route to the container."""
-    box = await open_sandbox(harness.env, request("a1"))
+async def test_outbound_traffic_is_masqueraded(harness: NetworkHarness, outside: str) -> None:
+    """The neighbour has no route to the container."""
+    sandbox = await open_sandbox(harness.env, request("a1"))
     run("ip", "-n", f"{harness.settings.bridge}-out", "route", "del", "default")
 
-    with serving(outside):
-        assert await is_greeted("10.213.77.2", "80", namespace=box.netns_path)
+    with serve_hello(outside):
+        assert await is_reachable("10.213.77.2", "80", namespace=sandbox.netns_path)

@@ -1,4 +1,4 @@
-"""What a test leaves when it fails at a bad moment is taken away all the same."""
+"""`Node.destroy` cleans up even after a test has failed at a bad moment."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from tests.integration.node.conftest import new_node
 from tests.integration.node.images import busybox_archive
 
 
-def test_a_daemon_that_was_killed_is_taken_away_with_all_that_it_made() -> None:
-    """Its containers, their groups and the bridges of its networks would outlive it."""
+def test_destroy_removes_all_resources_of_a_killed_daemon() -> None:
+    """Its containers, cgroups and bridges would otherwise outlive it."""
     node = new_node()
     try:
         node.start()
         node.docker("load", stdin=busybox_archive())
         network = node.docker("network", "create", "late").stdout.strip()
-        ran = node.docker("run", "-d", "--network", "late", "busybox", "sleep", "1000")
-        ref = ran.stdout.strip()
+        result = node.docker("run", "-d", "--network", "late", "busybox", "sleep", "1000")
+        ref = result.stdout.strip()
         pid = node.docker("inspect", "-f", "{{.State.Pid}}", ref).stdout.strip()
         node.kill()
     finally:

@@ -1,4 +1,4 @@
-"""Overlay networks between nodes on real kernel parts: tunnels, tables, isolation, repair."""
+"""Overlay networks on the real kernel: VXLAN tunnels, forwarding tables, isolation and repair."""
 
 from __future__ import annotations
 
@@ -42,241 +42,239 @@ DUAL = (("10.0.7.0/24", 4097), ("fd07::/64", 4098))
 
 @pytest.fixture
 def pair() -> Iterator[list[OverlayNode]]:
-    """Lend two nodes that know the network, with containers a on one and b on the other."""
+    """Yield two nodes on the network, with container a on the first and b on the second."""
     with two_nodes() as nodes:
         yield nodes
 
 
-def test_tunnel_that_a_gone_network_left_is_taken_over(pair: list[OverlayNode]) -> None:
-    """Managers give the id of a removed network out again, maybe before a node has let go."""
+def test_vni_of_a_removed_network_is_taken_over(pair: list[OverlayNode]) -> None:
+    """Managers may reuse a removed network's VNI before a node has released it."""
     node, _ = pair
     overlays = node.overlay.namespaces
     tunnels = (VxlanTunnel("10.0.9.0/24", 5001),)
 
     async def take_over() -> list[set[int]]:
-        orders = [
+        specs = [
             OverlayNamespaceSpec(key=key, tunnels=tunnels, mtu=1450, local=node.address, port=4789)
             for key in ("old", "new")
         ]
         try:
-            for order in orders:
-                await overlays.open(order)
-            return [await overlays.tunnels(order.key) for order in orders]
+            for spec in specs:
+                await overlays.open(spec)
+            return [await overlays.tunnels(spec.key) for spec in specs]
         finally:
-            for order in orders:
-                await overlays.close(order.key)
+            for spec in specs:
+                await overlays.close(spec.key)
 
     assert [set(), {5001}] == node.run(take_over())
 
 
-def test_containers_on_two_nodes_reach_one_another(pair: list[OverlayNode]) -> None:
-    """The point of it all."""
-    one, other = pair
-    exchange_members(one, other)
+def test_containers_on_two_nodes_reach_each_other(pair: list[OverlayNode]) -> None:
+    node1, node2 = pair
+    exchange_members(node1, node2)
 
-    with serve_name(other, "b"), serve_name(one, "a"):
-        heard = fetch_name(one, "a", "10.0.7.3"), fetch_name(other, "b", "10.0.7.2")
+    with serve_name(node2, "b"), serve_name(node1, "a"):
+        names = fetch_name(node1, "a", "10.0.7.3"), fetch_name(node2, "b", "10.0.7.2")
 
-    assert heard == ("b", "a")
-
-
-def test_nobody_is_reached_who_was_not_told_of(pair: list[OverlayNode]) -> None:
-    """There is no flooding: without tables nothing passes."""
-    one, other = pair
-
-    with serve_name(other, "b"), pytest.raises(OSError, match=r"unreachable|No route|timed out"):
-        fetch_name(one, "a", "10.0.7.3", timeout_s=5)
+    assert names == ("b", "a")
 
 
-def test_a_node_without_members_sends_into_no_tunnel(pair: list[OverlayNode]) -> None:
-    """VXLAN knows no secrets: who has the id and an address could send what it likes."""
-    one, other = pair
-    other.set_members({"a": member(one, "a", "10.0.7.2"), "b": member(None, "b", "10.0.7.3")})
+def test_unknown_members_are_unreachable(pair: list[OverlayNode]) -> None:
+    """There is no flooding, so no traffic passes without table entries."""
+    node1, node2 = pair
+
+    with serve_name(node2, "b"), pytest.raises(OSError, match=r"unreachable|No route|timed out"):
+        fetch_name(node1, "a", "10.0.7.3", timeout_s=5)
+
+
+def test_tunnel_traffic_from_a_node_without_members_is_dropped(pair: list[OverlayNode]) -> None:
+    """VXLAN has no authentication: any host that knows the VNI could inject packets."""
+    node1, node2 = pair
+    node2.set_members({"a": member(node1, "a", "10.0.7.2"), "b": member(None, "b", "10.0.7.3")})
 
     def send(payload: bytes) -> None:
-        other.inside("b", lambda: send_unfragmented(("10.0.7.2", 7000), payload))
+        node2.inside("b", lambda: send_unfragmented(("10.0.7.2", 7000), payload))
 
-    with receive_datagrams(one, "a") as heard:
+    with receive_datagrams(node1, "a") as receive:
         send(b"from nobody")
-        wait_until(lambda: dropped(one) == 1, "the datagram to be dropped")
-        exchange_members(one, other)
+        wait_until(lambda: count_dropped(node1) == 1, "the datagram to be dropped")
+        exchange_members(node1, node2)
         send(b"from a member")
 
-        assert heard(3) == b"from a member"
-    one.set_members({"b": None})
-    with receive_datagrams(one, "a") as heard:
+        assert receive(3) == b"from a member"
+    node1.set_members({"b": None})
+    with receive_datagrams(node1, "a") as receive:
         send(b"from one that has left")
-        wait_until(lambda: dropped(one) == 2, "the datagram to be dropped")
+        wait_until(lambda: count_dropped(node1) == 2, "the datagram to be dropped")
         with pytest.raises(TimeoutError):
-            heard(0.01)
+            receive(0.01)
 
 
-def dropped(node: OverlayNode) -> int:
-    """Return how many packets were kept from a node's tunnels."""
+def count_dropped(node: OverlayNode) -> int:
+    """Return the number of packets that the tunnel filter dropped."""
     text = node.run_on_host("nft", "list", "table", "inet", "skep-tunnels")
-    return sum(int(each) for each in re.findall(r"counter packets (\d+)", text))
+    return sum(int(count) for count in re.findall(r"counter packets (\d+)", text))
 
 
-def test_a_member_that_goes_leaves_no_entry(pair: list[OverlayNode]) -> None:
-    """Tables never keep an entry for a task that is gone."""
-    one, other = pair
-    exchange_members(one, other)
+def test_removed_member_leaves_no_table_entry(pair: list[OverlayNode]) -> None:
+    node1, node2 = pair
+    exchange_members(node1, node2)
 
-    one.set_members({"b": None})
+    node1.set_members({"b": None})
 
-    tables = one.run(one.overlay.namespaces.tables(NET))
+    tables = node1.run(node1.overlay.namespaces.tables(NET))
     assert (dict(tables.neighbours), dict(tables.forwarding)) == ({}, {})
 
 
-def test_packets_of_full_size_pass(pair: list[OverlayNode]) -> None:
-    """The mtu inside leaves room for the tunnel's headers."""
-    one, other = pair
-    exchange_members(one, other)
+def test_full_mtu_packets_pass(pair: list[OverlayNode]) -> None:
+    """The overlay's MTU leaves room for the VXLAN headers."""
+    node1, node2 = pair
+    exchange_members(node1, node2)
 
-    with receive_datagrams(other, "b") as heard:
-        one.inside("a", lambda: send_unfragmented(("10.0.7.3", 7000), bytes(1450 - 28)))
+    with receive_datagrams(node2, "b") as receive:
+        node1.inside("a", lambda: send_unfragmented(("10.0.7.3", 7000), bytes(1450 - 28)))
 
-        assert len(heard(3)) == 1450 - 28
-
-
-def test_the_namespace_goes_with_the_last_container(pair: list[OverlayNode]) -> None:
-    """A node without tasks on a network has nothing of it, and may have it again at once."""
-    one, other = pair
-    exchange_members(one, other)
-
-    one.stop("a")
-    left = one.run(one.overlay.namespaces.keys())
-    assert "skep-tunnels" not in one.run_on_host("nft", "list", "tables")
-    one.start("c", "10.0.7.4")
-    other.set_members({"c": member(one, "c", "10.0.7.4")})
-
-    assert left == set()
-    with serve_name(other, "b"):
-        assert fetch_name(one, "c", "10.0.7.3") == "b"
+        assert len(receive(3)) == 1450 - 28
 
 
-def test_a_restart_of_the_daemon_leaves_traffic_alone(pair: list[OverlayNode]) -> None:
-    """What is in the kernel works without the daemon, and is compared when the managers tell."""
-    one, other = pair
-    exchange_members(one, other)
+def test_overlay_namespace_is_removed_with_the_last_container(pair: list[OverlayNode]) -> None:
+    """The node can recreate it immediately."""
+    node1, node2 = pair
+    exchange_members(node1, node2)
 
-    one.restart(["a"])
-    with serve_name(other, "b"):
-        before_it_is_told = fetch_name(one, "a", "10.0.7.3")
-        one.set_members({"a": member(None, "a", "10.0.7.2")}, is_complete=True)
+    node1.stop("a")
+    namespaces = node1.run(node1.overlay.namespaces.keys())
+    assert "skep-tunnels" not in node1.run_on_host("nft", "list", "tables")
+    node1.start("c", "10.0.7.4")
+    node2.set_members({"c": member(node1, "c", "10.0.7.4")})
+
+    assert namespaces == set()
+    with serve_name(node2, "b"):
+        assert fetch_name(node1, "c", "10.0.7.3") == "b"
+
+
+def test_daemon_restart_does_not_interrupt_traffic(pair: list[OverlayNode]) -> None:
+    """The kernel state works without the daemon, and is reconciled on the managers' update."""
+    node1, node2 = pair
+    exchange_members(node1, node2)
+
+    node1.restart(["a"])
+    with serve_name(node2, "b"):
+        before_update = fetch_name(node1, "a", "10.0.7.3")
+        node1.set_members({"a": member(None, "a", "10.0.7.2")}, is_complete=True)
         with pytest.raises(OSError, match=r"unreachable|No route|timed out"):
-            fetch_name(one, "a", "10.0.7.3", timeout_s=5)
+            fetch_name(node1, "a", "10.0.7.3", timeout_s=5)
 
-    assert before_it_is_told == "b"
-
-
-def test_what_a_crash_left_is_removed_at_the_start(pair: list[OverlayNode]) -> None:
-    """No container, no namespace, and its VXLANs are free."""
-    one, _ = pair
-
-    one.restart([])
-
-    assert one.run(one.overlay.namespaces.keys()) == set()
-    one.start("a", "10.0.7.2")
+    assert before_update == "b"
 
 
-def test_a_namespace_that_was_lost_is_made_again(pair: list[OverlayNode]) -> None:
+def test_crash_leftovers_are_removed_at_startup(pair: list[OverlayNode]) -> None:
+    """Without containers the namespace is deleted, which frees its VNIs."""
+    node1, _ = pair
+
+    node1.restart([])
+
+    assert node1.run(node1.overlay.namespaces.keys()) == set()
+    node1.start("a", "10.0.7.2")
+
+
+def test_deleted_overlay_namespace_is_recreated(pair: list[OverlayNode]) -> None:
     """An administrator may have removed it while the daemon was down."""
-    one, other = pair
-    exchange_members(one, other)
-    one.run(one.overlay.namespaces.close(NET))
+    node1, node2 = pair
+    exchange_members(node1, node2)
+    node1.run(node1.overlay.namespaces.close(NET))
 
-    one.restart(["a"])
-    exchange_members(one, other)
+    node1.restart(["a"])
+    exchange_members(node1, node2)
 
-    with serve_name(other, "b"):
-        assert fetch_name(one, "a", "10.0.7.3") == "b"
+    with serve_name(node2, "b"):
+        assert fetch_name(node1, "a", "10.0.7.3") == "b"
 
 
-def test_frames_are_shown_to_no_rules_where_there_are_none(pair: list[OverlayNode]) -> None:
-    """Each frame of every connection would pay for it (br_netfilter; on unless told otherwise)."""
-    one, _ = pair
+def test_br_netfilter_is_disabled_in_the_overlay_namespace(pair: list[OverlayNode]) -> None:
+    """It is on by default, and would slow down every frame although there are no rules."""
+    node1, _ = pair
     settings = Path("/proc/sys/net/bridge")
 
-    def shown() -> dict[str, str]:
-        return {each.name: each.read_text() for each in settings.glob("bridge-nf-call-*")}
+    def read_settings() -> dict[str, str]:
+        return {path.name: path.read_text() for path in settings.glob("bridge-nf-call-*")}
 
-    found = in_namespace(Path(one.overlay.namespaces.path(NET)), shown)
+    values = in_namespace(Path(node1.overlay.namespaces.path(NET)), read_settings)
 
-    assert {"0\n"} >= {*found.values()}
+    assert {"0\n"} >= {*values.values()}
 
 
-def test_what_is_anothers_is_in_the_way_and_left_alone() -> None:
-    """A device with the network's id, a program on the port: said so, and nothing of ours stays.
+def test_conflicting_vni_or_port_is_reported() -> None:
+    """A foreign device with the VNI, or a process on the port, is reported and left alone.
 
-    What is no namespace, though it has the name of one, is not in the way.
+    The failed start leaks nothing. A stale file with the namespace's name is not a conflict.
     """
     with overlay_nodes(1) as (node,):
         node.put_network()
-        spaces = node.overlay.namespaces
-        file = Path(spaces.path(NET))
+        namespaces = node.overlay.namespaces
+        file = Path(namespaces.path(NET))
         file.parent.mkdir(exist_ok=True)
         file.touch()
-        theirs = ("type", "vxlan", "id", "4097", "dstport", "4789", "local", node.address)
-        node.run_on_host("ip", "link", "add", "theirs", *theirs)
+        foreign_vxlan = ("type", "vxlan", "id", "4097", "dstport", "4789", "local", node.address)
+        node.run_on_host("ip", "link", "add", "theirs", *foreign_vxlan)
         with pytest.raises(TunnelTaken, match="the VXLAN id 4097 on UDP port 4789 is in use by"):
             node.start("a", "10.0.7.2")
         node.run_on_host("ip", "link", "del", "theirs")
 
-        with in_namespace(node.netns_path, lambda: socket.socket(type=socket.SOCK_DGRAM)) as other:
-            other.bind(("", 4789))
+        with in_namespace(node.netns_path, lambda: socket.socket(type=socket.SOCK_DGRAM)) as node2:
+            node2.bind(("", 4789))
             with pytest.raises(TunnelPortTaken, match="UDP port 4789, which overlay networks need"):
                 node.start("a", "10.0.7.2")
 
-        assert set() == node.run(spaces.keys()) | node.run(node.env.links.namespaces())
+        assert set() == node.run(namespaces.keys()) | node.run(node.env.links.namespaces())
         node.start("a", "10.0.7.2")
-        assert {4097} == node.run(spaces.tunnels(NET))
+        assert {4097} == node.run(namespaces.tunnels(NET))
 
 
-def test_packets_that_nobody_should_send_change_nothing(pair: list[OverlayNode]) -> None:
-    """A node with members may send what it likes: nothing is learned, and nothing breaks."""
-    one, other = pair
-    exchange_members(one, other)
-    own, theirs, nobodys = mac_of("10.0.7.2"), mac_of("10.0.7.3"), "02:42:de:ad:be:ef"
-    everybody = "ff:ff:ff:ff:ff:ff"
-    before = learned(one)
+def test_malformed_and_forged_packets_change_no_tables(pair: list[OverlayNode]) -> None:
+    """A node with members can send anything, but nothing is learned and nothing breaks."""
+    node1, node2 = pair
+    exchange_members(node1, node2)
+    local_mac, peer_mac, unknown_mac = mac_of("10.0.7.2"), mac_of("10.0.7.3"), "02:42:de:ad:be:ef"
+    broadcast = "ff:ff:ff:ff:ff:ff"
+    before = list_learned(node1)
     packets = [
         *(os.urandom(size) for size in (1, 7, 8, 9, 600)),
-        tunnelled(4097, own, nobodys)[:20],
-        tunnelled(9999, own, theirs),
+        build_vxlan_payload(4097, local_mac, unknown_mac)[:20],
+        build_vxlan_payload(9999, local_mac, peer_mac),
         *(
-            tunnelled(4097, target, source)
-            for target in (own, theirs, nobodys, everybody)
-            for source in (own, theirs, nobodys)
+            build_vxlan_payload(4097, target, source)
+            for target in (local_mac, peer_mac, unknown_mac, broadcast)
+            for source in (local_mac, peer_mac, unknown_mac)
         ),
     ]
 
-    with in_namespace(other.netns_path, lambda: socket.socket(type=socket.SOCK_DGRAM)) as sender:
+    with in_namespace(node2.netns_path, lambda: socket.socket(type=socket.SOCK_DGRAM)) as sender:
         for packet in packets:
-            sender.sendto(packet, (one.address, 4789))
+            sender.sendto(packet, (node1.address, 4789))
 
-    with serve_name(other, "b"), serve_name(one, "a"):
-        assert fetch_name(one, "a", "10.0.7.3") == "b"
-        assert fetch_name(other, "b", "10.0.7.2") == "a"
-    assert learned(one) == before
+    with serve_name(node2, "b"), serve_name(node1, "a"):
+        assert fetch_name(node1, "a", "10.0.7.3") == "b"
+        assert fetch_name(node2, "b", "10.0.7.2") == "a"
+    assert list_learned(node1) == before
 
 
-def test_tunnels_take_no_room_in_connection_tracking(pair: list[OverlayNode]) -> None:
-    """Each connection in them would be two flows of the host, which has room for so many."""
-    one, other = pair
-    exchange_members(one, other)
+def test_tunnels_bypass_connection_tracking(pair: list[OverlayNode]) -> None:
+    """Each inner connection would otherwise use two entries of the host's limited table."""
+    node1, node2 = pair
+    exchange_members(node1, node2)
 
-    with serve_name(other, "b"):
-        answers = {fetch_name(one, "a", "10.0.7.3") for _ in range(5)}
+    with serve_name(node2, "b"):
+        answers = {fetch_name(node1, "a", "10.0.7.3") for _ in range(5)}
 
     assert answers == {"b"}
     port = struct.pack(">H", 4789)
     for node in pair:
-        assert not [each for each in in_namespace(node.netns_path, _flows) if port in each]
+        assert not [flow for flow in in_namespace(node.netns_path, _list_flows) if port in flow]
 
 
-def _flows() -> list[bytes]:
-    """Return what connection tracking knows in the thread's namespace, over IPv4."""
+def _list_flows() -> list[bytes]:
+    """Return the IPv4 conntrack entries of the thread's namespace."""
     connection = NetlinkSocket(_NETLINK_NETFILTER)
     try:
         return [*connection.dump(_GET_FLOWS, bytes([socket.AF_INET, 0, 0, 0]))]
@@ -284,74 +282,76 @@ def _flows() -> list[bytes]:
         connection.close()
 
 
-def learned(node: OverlayNode) -> set[str]:
-    """Return all entries of a node's bridge and tunnel."""
+def list_learned(node: OverlayNode) -> set[str]:
+    """Return the FDB and neighbour entries of a node's overlay namespace."""
     return {
         *node.run_in_overlay("bridge", "fdb").splitlines(),
         *node.run_in_overlay("ip", "neigh").splitlines(),
     }
 
 
-def tunnelled(vni: int, target: str, source: str) -> bytes:
-    """Return the UDP payload with a frame of a local experiment between two MACs in a tunnel."""
+def build_vxlan_payload(vni: int, target: str, source: str) -> bytes:
+    """Return a VXLAN payload that carries a frame with the experimental EtherType."""
     macs = bytes.fromhex((target + source).replace(":", ""))
     return struct.pack(">II", 0x08000000, vni << 8) + macs + b"\x88\xb5" + bytes(50)
 
 
-def test_two_networks_are_apart(pair: list[OverlayNode]) -> None:
-    """The same addresses behind another VXLAN are other containers."""
-    one, other = pair
-    exchange_members(one, other)
+def test_two_networks_are_isolated(pair: list[OverlayNode]) -> None:
+    """The same address on another VNI belongs to another container."""
+    node1, node2 = pair
+    exchange_members(node1, node2)
     for node in pair:
         node.run(_put_second(node))
-    other.start("x", "10.0.7.3", net="net2")
+    node2.start("x", "10.0.7.3", net="net2")
 
-    with serve_name(other, "x"), pytest.raises(OSError, match=r"refused"):
-        fetch_name(one, "a", "10.0.7.3")
+    with serve_name(node2, "x"), pytest.raises(OSError, match=r"refused"):
+        fetch_name(node1, "a", "10.0.7.3")
 
 
-def test_ipv6_and_ipv4_side_by_side() -> None:
-    """A tunnel for each subnet; neighbour discovery is answered as ARP is."""
-    with overlay_nodes(2) as (one, other):
-        for node in (one, other):
+def test_dual_stack_overlay() -> None:
+    """Each subnet has a tunnel, and neighbour discovery is proxied like ARP."""
+    with overlay_nodes(2) as (node1, node2):
+        for node in (node1, node2):
             node.run(_put_dual(node))
-        one.start("a", "10.0.7.2", "fd07::2")
-        other.start("b", "10.0.7.3", "fd07::3")
-        one.set_members({"b": member(other, "b", "10.0.7.3", "fd07::3")})
-        other.set_members({"a": member(one, "a", "10.0.7.2", "fd07::2")})
+        node1.start("a", "10.0.7.2", "fd07::2")
+        node2.start("b", "10.0.7.3", "fd07::3")
+        node1.set_members({"b": member(node2, "b", "10.0.7.3", "fd07::3")})
+        node2.set_members({"a": member(node1, "a", "10.0.7.2", "fd07::2")})
 
-        with serve_name(other, "b"):
-            heard = fetch_name(one, "a", "10.0.7.3"), fetch_name(one, "a", "fd07::3")
+        with serve_name(node2, "b"):
+            names = fetch_name(node1, "a", "10.0.7.3"), fetch_name(node1, "a", "fd07::3")
 
-    assert heard == ("b", "b")
+    assert names == ("b", "b")
 
 
-def test_the_outside_is_reached_past_the_overlay() -> None:
+def test_external_traffic_leaves_through_docker_gwbridge() -> None:
     """A container of a network that is not internal gets a hidden endpoint on a bridge."""
-    with overlay_nodes(1) as (one,):
-        one.run(_put_open(one))
-        one.start("a", "10.0.7.2")
+    with overlay_nodes(1) as (node1,):
+        node1.run(_put_external(node1))
+        node1.start("a", "10.0.7.2")
 
-        path = one.env.links.namespace_path("a")
+        path = node1.env.links.namespace_path("a")
         routes = run("nsenter", f"--net={path}", "ip", "route", "show", "default")
-        box = one.env.store.sandbox("a")
-        listens = one.run_on_host("cat", "/proc/sys/net/ipv6/conf/eth0/accept_ra")
+        sandbox = node1.env.store.sandbox("a")
+        accept_ra = node1.run_on_host("cat", "/proc/sys/net/ipv6/conf/eth0/accept_ra")
 
     assert "dev eth1" in routes
-    # The host forwards IPv6 from now on, and listens to its routers all the same.
-    assert listens == "2\n"
-    assert box is not None
-    assert [each.network_name for each in box.endpoints if each.is_hidden] == ["docker_gwbridge"]
+    # The host now forwards IPv6, but still accepts router advertisements.
+    assert accept_ra == "2\n"
+    assert sandbox is not None
+    assert [endpoint.network_name for endpoint in sandbox.endpoints if endpoint.is_hidden] == [
+        "docker_gwbridge"
+    ]
 
 
-def test_a_network_of_this_machine_keeps_its_name() -> None:
-    """One of the cluster of the same name is found by its id."""
-    with overlay_nodes(1) as (one,):
-        local = one.run(create(one.env, NetworkCreateRequest(Name="web_net")))
-        one.put_network()
+def test_local_network_wins_a_name_clash_with_an_overlay() -> None:
+    """The overlay network is still found by its id."""
+    with overlay_nodes(1) as (node1,):
+        local = node1.run(create(node1.env, NetworkCreateRequest(Name="web_net")))
+        node1.put_network()
 
-        assert one.run(inspect(one.env, "web_net")).Id == local.Id
-        assert one.run(inspect(one.env, NET)).Scope == "swarm"
+        assert node1.run(inspect(node1.env, "web_net")).Id == local.Id
+        assert node1.run(inspect(node1.env, NET)).Scope == "swarm"
 
 
 async def _put_dual(node: OverlayNode) -> None:
@@ -364,5 +364,5 @@ async def _put_second(node: OverlayNode) -> None:
     )
 
 
-async def _put_open(node: OverlayNode) -> None:
+async def _put_external(node: OverlayNode) -> None:
     await put_overlay(node.overlay, network(node.address, internal=False))

@@ -1,4 +1,4 @@
-"""Connections to targets of a service are counted on real kernel parts, where they begin."""
+"""Connections to service tasks are counted on the client's node, on the real kernel."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ VIP = "10.0.7.100"
 
 @pytest.fixture
 def pair() -> Iterator[list[OverlayNode]]:
-    """Lend two nodes: a on the first uses the service of b, on the other."""
+    """Yield two nodes: client a on the first, and a service with task b on the second."""
     with two_nodes() as nodes:
         exchange_members(*nodes)
         service = OverlayService(id="s", names=("web",), addresses=(VIP,), targets={"b": 1})
@@ -40,156 +40,161 @@ def pair() -> Iterator[list[OverlayNode]]:
         yield nodes
 
 
-def counted(
+def read_counters(
     node: OverlayNode, counting: CountingState, *services: str
 ) -> dict[tuple[str, int], object]:
-    """Return what a node counts."""
-    found = node.run(count_connections(node.overlay, counting, services))
-    assert found is not None
-    return dict(found)
+    """Return a node's connection counters for these services."""
+    counters = node.run(count_connections(node.overlay, counting, services))
+    assert counters is not None
+    return dict(counters)
 
 
-def try_to_reach(node: OverlayNode, name: str, address: str, port: int, timeout_s: float) -> None:
-    """Connect from a container to where nobody answers."""
+def assert_unreachable(
+    node: OverlayNode, name: str, address: str, port: int, timeout_s: float
+) -> None:
+    """Connect from a container, and expect a refusal or a timeout."""
     with pytest.raises(OSError, match=r"refused|timed out"):
         fetch_name(node, name, address, port, timeout_s)
 
 
-def test_connections_are_counted_once_where_they_begin(pair: list[OverlayNode]) -> None:
-    here, there = pair
-    ours, theirs = CountingState(), CountingState()
-    assert counted(here, ours, "s") == counted(there, theirs, "s") == {}
+def test_connections_are_counted_only_on_the_client_node(pair: list[OverlayNode]) -> None:
+    local, remote = pair
+    local_state, remote_state = CountingState(), CountingState()
+    assert read_counters(local, local_state, "s") == read_counters(remote, remote_state, "s") == {}
 
-    with serve_name(there, "b"):
-        assert {"b"} == {fetch_name(here, "a", VIP) for _ in range(20)}
+    with serve_name(remote, "b"):
+        assert {"b"} == {fetch_name(local, "a", VIP) for _ in range(20)}
     for _ in range(5):
-        try_to_reach(here, "a", VIP, 81, 3)
+        assert_unreachable(local, "a", VIP, 81, 3)
 
-    assert counted(here, ours, "s") == {
+    assert read_counters(local, local_state, "s") == {
         ("b", 80): ConnectionCount(begun=20),
         ("b", 81): ConnectionCount(begun=5, refused=5),
     }
-    assert counted(there, theirs, "s") == {}
+    assert read_counters(remote, remote_state, "s") == {}
 
 
-def test_a_request_that_is_sent_again_is_one_connection_without_an_answer(
+def test_retransmitted_syn_counts_as_one_unanswered_connection(
     pair: list[OverlayNode],
 ) -> None:
-    """Its packets are lost on their way: the target's node would have nothing to count."""
-    here, there = pair
+    """The packets are dropped on the way, so the target's node could not count them."""
+    local, remote = pair
     counting = CountingState()
-    counted(here, counting, "s")
-    there.run_in_overlay(
+    read_counters(local, counting, "s")
+    remote.run_in_overlay(
         "nft",
         "add table bridge t; add chain bridge t c { type filter hook "
         "prerouting priority 0; }; add rule bridge t c tcp dport 80 drop",
     )
 
-    try_to_reach(here, "a", VIP, 80, 3.5)
+    assert_unreachable(local, "a", VIP, 80, 3.5)
 
-    found = [counted(here, counting, "s") for _ in range(3)]
-    assert found[-1] == {("b", 80): ConnectionCount(begun=1, unanswered=1)}
+    counters = [read_counters(local, counting, "s") for _ in range(3)]
+    assert counters[-1] == {("b", 80): ConnectionCount(begun=1, unanswered=1)}
 
 
-def test_what_is_not_asked_for_is_not_counted_and_leaves_nothing(pair: list[OverlayNode]) -> None:
-    here, there = pair
+def test_unrequested_services_are_not_counted_and_leave_no_table(pair: list[OverlayNode]) -> None:
+    local, remote = pair
     counting = CountingState()
-    before = here.run_in_overlay("nft", "list", "tables"), here.run_on_host("nft", "list", "tables")
-    assert counted(here, counting, "other") == {}
-    counted(here, counting, "s")
-    assert "skep-connections" in here.run_in_overlay("nft", "list", "tables")
+    before = (
+        local.run_in_overlay("nft", "list", "tables"),
+        local.run_on_host("nft", "list", "tables"),
+    )
+    assert read_counters(local, counting, "other") == {}
+    read_counters(local, counting, "s")
+    assert "skep-connections" in local.run_in_overlay("nft", "list", "tables")
 
-    with serve_name(there, "b"):
-        fetch_name(here, "a", VIP)
-    assert counted(here, counting) == {}
+    with serve_name(remote, "b"):
+        fetch_name(local, "a", VIP)
+    assert read_counters(local, counting) == {}
 
     assert before == (
-        here.run_in_overlay("nft", "list", "tables"),
-        here.run_on_host("nft", "list", "tables"),
+        local.run_in_overlay("nft", "list", "tables"),
+        local.run_on_host("nft", "list", "tables"),
     )
 
 
-def test_a_killed_daemon_leaves_a_table_that_the_next_one_takes_away(
+def test_counter_table_of_a_killed_daemon_is_removed_by_the_next(
     pair: list[OverlayNode],
 ) -> None:
-    here, _ = pair
-    counted(here, CountingState(), "s")
+    local, _ = pair
+    read_counters(local, CountingState(), "s")
 
-    assert counted(here, CountingState()) == {}
+    assert read_counters(local, CountingState()) == {}
 
-    assert "skep-connections" not in here.run_in_overlay("nft", "list", "tables")
+    assert "skep-connections" not in local.run_in_overlay("nft", "list", "tables")
 
 
-def test_the_table_is_made_again_after_a_flush(pair: list[OverlayNode]) -> None:
-    here, there = pair
+def test_counter_table_is_recreated_after_a_flush(pair: list[OverlayNode]) -> None:
+    local, remote = pair
     counting = CountingState()
-    counted(here, counting, "s")
-    here.run_in_overlay("nft", "flush", "ruleset")
+    read_counters(local, counting, "s")
+    local.run_in_overlay("nft", "flush", "ruleset")
 
-    counted(here, counting, "s")
-    counted(here, counting, "s")
-    with serve_name(there, "b"):
-        fetch_name(here, "a", "10.0.7.3")
+    read_counters(local, counting, "s")
+    read_counters(local, counting, "s")
+    with serve_name(remote, "b"):
+        fetch_name(local, "a", "10.0.7.3")
 
-    assert counted(here, counting, "s") == {("b", 80): ConnectionCount(begun=1)}
+    assert read_counters(local, counting, "s") == {("b", 80): ConnectionCount(begun=1)}
 
 
 @pytest.fixture
 def mesh() -> Iterator[list[OverlayNode]]:
-    """Lend two nodes of an ingress network, with a task each; the first answers for both."""
+    """Yield two ingress nodes with one task each; the first publishes the port for both."""
     subnets = ("10.0.7.0/24", 4097), ("fd07::/64", 4098)
-    own = "10.0.7.12", "fd07::c"
+    ingress_addresses = "10.0.7.12", "fd07::c"
     with overlay_nodes(2) as nodes:
-        here, there = nodes
+        local, remote = nodes
         for number, node in enumerate(nodes, start=1):
-            wanted = network(node.address, NET, *subnets, internal=False, is_ingress=True)
-            node.run(put_overlay(node.overlay, wanted))
-            node.start(f"t{number}", *_places(number))
-        for node, first, second in ((here, None, there), (there, here, None)):
+            record = network(node.address, NET, *subnets, internal=False, is_ingress=True)
+            node.run(put_overlay(node.overlay, record))
+            node.start(f"t{number}", *_task_addresses(number))
+        for node, first, second in ((local, None, remote), (remote, local, None)):
             members = {
-                "t1": member(first, "t1", *_places(1)),
-                "t2": member(second, "t2", *_places(2)),
-                "n1": member(first, "n1", *own),
+                "t1": member(first, "t1", *_task_addresses(1)),
+                "t2": member(second, "t2", *_task_addresses(2)),
+                "n1": member(first, "n1", *ingress_addresses),
             }
             node.set_members(members, is_complete=True)
-        here.run(open_ingress(here.overlay, NET, own))
+        local.run(open_ingress(local.overlay, NET, ingress_addresses))
         yield nodes
-        here.run(close_ingress(here.overlay))
+        local.run(close_ingress(local.overlay))
 
 
-def _places(number: int) -> tuple[str, str]:
+def _task_addresses(number: int) -> tuple[str, str]:
     return f"10.0.7.{number + 1}", f"fd07::{number + 1}"
 
 
 @pytest.mark.parametrize("family", [4, 6])
 @pytest.mark.parametrize(("task", "client"), [("t1", 1), ("t2", 1), ("t1", 0)])
-def test_published_ports_count_for_the_task_behind_them(
+def test_published_port_connections_are_counted_for_their_task(
     mesh: list[OverlayNode], family: int, task: str, client: int
 ) -> None:
-    """The node's own task is reached by the host, the other one through the ingress sandbox."""
-    here, there = mesh
+    """The host reaches the local task directly, and the remote one via the ingress sandbox."""
+    local, remote = mesh
     ports = tuple(PortConfig(PublishedPort=8000 + port, TargetPort=port) for port in (80, 81))
     service = OverlayService(id="s", names=("web",), targets={task: 1}, ports=ports)
-    here.set_services({"s": service})
-    here.run(set_published(here.overlay, NET, {"s": service}))
+    local.set_services({"s": service})
+    local.run(set_published(local.overlay, NET, {"s": service}))
     counting = CountingState()
-    counted(here, counting, "s")
-    address = here.address if family == 4 else here.address6
+    read_counters(local, counting, "s")
+    address = local.address if family == 4 else local.address6
 
-    with serve_name({"t1": here, "t2": there}[task], task):
-        assert task == knock(mesh[client], address, 8080)
-    assert not knock(mesh[client], address, 8081)
+    with serve_name({"t1": local, "t2": remote}[task], task):
+        assert task == connect_from_host(mesh[client], address, 8080)
+    assert not connect_from_host(mesh[client], address, 8081)
 
-    assert counted(here, counting, "s") == {
+    assert read_counters(local, counting, "s") == {
         (task, 80): ConnectionCount(begun=1),
         (task, 81): ConnectionCount(begun=1, refused=1),
     }
-    here.run(stop_counting_host(here.overlay))
-    assert "connections" not in here.run_on_host("nft", "list", "tables")
+    local.run(stop_counting_host(local.overlay))
+    assert "connections" not in local.run_on_host("nft", "list", "tables")
 
 
-def knock(node: OverlayNode, address: str, port: int) -> str:
-    """Return who answers a host at a published port, "" for nobody."""
+def connect_from_host(node: OverlayNode, address: str, port: int) -> str:
+    """Connect from a host to a published port; return the task's name, or "" if refused."""
 
     def work() -> str:
         try:

@@ -1,4 +1,4 @@
-"""What the doctor says of overlay networks: every difference, and nothing of a sound node."""
+"""The overlay doctor reports every drift from the desired state, and nothing on a healthy node."""
 
 from __future__ import annotations
 
@@ -26,98 +26,102 @@ from tests.integration.node.overlay_harness import (
 
 @pytest.fixture
 def pair() -> Iterator[list[OverlayNode]]:
-    """Lend two nodes that know the network, with containers a on one and b on the other."""
+    """Yield two nodes on the network, with container a on the first and b on the second."""
     with two_nodes() as nodes:
         yield nodes
 
 
-def test_the_doctor_finds_what_was_changed_behind_the_daemon(pair: list[OverlayNode]) -> None:
-    """A difference is a line; a sound node has none."""
-    one, other = pair
-    exchange_members(one, other)
+def test_doctor_reports_external_changes(pair: list[OverlayNode]) -> None:
+    """Each difference is one line, and a healthy node has none."""
+    node1, node2 = pair
+    exchange_members(node1, node2)
     service = OverlayService(id="web", names=("web",), addresses=("10.0.7.100",), targets={"b": 1})
-    one.set_services({"web": service}, is_complete=True)
-    sound = one.run(examine(one.overlay))
+    node1.set_services({"web": service}, is_complete=True)
+    healthy = node1.run(examine(node1.overlay))
 
-    one.run_in_overlay("bridge", "fdb", "del", mac_of("10.0.7.3"), "dev", "vx4097", "self")
-    one.run_in_overlay(
+    node1.run_in_overlay("bridge", "fdb", "del", mac_of("10.0.7.3"), "dev", "vx4097", "self")
+    node1.run_in_overlay(
         "ip", "neigh", "add", "10.0.7.9", "lladdr", mac_of("10.0.7.9"), "dev", "vx4097"
     )
-    path = one.env.links.namespace_path("a")
+    path = node1.env.links.namespace_path("a")
     run("nsenter", f"--net={path}", "nft", "flush", "map", "inet", "skep-vip", "slots4")
-    one.run_on_host("nft", "flush", "set", "inet", "skep-tunnels", "senders4")
-    one.start("c", "10.0.7.4")
-    link = next(each for each in one.env.store.sandboxes_on(NET) if each.container_id == "c")
-    one.run_in_overlay("ip", "link", "del", link.endpoints[0].link)
-    run("nsenter", f"--net={one.env.links.namespace_path('c')}", "nft", "delete table ip skep-dns")
-    found = one.run(examine(one.overlay))
+    node1.run_on_host("nft", "flush", "set", "inet", "skep-tunnels", "senders4")
+    node1.start("c", "10.0.7.4")
+    sandbox = next(
+        record for record in node1.env.store.sandboxes_on(NET) if record.container_id == "c"
+    )
+    node1.run_in_overlay("ip", "link", "del", sandbox.endpoints[0].link)
+    run(
+        "nsenter", f"--net={node1.env.links.namespace_path('c')}", "nft", "delete table ip skep-dns"
+    )
+    problems = node1.run(examine(node1.overlay))
 
-    assert sound == []
-    assert found == [
+    assert healthy == []
+    assert problems == [
         "network web_net: the link of container c is missing",
         f"network web_net: forwarding of {mac_of('10.0.7.3')} on VNI 4097 should lead to "
-        f"{other.address}",
+        f"{node2.address}",
         "network web_net: unexpected neighbour 10.0.7.9 on VNI 4097",
-        f"permitted tunnel senders: senders4 4789 . 4097 . {other.address} is missing",
+        f"permitted tunnel senders: senders4 4789 . 4097 . {node2.address} is missing",
         "container a: 10.0.7.100 leads to no target, should lead to 10.0.7.3 (1)",
         "container c: the resolver does not answer over UDP",
         "container c: the resolver does not answer over TCP",
     ]
-    one.restart(["a", "c"])
-    exchange_members(one, other)
-    with serve_name(other, "b"):
-        other.set_members({"c": member(one, "c", "10.0.7.4")})
-        assert fetch_name(one, "c", "10.0.7.3") == "b"
+    node1.restart(["a", "c"])
+    exchange_members(node1, node2)
+    with serve_name(node2, "b"):
+        node2.set_members({"c": member(node1, "c", "10.0.7.4")})
+        assert fetch_name(node1, "c", "10.0.7.3") == "b"
 
 
-def test_before_the_managers_tell_nothing_is_a_difference_but_that(pair: list[OverlayNode]) -> None:
-    """What is in the kernel serves on after a start; it must not look as if it were wrong."""
-    one, other = pair
-    exchange_members(one, other)
+def test_doctor_reports_only_the_missing_update_after_a_restart(pair: list[OverlayNode]) -> None:
+    """The kernel state keeps serving after a start, and must not be reported as drift."""
+    node1, node2 = pair
+    exchange_members(node1, node2)
     service = OverlayService(id="web", names=("web",), addresses=("10.0.7.100",), targets={"b": 1})
-    one.set_services({"web": service}, is_complete=True)
+    node1.set_services({"web": service}, is_complete=True)
 
-    one.restart(["a"])
+    node1.restart(["a"])
 
-    why = "no update from the managers since the daemon's start"
-    assert one.run(examine(one.overlay)) == [f"network web_net: {why}"]
+    reason = "no update from the managers since the daemon's start"
+    assert node1.run(examine(node1.overlay)) == [f"network web_net: {reason}"]
 
 
-def test_the_doctor_asks_as_containers_do(pair: list[OverlayNode]) -> None:
-    """Sockets that are gone are no rule's matter."""
-    one, other = pair
-    exchange_members(one, other)
+def test_doctor_queries_the_resolver_like_a_container(pair: list[OverlayNode]) -> None:
+    """Closed sockets cannot be detected from the rules."""
+    node1, node2 = pair
+    exchange_members(node1, node2)
 
     async def close() -> None:
-        one.env.name_servers.close("a")
+        node1.env.name_servers.close("a")
 
-    one.run(close())
+    node1.run(close())
 
-    assert one.run(examine(one.overlay)) == [
-        f"container a: the resolver does not answer over {way}" for way in ("UDP", "TCP")
+    assert node1.run(examine(node1.overlay)) == [
+        f"container a: the resolver does not answer over {protocol}" for protocol in ("UDP", "TCP")
     ]
 
 
-def test_the_doctor_takes_no_change_under_way_for_a_difference(pair: list[OverlayNode]) -> None:
-    """It looks at a node at work, on which services come and go."""
-    one, other = pair
-    exchange_members(one, other)
+def test_doctor_ignores_changes_in_progress(pair: list[OverlayNode]) -> None:
+    """Services are added and removed while it runs."""
+    node1, node2 = pair
+    exchange_members(node1, node2)
 
-    assert one.run(_looked_at_while_services_come(one)) == []
+    assert node1.run(_examine_during_churn(node1)) == []
 
 
-async def _looked_at_while_services_come(node: OverlayNode) -> list[str]:
-    async def come() -> None:
+async def _examine_during_churn(node: OverlayNode) -> list[str]:
+    async def churn() -> None:
         for number in count():
             address = f"10.0.7.{100 + number % 100}"
             service = OverlayService(
                 id=f"s{number}", names=(f"s{number}",), addresses=(address,), targets={"b": 1}
             )
-            gone = f"s{number - 3}"
-            await set_services(node.overlay, NET, {f"s{number}": service, gone: None})
+            removed = f"s{number - 3}"
+            await set_services(node.overlay, NET, {f"s{number}": service, removed: None})
 
-    coming = asyncio.ensure_future(come())
+    churn_task = asyncio.ensure_future(churn())
     try:
         return [line for _ in range(20) for line in await examine(node.overlay)]
     finally:
-        coming.cancel()
+        churn_task.cancel()

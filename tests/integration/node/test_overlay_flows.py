@@ -1,6 +1,6 @@
-"""Streams through virtual addresses and published ports whose task is gone, on real kernel parts.
+"""Connections through VIPs and published ports whose task has died, on the real kernel.
 
-A task that dies without a word is one that hears nothing: nothing is answered, nothing refused.
+A task that dies silently is simulated by dropping all its input, so it sends no replies or resets.
 """
 
 from __future__ import annotations
@@ -33,36 +33,38 @@ from tests.integration.node.overlay_harness import (
 )
 
 VIP = "10.0.7.100"
-PLACES = {"c": "10.0.7.2", "t1": "10.0.7.3", "t2": "10.0.7.4", "n1": "10.0.7.12"}
+ADDRESSES = {"c": "10.0.7.2", "t1": "10.0.7.3", "t2": "10.0.7.4", "n1": "10.0.7.12"}
 PORT = 80
-SILENCE = "table inet silent { chain in { type filter hook input priority 0; policy drop; }; }"
+DROP_ALL_INPUT = (
+    "table inet silent { chain in { type filter hook input priority 0; policy drop; }; }"
+)
 
 
 @pytest.fixture
 def pair() -> Iterator[list[OverlayNode]]:
-    """Lend two nodes with the ingress network: c and the task t1 on the first, t2 on the other."""
+    """Yield two nodes with the ingress network: c and the task t1 on the first, t2 on the other."""
     with overlay_nodes(2) as nodes:
-        one, other = nodes
-        for node, names in ((one, ("c", "t1")), (other, ("t2",))):
-            wanted = network(node.address, internal=False, is_ingress=True)
-            node.run(put_overlay(node.overlay, wanted))
+        node1, node2 = nodes
+        for node, names in ((node1, ("c", "t1")), (node2, ("t2",))):
+            record = network(node.address, internal=False, is_ingress=True)
+            node.run(put_overlay(node.overlay, record))
             for name in names:
-                node.start(name, PLACES[name])
+                node.start(name, ADDRESSES[name])
             node.set_members(
                 {
-                    name: member(at if at is not node else None, name, PLACES[name])
-                    for name, at in (("c", one), ("t1", one), ("t2", other), ("n1", one))
+                    name: member(at if at is not node else None, name, ADDRESSES[name])
+                    for name, at in (("c", node1), ("t1", node1), ("t2", node2), ("n1", node1))
                 },
                 is_complete=True,
             )
-        one.run(open_ingress(one.overlay, NET, [PLACES["n1"]]))
-        lead_to(one, "t2")
+        node1.run(open_ingress(node1.overlay, NET, [ADDRESSES["n1"]]))
+        set_targets(node1, "t2")
         yield nodes
-        one.run(close_ingress(one.overlay))
+        node1.run(close_ingress(node1.overlay))
 
 
-def lead_to(node: OverlayNode, *names: str) -> None:
-    """Have the service lead to these tasks, by its address and its port."""
+def set_targets(node: OverlayNode, *names: str) -> None:
+    """Point the service's VIP and published port at these tasks."""
     targets = dict.fromkeys(names, 1)
     node.set_services(
         {"s": OverlayService(id="s", names=("s",), addresses=(VIP,), targets=targets)}
@@ -77,109 +79,119 @@ def lead_to(node: OverlayNode, *names: str) -> None:
 
 
 def silence(node: OverlayNode, name: str) -> None:
-    """Have a task answer nothing any more."""
-    place = node.env.links.namespace_path(name)
-    run("nsenter", f"--net={place}", "nft", SILENCE)
+    """Make a task drop all incoming packets."""
+    netns_path = node.env.links.namespace_path(name)
+    run("nsenter", f"--net={netns_path}", "nft", DROP_ALL_INPUT)
 
 
-def beginning(place: Path, address: str) -> socket.socket:
-    """Return a connection that is being made."""
+def start_connect(netns_path: Path, address: str) -> socket.socket:
+    """Start a non-blocking connection from a namespace."""
 
-    def begin() -> socket.socket:
+    def connect() -> socket.socket:
         client = socket.socket()
         client.settimeout(0)
         client.connect_ex((address, PORT))
         return client
 
-    return in_namespace(place, begin)
+    return in_namespace(netns_path, connect)
 
 
-def heard(client: socket.socket) -> bytes | None:
-    """Return what has come by now, None for nothing. Errors: OSError."""
+def try_receive(client: socket.socket) -> bytes | None:
+    """Return the data received so far, or None. Errors: OSError."""
     try:
         return client.recv(100)
     except BlockingIOError:
         return None
 
 
-def is_refused(client: socket.socket) -> bool:
-    """Tell whether the connection was reset."""
+def is_reset(client: socket.socket) -> bool:
+    """Return whether the connection was reset."""
     try:
-        heard(client)
+        try_receive(client)
     except ConnectionResetError:
         return True
     return False
 
 
-def looking(node: OverlayNode, condition: Callable[[], bool]) -> Callable[[], bool]:
-    """Return the condition, asked after a look at the flows, as a node does every second."""
+def after_flow_cleanup(node: OverlayNode, condition: Callable[[], bool]) -> Callable[[], bool]:
+    """Wrap a condition so that the flow cleanup, which nodes run every second, runs first."""
 
-    def look() -> bool:
+    def check() -> bool:
         node.run(delete_unanswered_flows(node.overlay))
         return condition()
 
-    return look
+    return check
 
 
-def test_connections_that_begin_leave_a_task_that_is_silent(pair: list[OverlayNode]) -> None:
-    """Their client begins again and again: connection tracking would lead it there every time."""
-    one, other = pair
-    clients = (container(one, "c"), VIP), (other.netns_path, one.address)
-    with serve_name(one, "t1"), ExitStack() as stack:
-        silence(other, "t2")
-        begun = [stack.enter_context(beginning(*each)) for each in clients]
-        for place in (container(one, "c"), container(one, INGRESS_SANDBOX)):
-            wait_until(lambda at=place: leads_to(at, PLACES["t2"]), "the first packet")  # type: ignore[misc] # bound
+def test_pending_connections_fail_over_from_a_silent_task(pair: list[OverlayNode]) -> None:
+    """Conntrack would otherwise send every retransmitted SYN to the same task."""
+    node1, node2 = pair
+    clients = (netns_of(node1, "c"), VIP), (node2.netns_path, node1.address)
+    with serve_name(node1, "t1"), ExitStack() as stack:
+        silence(node2, "t2")
+        connections = [stack.enter_context(start_connect(*route)) for route in clients]
+        for netns_path in (netns_of(node1, "c"), netns_of(node1, INGRESS_SANDBOX)):
+            wait_until(lambda at=netns_path: has_flow_to(at, ADDRESSES["t2"]), "the first packet")  # type: ignore[misc] # bound
 
-        lead_to(one, "t1")
+        set_targets(node1, "t1")
 
-        for client in begun:
+        for client in connections:
             wait_until(
-                looking(one, lambda its=client: heard(its) == b"t1"),  # type: ignore[misc] # bound
+                after_flow_cleanup(
+                    node1, lambda connection=client: try_receive(connection) == b"t1"
+                ),  # type: ignore[misc] # bound
                 "the task that is left",
             )
 
 
-def test_what_a_client_goes_on_sending_to_a_task_that_is_gone_is_refused(
+def test_established_connection_to_a_dead_task_is_reset(
     pair: list[OverlayNode],
 ) -> None:
-    """It would wait a quarter of an hour; a task that is to end, and answers, is left alone."""
-    one, other = pair
-    clients = (container(one, "c"), VIP), (other.netns_path, one.address)
-    with serve_name(one, "t1"), ExitStack() as stack:
-        listener = stack.enter_context(other.inside("t2", lambda: socket.create_server(("", PORT))))
-        # A socket that waits for the acknowledgement of its end would keep the namespace.
+    """The client would wait 15 minutes. A draining task that still responds is left alone."""
+    node1, node2 = pair
+    clients = (netns_of(node1, "c"), VIP), (node2.netns_path, node1.address)
+    with serve_name(node1, "t1"), ExitStack() as stack:
+        listener = stack.enter_context(node2.inside("t2", lambda: socket.create_server(("", PORT))))
+        # A socket that waits for the ACK of its FIN would keep the namespace alive.
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        begun = [stack.enter_context(beginning(*each)) for each in clients]
-        served = [stack.enter_context(listener.accept()[0]) for _ in begun]
-        lead_to(one, "t1")
-        for client in begun:
+        connections = [stack.enter_context(start_connect(*route)) for route in clients]
+        accepted = [stack.enter_context(listener.accept()[0]) for _ in connections]
+        set_targets(node1, "t1")
+        for client in connections:
             client.send(b"?")
-        for task in served:
+        for task in accepted:
             assert task.recv(100) == b"?"
             task.send(b"still here")
-        for client in begun:
-            wait_until(looking(one, lambda its=client: heard(its) == b"still here"), "the answer")  # type: ignore[misc] # bound
+        for client in connections:
+            wait_until(
+                after_flow_cleanup(
+                    node1, lambda connection=client: try_receive(connection) == b"still here"
+                ),
+                "the answer",
+            )  # type: ignore[misc] # bound
 
-        silence(other, "t2")
-        for client in begun:
+        silence(node2, "t2")
+        for client in connections:
             client.send(b"!")
-        one.set_members({"t2": None})
+        node1.set_members({"t2": None})
 
-        for client in begun:
-            wait_until(looking(one, lambda its=client: is_refused(its)), "the refusal")  # type: ignore[misc] # bound
+        for client in connections:
+            wait_until(
+                after_flow_cleanup(node1, lambda connection=client: is_reset(connection)),
+                "the refusal",
+            )  # type: ignore[misc] # bound
 
 
-def container(node: OverlayNode, name: str) -> Path:
-    """Return where a container's network is."""
+def netns_of(node: OverlayNode, name: str) -> Path:
+    """Return the path of a container's network namespace."""
     return Path(node.env.links.namespace_path(name))
 
 
-def leads_to(place: Path, address: str) -> bool:
-    """Tell whether a flow in a namespace is led to an address."""
+def has_flow_to(netns_path: Path, address: str) -> bool:
+    """Return whether a conntrack flow in a namespace is translated to `address`."""
 
-    def look() -> bool:
+    def check() -> bool:
         with conntrack() as table:
             return any(table.flows([address]))
 
-    return in_namespace(place, look)
+    return in_namespace(netns_path, check)

@@ -1,4 +1,4 @@
-"""What a container could send to the nodes' tunnels, posing as a node: it must not arrive."""
+"""VXLAN packets that a container forges with a node's source address must not arrive."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ from tests.integration.node.overlay_harness import (
 )
 
 _VNI, _PORT = 4097, 4789
-_OPEN = "containers can reach tunnels: tunnel_ports 4789 is missing"
+_UNPROTECTED = "containers can reach tunnels: tunnel_ports 4789 is missing"
 _A, _C = "10.0.7.2", "10.0.7.4"
 
 
 @pytest.fixture
 def nodes() -> Iterator[list[OverlayNode]]:
-    """Lend three nodes: a and c on the first and third; on the second a stranger, on no overlay."""
+    """Yield three nodes: members on the first and third, and bridge containers that attack."""
     with overlay_nodes(3) as nodes:
         first, second, third = nodes
         for node in nodes:
@@ -42,24 +42,24 @@ def nodes() -> Iterator[list[OverlayNode]]:
 
 
 @pytest.mark.parametrize("sender", ["stranger", "neighbour"])
-def test_a_container_cannot_pose_as_a_node(nodes: list[OverlayNode], sender: str) -> None:
-    """Docker's containers have NET_RAW: they write the source address that they like."""
+def test_container_cannot_spoof_a_node(nodes: list[OverlayNode], sender: str) -> None:
+    """Containers have NET_RAW by default, so they can choose any source address."""
     first, second, third = nodes
-    at = second if sender == "stranger" else first
-    at.run_on_host("sh", "-c", "echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter")
+    node = second if sender == "stranger" else first
+    node.run_on_host("sh", "-c", "echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter")
 
-    with receive_datagrams(first, "a") as heard:
-        at.inside(sender, lambda: _forge(third.address, first.address, b"kept back"))
-        wait_until(lambda: _dropped(at) == 1, "the packet to be dropped")
-        # Without the rules it would have arrived: the test forges well.
-        at.run_on_host("nft", "flush", "set", "inet", "skep", "tunnel_ports")
-        assert at.run(examine(at.overlay)) == [_OPEN]
-        at.inside(sender, lambda: _forge(third.address, first.address, b"let through"))
-        assert heard(5) == b"let through"
+    with receive_datagrams(first, "a") as receive:
+        node.inside(sender, lambda: _forge(third.address, first.address, b"kept back"))
+        wait_until(lambda: _count_dropped(node) == 1, "the packet to be dropped")
+        # Control: without the rules, the forged packet arrives.
+        node.run_on_host("nft", "flush", "set", "inet", "skep", "tunnel_ports")
+        assert node.run(examine(node.overlay)) == [_UNPROTECTED]
+        node.inside(sender, lambda: _forge(third.address, first.address, b"let through"))
+        assert receive(5) == b"let through"
 
 
-def test_ports_are_closed_as_long_as_networks_are_known(nodes: list[OverlayNode]) -> None:
-    """Also over a restart of the daemon; where there is no cluster nothing is kept back."""
+def test_vxlan_port_is_blocked_while_overlay_networks_exist(nodes: list[OverlayNode]) -> None:
+    """The block survives a daemon restart, and is lifted with the last network."""
     second = nodes[1]
 
     second.restart(["stranger"])
@@ -69,27 +69,30 @@ def test_ports_are_closed_as_long_as_networks_are_known(nodes: list[OverlayNode]
     assert "4789" not in second.run_on_host("nft", "list", "set", "inet", "skep", "tunnel_ports")
 
 
-def _dropped(node: OverlayNode) -> int:
-    """Return how many packets of containers were kept from tunnels."""
+def _count_dropped(node: OverlayNode) -> int:
+    """Return the number of container packets to the VXLAN port that were dropped."""
     text = node.run_on_host("nft", "list", "table", "inet", "skep")
-    found = re.findall(r"@tunnel_ports .*counter packets (\d+)", text)
-    return sum(map(int, found))
+    counters = re.findall(r"@tunnel_ports .*counter packets (\d+)", text)
+    return sum(map(int, counters))
 
 
 def _forge(source: str, target: str, payload: bytes) -> None:
     """Send a datagram to a's port 7000, through the tunnel, as if from c on the node `source`."""
-    inner = _datagram(_C, _A, 7000, payload)
-    macs = b"".join(bytes.fromhex(mac_of(each).replace(":", "")) for each in (_A, _C))
+    inner = _build_udp_packet(_C, _A, 7000, payload)
+    macs = b"".join(bytes.fromhex(mac_of(address).replace(":", "")) for address in (_A, _C))
     frame = struct.pack(">II", 0x08000000, _VNI << 8) + macs + b"\x08\x00" + inner
     with socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
-        raw.sendto(_datagram(source, target, _PORT, frame), (target, 0))
+        raw.sendto(_build_udp_packet(source, target, _PORT, frame), (target, 0))
 
 
-def _datagram(source: str, target: str, port: int, payload: bytes) -> bytes:
+def _build_udp_packet(source: str, target: str, port: int, payload: bytes) -> bytes:
     """Return an IPv4 packet."""
     udp = struct.pack(">HHHH", 7000, port, 8 + len(payload), 0) + payload
-    ends = socket.inet_aton(source) + socket.inet_aton(target)
-    head = struct.pack(">BBHHHBBH", 0x45, 0, 20 + len(udp), 0, 0, 64, socket.IPPROTO_UDP, 0) + ends
+    addresses = socket.inet_aton(source) + socket.inet_aton(target)
+    head = (
+        struct.pack(">BBHHHBBH", 0x45, 0, 20 + len(udp), 0, 0, 64, socket.IPPROTO_UDP, 0)
+        + addresses
+    )
     total = sum(struct.unpack(">10H", head))
     total = (total & 0xFFFF) + (total >> 16)
     return head[:10] + struct.pack(">H", ~total & 0xFFFF) + head[12:] + udp

@@ -1,4 +1,4 @@
-"""Ports that services publish on all nodes, on real kernel parts: datagrams, SCTP, IPv6."""
+"""The ingress routing mesh on the real kernel, including UDP, SCTP and IPv6."""
 
 from __future__ import annotations
 
@@ -36,47 +36,47 @@ from tests.integration.node.overlay_harness import (
     overlay_nodes,
     serve_name,
 )
-from tests.integration.node.sctp import hears_init, raw_socket, send_init
+from tests.integration.node.sctp import raw_socket, receives_init, send_init
 
 DUAL = (("10.0.7.0/24", 4097), ("fd07::/64", 4098))
 PORT = 7000
 VIP = "10.0.7.100"
 
-Place = tuple[str, str]
+DualStackAddress = tuple[str, str]
 
 
 @pytest.fixture
 def pair() -> Iterator[list[OverlayNode]]:
-    """Lend two nodes with the ingress network: the task t1 on the first, t2 on the other."""
+    """Yield two nodes with the ingress network: the task t1 on the first, t2 on the other."""
     with overlay_nodes(2) as nodes:
-        one, other = nodes
+        node1, node2 = nodes
         for number, node in enumerate(nodes, start=1):
-            wanted = network(node.address, NET, *DUAL, internal=False, is_ingress=True)
-            node.run(put_overlay(node.overlay, wanted))
-            node.start(f"t{number}", *both(number))
-        for node, first, second in ((one, None, other), (other, one, None)):
-            places = {"t1": first, "t2": second, "n1": first, "n2": second}
+            record = network(node.address, NET, *DUAL, internal=False, is_ingress=True)
+            node.run(put_overlay(node.overlay, record))
+            node.start(f"t{number}", *addresses_of(number))
+        for node, first, second in ((node1, None, node2), (node2, node1, None)):
+            owners = {"t1": first, "t2": second, "n1": first, "n2": second}
             node.set_members(
                 {
-                    name: member(at, name, *both(number))
-                    for number, (name, at) in zip((1, 2, 11, 12), places.items(), strict=True)
+                    name: member(owner, name, *addresses_of(number))
+                    for number, (name, owner) in zip((1, 2, 11, 12), owners.items(), strict=True)
                 },
                 is_complete=True,
             )
         for number, node in enumerate(nodes, start=11):
-            node.run(open_ingress(node.overlay, NET, both(number)))
+            node.run(open_ingress(node.overlay, NET, addresses_of(number)))
         yield nodes
         for node in nodes:
             node.run(close_ingress(node.overlay))
 
 
-def both(number: int) -> Place:
-    """Return a member's addresses on the network."""
+def addresses_of(number: int) -> DualStackAddress:
+    """Return a member's IPv4 and IPv6 addresses."""
     return f"10.0.7.{number + 1}", f"fd07::{number + 1:x}"
 
 
 def publish(node: OverlayNode, protocol: str, targets: Mapping[str, int]) -> None:
-    """Have a node answer for a service with these targets."""
+    """Publish a service with these targets on a node."""
     service = OverlayService(
         id="s",
         names=("s",),
@@ -87,8 +87,8 @@ def publish(node: OverlayNode, protocol: str, targets: Mapping[str, int]) -> Non
 
 
 @contextmanager
-def listening(node: OverlayNode, name: str) -> Iterator[Callable[[], tuple[bytes, str]]]:
-    """Lend a function that waits for the next datagram to a task, and answers it; and from whom."""
+def serve_udp(node: OverlayNode, name: str) -> Iterator[Callable[[], tuple[bytes, str]]]:
+    """Yield a function that receives and answers a task's next datagram, returning its sender."""
 
     def bind() -> socket.socket:
         bound = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
@@ -99,214 +99,242 @@ def listening(node: OverlayNode, name: str) -> Iterator[Callable[[], tuple[bytes
 
     with node.inside(name, bind) as bound:
 
-        def heard() -> tuple[bytes, str]:
+        def receive() -> tuple[bytes, str]:
             payload, sender = bound.recvfrom(100)
             bound.sendto(name.encode(), sender)
             source = ip_address(sender[0])
             return payload, str(getattr(source, "ipv4_mapped", None) or source)
 
-        yield heard
+        yield receive
 
 
 @pytest.mark.parametrize("family", [4, 6])
-def test_datagrams_go_on_to_another_task_when_theirs_is_gone(
+def test_udp_flow_moves_to_another_task_when_its_task_is_gone(
     pair: list[OverlayNode], family: int
 ) -> None:
-    """One socket sends all along: connection tracking would keep it where it was for ever."""
-    one, other = pair
-    where = one.address if family == 4 else one.address6
-    client = in_namespace(other.netns_path, lambda: _sender(family))
-    publish(one, "udp", {})
-    with client, listening(one, "t1") as first, listening(other, "t2") as second:
-        client.connect((where, PORT))
+    """One socket keeps sending, so conntrack would otherwise pin the flow forever."""
+    node1, node2 = pair
+    address = node1.address if family == 4 else node1.address6
+    client = in_namespace(node2.netns_path, lambda: _open_sender(family))
+    publish(node1, "udp", {})
+    with client, serve_udp(node1, "t1") as first, serve_udp(node2, "t2") as second:
+        client.connect((address, PORT))
         client.send(b"too early")
         with pytest.raises(ConnectionRefusedError):
             client.recv(100)
 
-        publish(one, "udp", {"t1": 1})
+        publish(node1, "udp", {"t1": 1})
         client.send(b"to the node's own")
-        assert first() == (b"to the node's own", other.address if family == 4 else other.address6)
+        assert first() == (b"to the node's own", node2.address if family == 4 else node2.address6)
         assert client.recv(100) == b"t1"
 
-        publish(one, "udp", {"t2": 1})
-        one.stop("t1")
+        publish(node1, "udp", {"t2": 1})
+        node1.stop("t1")
         client.send(b"to the other's")
-        assert second() == (b"to the other's", both(11)[family == 6])
+        assert second() == (b"to the other's", addresses_of(11)[family == 6])
         assert client.recv(100) == b"t2"
 
-        publish(one, "udp", {})
+        publish(node1, "udp", {})
         client.send(b"one more, for it has its grace period")
         assert second()[0].startswith(b"one more")
         assert client.recv(100) == b"t2"
-        one.start("t1", *both(1))
-        with listening(one, "t1") as again:
-            publish(one, "udp", {"t1": 1})
+        node1.start("t1", *addresses_of(1))
+        with serve_udp(node1, "t1") as again:
+            publish(node1, "udp", {"t1": 1})
             for _ in range(2):
-                one.run(age_flows(one.overlay))
+                node1.run(age_flows(node1.overlay))
             client.send(b"the time is over")
             assert again()[0] == b"the time is over"
 
 
-def test_a_switch_neither_mixes_the_sides_nor_leaves_a_gap(pair, monkeypatch) -> None:
-    """The kernel's two tables are read after each transaction, wherever the sides have tasks."""
-    one, other = pair
-    one.start("t3", *both(3))
-    one.set_members({"t3": member(None, "t3", *both(3)), "t4": member(other, "t4", *both(4))})
-    env, apply, seen = one.overlay, one.overlay.nft.run, []
+def test_blue_green_switch_is_atomic(pair, monkeypatch) -> None:
+    """Both nftables tables are read after each transaction, for every placement of tasks."""
+    node1, node2 = pair
+    node1.start("t3", *addresses_of(3))
+    node1.set_members(
+        {"t3": member(None, "t3", *addresses_of(3)), "t4": member(node2, "t4", *addresses_of(4))}
+    )
+    env, apply, history = node1.overlay, node1.overlay.nft.run, []
     outside = gwbridge_addresses(env, NET)
-    tasks = {f"{outside.get(it, it)} . {PORT}": f"t{n}" for n in range(1, 5) for it in both(n)}
+    tasks = {
+        f"{outside.get(target, target)} . {PORT}": f"t{n}"
+        for n in range(1, 5)
+        for target in addresses_of(n)
+    }
 
     async def targets(path, table):
         return (await env.nft.slots(path, table)).get(f"tcp . {PORT}", {})
 
     async def apply_and_read(*transaction):
         await apply(*transaction)
-        here = await targets(HOST, host_mesh(env).table)
-        there = await targets(env.networks.links.namespace_path(INGRESS_SANDBOX), SANDBOX_TABLE)
-        remote = [tasks[it] for it in there] or ["nobody"]
-        seen.append({name for it in here for name in ([tasks[it]] if it in tasks else remote)})
+        host_targets = await targets(HOST, host_mesh(env).table)
+        ingress_targets = await targets(
+            env.networks.links.namespace_path(INGRESS_SANDBOX), SANDBOX_TABLE
+        )
+        remote = [tasks[target] for target in ingress_targets] or ["nobody"]
+        history.append(
+            {
+                name
+                for target in host_targets
+                for name in ([tasks[target]] if target in tasks else remote)
+            }
+        )
 
-    publish(one, "tcp", {})
+    publish(node1, "tcp", {})
     monkeypatch.setattr(env.nft, "run", apply_and_read)
     for old, new in product(({"t1"}, {"t2"}, {"t1", "t2"}), ({"t3"}, {"t4"}, {"t3", "t4"})):
-        publish(one, "tcp", dict.fromkeys(old, 1) | dict.fromkeys(new, 0))
-        seen.clear()
+        publish(node1, "tcp", dict.fromkeys(old, 1) | dict.fromkeys(new, 0))
+        history.clear()
 
-        publish(one, "tcp", dict.fromkeys(old, 0) | dict.fromkeys(new, 1))
+        publish(node1, "tcp", dict.fromkeys(old, 0) | dict.fromkeys(new, 1))
 
-        assert all(each and (each <= old or each <= new) for each in seen), (old, new, seen)
-        assert seen == sorted(seen, key=new.issuperset), "the old side came back"
-        assert seen[-1] == new
+        assert all(reachable and (reachable <= old or reachable <= new) for reachable in history), (
+            old,
+            new,
+            history,
+        )
+        assert history == sorted(history, key=new.issuperset), "the old side came back"
+        assert history[-1] == new
     monkeypatch.undo()
 
 
-def test_ports_are_answered_after_a_boot_and_the_doctor_knows_when_they_are_not(
+def test_published_ports_work_after_a_reboot_and_doctor_reports_drift(
     pair: list[OverlayNode],
 ) -> None:
-    """The sandbox on record is gone with the boot, though its file may be there."""
-    one, other = pair
+    """A reboot destroys the recorded sandbox, although its file may remain."""
+    node1, node2 = pair
 
-    one.boot()
-    one.set_members({"t2": member(other, "t2", *both(2)), "n1": member(None, "n1", *both(11))})
-    one.set_services({}, is_complete=True)
-    without = one.run(examine(one.overlay))
-    one.run(open_ingress(one.overlay, NET, both(11)))
-    publish(one, "udp", {"t2": 1})
+    node1.reboot()
+    node1.set_members(
+        {"t2": member(node2, "t2", *addresses_of(2)), "n1": member(None, "n1", *addresses_of(11))}
+    )
+    node1.set_services({}, is_complete=True)
+    problems = node1.run(examine(node1.overlay))
+    node1.run(open_ingress(node1.overlay, NET, addresses_of(11)))
+    publish(node1, "udp", {"t2": 1})
 
-    client = in_namespace(other.netns_path, lambda: _sender(4))
-    with client, listening(other, "t2") as heard:
-        client.sendto(b"hello", (one.address, PORT))
-        assert heard() == (b"hello", both(11)[0])
-    assert without == ["network web_net: the node's sandbox on it is missing"]
-    assert one.run(examine(one.overlay)) == []
-    path = one.env.links.namespace_path(INGRESS_SANDBOX)
+    client = in_namespace(node2.netns_path, lambda: _open_sender(4))
+    with client, serve_udp(node2, "t2") as receive:
+        client.sendto(b"hello", (node1.address, PORT))
+        assert receive() == (b"hello", addresses_of(11)[0])
+    assert problems == ["network web_net: the node's sandbox on it is missing"]
+    assert node1.run(examine(node1.overlay)) == []
+    path = node1.env.links.namespace_path(INGRESS_SANDBOX)
     run("nsenter", f"--net={path}", "nft", "flush", "map", "inet", SANDBOX_TABLE, "slots4")
-    assert one.run(examine(one.overlay)) == [
+    assert node1.run(examine(node1.overlay)) == [
         f"published in the ingress sandbox: udp . {PORT} leads to fd07::3 . {PORT} (1), "
         f"should lead to 10.0.7.3 . {PORT} (1), fd07::3 . {PORT} (1)"
     ]
-    one.run(close_ingress(one.overlay))
-    one.run(open_ingress(one.overlay, NET, both(11)))
-    publish(one, "udp", {"t2": 1})
-    one.run_on_host("nft", "flush", "set", "inet", "skep-ingress", "known")
-    path = one.env.links.namespace_path(INGRESS_SANDBOX)
+    node1.run(close_ingress(node1.overlay))
+    node1.run(open_ingress(node1.overlay, NET, addresses_of(11)))
+    publish(node1, "udp", {"t2": 1})
+    node1.run_on_host("nft", "flush", "set", "inet", "skep-ingress", "known")
+    path = node1.env.links.namespace_path(INGRESS_SANDBOX)
     element = f"{{ tcp . {PORT} }}"
     run(
         "nsenter", f"--net={path}", "nft", "add", "element", "inet", SANDBOX_TABLE, "known", element
     )
-    assert one.run(examine(one.overlay)) == [
+    assert node1.run(examine(node1.overlay)) == [
         f"published ports on the host: udp . {PORT} is missing",
         f"published ports in the ingress sandbox: tcp . {PORT} is unexpected",
     ]
 
 
-def test_sctp_is_led_to_tasks_here_and_there(pair: list[OverlayNode]) -> None:
-    """And to a virtual address, too."""
-    one, other = pair
+def test_sctp_reaches_local_and_remote_tasks(pair: list[OverlayNode]) -> None:
+    """It works through both a published port and a VIP."""
+    node1, node2 = pair
 
-    for source, (node, name) in enumerate(((one, "t1"), (other, "t2")), start=5000):
-        publish(one, "sctp", {name: 1})
-        one.set_services(
+    for source, (node, name) in enumerate(((node1, "t1"), (node2, "t2")), start=5000):
+        publish(node1, "sctp", {name: 1})
+        node1.set_services(
             {"s": OverlayService(id="s", names=("s",), addresses=(VIP,), targets={name: 1})},
             is_complete=True,
         )
-        for place, address in ((other.netns_path, one.address), (inside(one, "t1"), VIP)):
-            with node.inside(name, raw_socket) as heard, in_namespace(place, raw_socket) as client:
+        for netns_path, address in (
+            (node2.netns_path, node1.address),
+            (netns_of(node1, "t1"), VIP),
+        ):
+            with (
+                node.inside(name, raw_socket) as listener,
+                in_namespace(netns_path, raw_socket) as client,
+            ):
                 send_init(client, address, PORT, source)
-                assert hears_init(heard, PORT)
+                assert receives_init(listener, PORT)
 
 
 @pytest.mark.parametrize("br_netfilter", ["0", "1"])
 def test_task_reaches_published_port_at_own_node_but_not_its_neighbour(
     pair: list[OverlayNode], br_netfilter: str
 ) -> None:
-    one, _ = pair
+    node1, _ = pair
     for family in ("iptables", "ip6tables"):
-        one.run_on_host("sysctl", "-qew", f"net.bridge.bridge-nf-call-{family}={br_netfilter}")
-    one.start("t3", *both(3))
-    publish(one, "tcp", {"t1": 1})
-    neighbour = gwbridge_addresses(one.overlay, NET)[both(1)[0]]
+        node1.run_on_host("sysctl", "-qew", f"net.bridge.bridge-nf-call-{family}={br_netfilter}")
+    node1.start("t3", *addresses_of(3))
+    publish(node1, "tcp", {"t1": 1})
+    neighbour = gwbridge_addresses(node1.overlay, NET)[addresses_of(1)[0]]
 
-    with serve_name(one, "t1", PORT):
+    with serve_name(node1, "t1", PORT):
         answers = [
-            fetch_name(one, client, address, PORT, 20)
+            fetch_name(node1, client, address, PORT, 20)
             for client in ("t3", "t1")
-            for address in (one.address, one.address6)
+            for address in (node1.address, node1.address6)
         ]
         with pytest.raises(OSError, match=r"timed out|No route"):
-            fetch_name(one, "t3", neighbour, PORT, 0.5)
+            fetch_name(node1, "t3", neighbour, PORT, 0.5)
 
     assert answers == ["t1"] * 4
 
 
-def test_clients_in_subnets_of_containers_are_answered(pair: list[OverlayNode]) -> None:
-    """Clients elsewhere keep their addresses, also after a restart of the daemon."""
-    one, other = pair
-    gwbridge = ip_network(one.env.store.get("docker_gwbridge").subnets[0].subnet)
-    hidden = ["10.0.7.200", str(gwbridge[200]), "fd07::c8"]
-    for address in hidden:
-        other.run_on_host("ip", "address", "add", address, "dev", "lo")
-    for gateway in (other.address, other.address6):
-        one.run_on_host("ip", "route", "replace", "default", "via", gateway)
+def test_clients_with_addresses_in_container_subnets_get_replies(pair: list[OverlayNode]) -> None:
+    """Other clients keep their source addresses, also after a daemon restart."""
+    node1, node2 = pair
+    gwbridge = ip_network(node1.env.store.get("docker_gwbridge").subnets[0].subnet)
+    overlapping = ["10.0.7.200", str(gwbridge[200]), "fd07::c8"]
+    for address in overlapping:
+        node2.run_on_host("ip", "address", "add", address, "dev", "lo")
+    for gateway in (node2.address, node2.address6):
+        node1.run_on_host("ip", "route", "replace", "default", "via", gateway)
 
-    def exchange(source: str, heard: Callable[[], tuple[bytes, str]]) -> tuple[str, bytes]:
+    def exchange(source: str, receive: Callable[[], tuple[bytes, str]]) -> tuple[str, bytes]:
         family = socket.AF_INET6 if ":" in source else socket.AF_INET
         with in_namespace(
-            other.netns_path, lambda: socket.socket(family, socket.SOCK_DGRAM)
+            node2.netns_path, lambda: socket.socket(family, socket.SOCK_DGRAM)
         ) as client:
             client.settimeout(20)
             client.bind((source, 0))
-            client.sendto(b"hello", (one.address6 if ":" in source else one.address, PORT))
-            return heard()[1], client.recv(100)
+            client.sendto(b"hello", (node1.address6 if ":" in source else node1.address, PORT))
+            return receive()[1], client.recv(100)
 
-    with listening(one, "t1") as local, listening(other, "t2") as remote:
-        publish(one, "udp", {"t2": 1})
-        assert [exchange(source, remote)[1] for source in hidden] == [b"t2"] * 3
-        publish(one, "udp", {"t1": 1})
-        assert [exchange(source, local)[1] for source in hidden] == [b"t1"] * 3
-        one.restart(["t1"])
-        assert [exchange(source, local)[1] for source in hidden] == [b"t1"] * 3
-        assert exchange(other.address, local) == (other.address, b"t1")
+    with serve_udp(node1, "t1") as local, serve_udp(node2, "t2") as remote:
+        publish(node1, "udp", {"t2": 1})
+        assert [exchange(source, remote)[1] for source in overlapping] == [b"t2"] * 3
+        publish(node1, "udp", {"t1": 1})
+        assert [exchange(source, local)[1] for source in overlapping] == [b"t1"] * 3
+        node1.restart(["t1"])
+        assert [exchange(source, local)[1] for source in overlapping] == [b"t1"] * 3
+        assert exchange(node2.address, local) == (node2.address, b"t1")
 
 
-def test_routes_and_masquerading_end_with_the_last_container(pair: list[OverlayNode]) -> None:
-    one, _ = pair
-    subnet = one.env.store.get("docker_gwbridge").subnets[0].subnet
+def test_routes_and_masquerading_are_removed_with_the_last_container(
+    pair: list[OverlayNode],
+) -> None:
+    node1, _ = pair
+    subnet = node1.env.store.get("docker_gwbridge").subnets[0].subnet
 
-    one.stop("t1")
-    one.run(close_ingress(one.overlay))
+    node1.stop("t1")
+    node1.run(close_ingress(node1.overlay))
 
-    routes = one.run_on_host("ip", "route", "show", "dev", "docker_gwbridge").splitlines()
+    routes = node1.run_on_host("ip", "route", "show", "dev", "docker_gwbridge").splitlines()
     assert [route.split()[0] for route in routes] == [subnet]
-    assert "elements" not in one.run_on_host("nft", "list", "set", "inet", "skep", "clients4")
+    assert "elements" not in node1.run_on_host("nft", "list", "set", "inet", "skep", "clients4")
 
 
-def inside(node: OverlayNode, name: str) -> Path:
-    """Return where a task's network namespace is."""
+def netns_of(node: OverlayNode, name: str) -> Path:
+    """Return the path of a task's network namespace."""
     return Path(node.env.links.namespace_path(name))
 
 
-def _sender(family: int) -> socket.socket:
+def _open_sender(family: int) -> socket.socket:
     sender = socket.socket(socket.AF_INET if family == 4 else socket.AF_INET6, socket.SOCK_DGRAM)
     sender.bind(("", 5555))
     sender.settimeout(3)

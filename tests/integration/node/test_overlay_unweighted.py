@@ -1,4 +1,4 @@
-"""Connections to a target with weight 0 are reset, on real kernel parts."""
+"""Connections to a target with weight 0 are reset, on the real kernel."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from tests.integration.node.overlay_harness import (
     member,
     serve_name,
 )
-from tests.integration.node.test_overlay_mesh import PORT, both, inside, pair
+from tests.integration.node.test_overlay_mesh import PORT, addresses_of, netns_of, pair
 
 __all__ = ["pair"]
 
-VIRTUAL = both(99)
+VIRTUAL = addresses_of(99)
 RATE_LIMIT = Path("/proc/sys/net/ipv4/tcp_invalid_ratelimit")
 
 
@@ -43,7 +43,7 @@ def echo(connection: socket.socket) -> bytes:
 
 
 def is_reset(connection: socket.socket) -> bool:
-    """Wait without sending, as a client does that waits for an answer."""
+    """Wait for a reset without sending, like a client that awaits a response."""
     try:
         connection.recv(100)
     except (ConnectionResetError, TimeoutError) as error:
@@ -52,41 +52,47 @@ def is_reset(connection: socket.socket) -> bool:
 
 
 @pytest.mark.parametrize(("old", "new"), [("t1", "t2"), ("t2", "t1")], ids=["local", "remote"])
-def test_balanced_connections_are_reset_after_a_grace_and_direct_ones_stay(pair, old, new) -> None:
-    one, other = pair
-    one.start("client", *both(3))
+def test_balanced_connections_are_reset_after_a_grace_period_and_direct_ones_stay(
+    pair, old, new
+) -> None:
+    node1, node2 = pair
+    node1.start("client", *addresses_of(3))
     for node in pair:
-        node.set_members({"client": member(None if node is one else one, "client", *both(3))})
-    client = inside(one, "client")
+        node.set_members(
+            {"client": member(None if node is node1 else node1, "client", *addresses_of(3))}
+        )
+    client = netns_of(node1, "client")
     balanced = [(client, address) for address in VIRTUAL]
     balanced += [
-        (other.netns_path, one.address),
-        (other.netns_path, one.address6),
-        (one.netns_path, one.address),
+        (node2.netns_path, node1.address),
+        (node2.netns_path, node1.address6),
+        (node1.netns_path, node1.address),
     ]
-    for place in (client, one.netns_path, other.netns_path):
+    for netns_path in (client, node1.netns_path, node2.netns_path):
         # A socket answers one stray SYN in 500 ms, and a repeated handshake may just have sent one.
-        in_namespace(place, lambda: RATE_LIMIT.write_text("0"))
-    direct = [(client, address) for address in both(int(old[1]))]
+        in_namespace(netns_path, lambda: RATE_LIMIT.write_text("0"))
+    direct = [(client, address) for address in addresses_of(int(old[1]))]
 
-    with serve_name(one, "t1", PORT), serve_name(other, "t2", PORT), ExitStack() as stack:
+    with serve_name(node1, "t1", PORT), serve_name(node2, "t2", PORT), ExitStack() as stack:
 
-        def connect(place, address, task) -> socket.socket:
-            opened = in_namespace(place, lambda: socket.create_connection((address, PORT), 20))
+        def connect(netns_path, address, task) -> socket.socket:
+            opened = in_namespace(netns_path, lambda: socket.create_connection((address, PORT), 20))
             assert stack.enter_context(opened).recv(100) == task.encode()
             return opened
 
-        set_weights(one, {old: 1, new: 0})
-        moved = [connect(*way, old) for way in balanced]
-        chosen = [connect(*way, old) for way in direct]
-        set_weights(one, {old: 0, new: 1})
-        fresh = [connect(*way, new) for way in balanced]
+        set_weights(node1, {old: 1, new: 0})
+        balanced_connections = [connect(*route, old) for route in balanced]
+        direct_connections = [connect(*route, old) for route in direct]
+        set_weights(node1, {old: 0, new: 1})
+        fresh = [connect(*route, new) for route in balanced]
         for _ in range(GRACE_CALLS):
-            one.run(reset_unweighted(one.overlay))
-        assert {echo(connection) for connection in moved} == {f"{old}:x".encode()}
+            node1.run(reset_unweighted(node1.overlay))
+        assert {echo(connection) for connection in balanced_connections} == {f"{old}:x".encode()}
 
-        one.run(reset_unweighted(one.overlay))
+        node1.run(reset_unweighted(node1.overlay))
 
-        assert [is_reset(connection) for connection in moved] == [True] * len(moved)
-        assert {echo(connection) for connection in chosen} == {f"{old}:x".encode()}
+        assert [is_reset(connection) for connection in balanced_connections] == [True] * len(
+            balanced_connections
+        )
+        assert {echo(connection) for connection in direct_connections} == {f"{old}:x".encode()}
         assert {echo(connection) for connection in fresh} == {f"{new}:x".encode()}

@@ -1,4 +1,4 @@
-"""Places held fast for the runtime, on the real kernel."""
+"""Mount sources pinned by bind mounts before the runtime uses them, on the real kernel."""
 
 from __future__ import annotations
 
@@ -16,34 +16,34 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 @pytest.fixture
 async def pins(tmp_path: Path) -> AsyncIterator[BoundPaths]:
-    """Return places of one container, released at the end."""
+    """Yield the path pinner, and release the container's pins afterwards."""
     paths = BoundPaths(tmp_path / "mounts")
     yield paths
     await paths.release("c1")
 
 
-def _mounted() -> str:
+def _read_mountinfo() -> str:
     return Path("/proc/self/mountinfo").read_text()
 
 
-async def test_what_was_found_stays_though_its_name_is_exchanged(
+async def test_pinned_path_is_unaffected_by_a_later_symlink_swap(
     pins: BoundPaths, tmp_path: Path
 ) -> None:
-    """Attack, CVE-2021-25741: a link to the host in the place of what was looked at."""
+    """CVE-2021-25741: the checked path is replaced by a symlink to the host."""
     volume, host = tmp_path / "volume", tmp_path / "host"
     (volume / "sub").mkdir(parents=True)
     (volume / "sub/mine").touch()
     host.mkdir()
 
-    held = await pins.pin("c1", 0, volume, "sub")
+    pinned = await pins.pin("c1", 0, volume, "sub")
     (volume / "sub").rename(volume / "old")
     (volume / "sub").symlink_to(host)
 
-    assert os.listdir(held) == ["mine"]
+    assert os.listdir(pinned) == ["mine"]
 
 
-async def test_no_link_leads_outside(pins: BoundPaths, tmp_path: Path) -> None:
-    """Links are followed as if an image were the whole world."""
+async def test_symlinks_cannot_escape_the_image_root(pins: BoundPaths, tmp_path: Path) -> None:
+    """Symlinks are resolved as if the image were the root file system."""
     image = tmp_path / "image"
     image.mkdir()
     (image / "out").symlink_to(tmp_path)
@@ -55,15 +55,15 @@ async def test_no_link_leads_outside(pins: BoundPaths, tmp_path: Path) -> None:
         await pins.pin("c1", 1, image, "loop", is_root=True)
     with pytest.raises(InvalidArgument):
         await pins.pin("c1", 2, image, "a\0b", is_root=True)
-    held = await pins.pin("c1", 3, image, "../../..", is_root=True)
-    assert os.listdir(held) == os.listdir(image)
+    pinned = await pins.pin("c1", 3, image, "../../..", is_root=True)
+    assert os.listdir(pinned) == os.listdir(image)
 
 
 @pytest.mark.parametrize("path", ["top", "up", "top/bin", ".."])
-async def test_a_path_that_leads_out_of_a_volume_is_refused(
+async def test_path_that_escapes_a_volume_is_refused(
     pins: BoundPaths, tmp_path: Path, path: str
 ) -> None:
-    """A volume knows no places outside of itself: what such a link means is nobody's guess."""
+    """A volume is not a root file system, so such a symlink has no defined target."""
     volume = tmp_path / "volume"
     volume.mkdir()
     (volume / "top").symlink_to("/")
@@ -73,20 +73,20 @@ async def test_a_path_that_leads_out_of_a_volume_is_refused(
         await pins.pin("c1", 0, volume, path)
 
 
-async def test_a_file_is_held_as_well_and_all_is_given_back(
+async def test_file_can_be_pinned_and_release_is_idempotent(
     pins: BoundPaths, tmp_path: Path
 ) -> None:
-    """Release leaves neither mount nor directory; a second one is fine."""
+    """Release leaves no mount and no directory."""
     volume = tmp_path / "volume"
     volume.mkdir()
     (volume / "file").write_text("hi")
 
-    held = await pins.pin("c1", 0, volume, "file")
+    pinned = await pins.pin("c1", 0, volume, "file")
     again = await pins.pin("c1", 0, volume, "file")
-    content = held.read_text()
+    content = pinned.read_text()
     await pins.release("c1")
     await pins.release("c1")
 
-    assert (held, content) == (again, "hi")
+    assert (pinned, content) == (again, "hi")
     assert await pins.list_ids() == set()
-    assert str(tmp_path) not in _mounted()
+    assert str(tmp_path) not in _read_mountinfo()

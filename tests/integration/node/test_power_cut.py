@@ -1,4 +1,4 @@
-"""A power cut right after an answer loses no image, container, volume or network.
+"""A power cut right after a response loses no image, container, volume or network.
 
 The data root is on a loop device. The cut shuts its file system down without a flush, and the next
 daemon starts on a copy of the device. Each operation gets a cut of its own, since the flush of a
@@ -63,9 +63,9 @@ class Machine:
         copy.replace(self.disk)
         self.boot()
 
-    def output(self, *words: str, stdin: bytes | None = None) -> str:
+    def output(self, *arguments: str, stdin: bytes | None = None) -> str:
         classic = {"DOCKER_BUILDKIT": "0"}
-        return self.node.docker(*words, stdin=stdin, environment=classic).stdout.strip()
+        return self.node.docker(*arguments, stdin=stdin, environment=classic).stdout.strip()
 
 
 @contextmanager
@@ -79,7 +79,7 @@ def copied_mount_namespace() -> Iterator[None]:
 
 @pytest.fixture(scope="module", params=["ext4", "xfs"])
 def machine(request: pytest.FixtureRequest) -> Iterator[Machine]:
-    """Lend a machine that lost its power right after it had loaded busybox."""
+    """Yield a machine that lost power right after loading busybox."""
     machine = Machine(new_node(), request.param)
     try:
         machine.data.mkdir()

@@ -1,4 +1,4 @@
-"""Pulling from a real registry, into the real store, unpacked by the real unpacker."""
+"""Pulls from a real registry into the real image store and unpacker."""
 
 from __future__ import annotations
 
@@ -53,14 +53,14 @@ AMD64 = OciPlatform(os="linux", architecture="amd64")
 
 @pytest.fixture(scope="module")
 def registry() -> Iterator[RegistryServer]:
-    """Lend a registry without authentication."""
+    """Yield a registry without authentication."""
     with run_registry() as server:
         yield server
 
 
 @pytest_asyncio.fixture
 async def env(tmp_path: Path) -> AsyncIterator[ImagesEnv]:
-    """Lend an empty image store with real adapters."""
+    """Yield an empty image store with real adapters."""
     settings = LiveSettings(Settings(data_root=tmp_path))
     clock = SystemClock()
     env = ImagesEnv(
@@ -88,16 +88,16 @@ async def run_pull(
     platform: str = "",
     auth: AuthConfig | None = None,
 ) -> list[dict[str, Any]]:
-    """Pull and return the lines."""
+    """Pull an image and return the decoded progress lines."""
     stream = await pull_lines(env, reference, tag, platform, auth)
     text = b"".join([part async for part in stream])
     return [json.loads(line) for line in text.splitlines()]
 
 
 def statuses(lines: list[dict[str, Any]]) -> list[str]:
-    """Return what the lines say, without the moving bars."""
-    said = [str(line.get("status", line.get("error"))) for line in lines]
-    return [each for each in said if each not in {"Downloading", "Extracting", "Waiting"}]
+    """Return the status and error texts, without progress bar updates."""
+    texts = [str(line.get("status", line.get("error"))) for line in lines]
+    return [text for text in texts if text not in {"Downloading", "Extracting", "Waiting"}]
 
 
 def big_layer(size: int, name: str = "big") -> bytes:
@@ -105,8 +105,8 @@ def big_layer(size: int, name: str = "big") -> bytes:
     return make_layer([ImageFile(name, os.urandom(size))])
 
 
-async def test_a_pull_by_tag_gives_the_image(env: ImagesEnv, registry: RegistryServer) -> None:
-    """The lines are those that the docker command draws; a second pull changes nothing."""
+async def test_pull_by_tag_stores_the_image(env: ImagesEnv, registry: RegistryServer) -> None:
+    """The progress lines are those that the CLI renders, and a second pull changes nothing."""
     pushed = registry.push("a/tagged", "latest", [busybox_layer(), big_layer(1000)])
     name = f"{registry.host}/a/tagged"
 
@@ -128,19 +128,19 @@ async def test_a_pull_by_tag_gives_the_image(env: ImagesEnv, registry: RegistryS
 async def test_a_manifest_list_is_pulled_by_platform(
     env: ImagesEnv, registry: RegistryServer
 ) -> None:
-    """What is recorded as the digest is the list's, as Docker does."""
+    """As in Docker, the recorded digest is that of the list."""
     images = {
-        each: registry.push("a/many", each, [big_layer(10, each)], architecture=each)
-        for each in ("arm64", "amd64")
+        arch: registry.push("a/many", arch, [big_layer(10, arch)], architecture=arch)
+        for arch in ("arm64", "amd64")
     }
     index = registry.push_index("a/many", "latest", images)
     name = f"{registry.host}/a/many"
 
     await run_pull(env, name)
-    ours = env.store.resolve(name).id
+    native_id = env.store.resolve(name).id
     await run_pull(env, name, index, "linux/arm64")
 
-    assert images["amd64"].config == ours
+    assert images["amd64"].config == native_id
     assert images["arm64"].config == env.store.resolve(f"{name}@{index}").id
     refused = await run_pull(env, name, "latest", "linux/s390x")
     assert (
@@ -149,24 +149,24 @@ async def test_a_manifest_list_is_pulled_by_platform(
     )
 
 
-async def test_a_registry_can_be_asked_without_pulling(
-    env: ImagesEnv, registry: RegistryServer
-) -> None:
-    """The answer of GET /distribution/{name}/json."""
+async def test_distribution_inspect_does_not_pull(env: ImagesEnv, registry: RegistryServer) -> None:
+    """The route is GET /distribution/{name}/json."""
     image = registry.push("a/seen", "one", [])
     index = registry.push_index("a/seen", "many", {"amd64": image})
 
-    one = msgspec.to_builtins(await inspect_distribution(env, f"{registry.host}/a/seen:one", None))
-    many = await inspect_distribution(env, f"{registry.host}/a/seen:many", None)
+    single = msgspec.to_builtins(
+        await inspect_distribution(env, f"{registry.host}/a/seen:one", None)
+    )
+    multi = await inspect_distribution(env, f"{registry.host}/a/seen:many", None)
 
-    assert image.manifest == one["Descriptor"]["digest"]
-    assert [{"architecture": "amd64", "os": "linux"}] == one["Platforms"]
-    assert (index, [AMD64]) == (many.descriptor.digest, many.platforms)
+    assert image.manifest == single["Descriptor"]["digest"]
+    assert [{"architecture": "amd64", "os": "linux"}] == single["Platforms"]
+    assert (index, [AMD64]) == (multi.descriptor.digest, multi.platforms)
     assert not env.store.all()
 
 
-async def test_registry_that_never_answers_is_not_waited_for(env: ImagesEnv) -> None:
-    """`docker service create` asks it first, and would hang as long."""
+async def test_distribution_inspect_times_out_on_a_hanging_registry(env: ImagesEnv) -> None:
+    """`docker service create` calls it first, and would hang just as long."""
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))
         silent.listen()
@@ -176,10 +176,8 @@ async def test_registry_that_never_answers_is_not_waited_for(env: ImagesEnv) -> 
             await inspect_distribution(env, name, None, 0.2)
 
 
-async def test_all_tags_are_pulled_when_none_is_named(
-    env: ImagesEnv, registry: RegistryServer
-) -> None:
-    """As `docker pull -a` asks for it."""
+async def test_empty_tag_pulls_all_tags(env: ImagesEnv, registry: RegistryServer) -> None:
+    """`docker pull -a` sends this request."""
     for tag in ("one", "two"):
         registry.push("a/all", tag, [big_layer(10)])
     name = f"{registry.host}/a/all"
@@ -191,10 +189,10 @@ async def test_all_tags_are_pulled_when_none_is_named(
     assert f"Status: Downloaded newer image for {name}" == lines[-1]["status"]
 
 
-async def test_what_is_not_there_is_told_in_dockers_words(
+async def test_missing_image_and_unreachable_registry_use_the_docker_messages(
     env: ImagesEnv, registry: RegistryServer
 ) -> None:
-    """Before the first line, so that the status is right."""
+    """The error precedes the first progress line, so the HTTP status is right."""
     registry.push("a/here", "latest", [])
     name = f"{registry.host}/a/here"
 
@@ -204,8 +202,8 @@ async def test_what_is_not_there_is_told_in_dockers_words(
         await pull(env, "127.0.0.1:1/x", "latest", "", None)
 
 
-async def test_basic_auth_takes_the_users_credentials(env: ImagesEnv, tmp_path: Path) -> None:
-    """And says so when there are none or wrong ones."""
+async def test_basic_auth_uses_the_request_credentials(env: ImagesEnv, tmp_path: Path) -> None:
+    """Missing and wrong credentials get distinct errors."""
     if shutil.which("htpasswd") is None:
         pytest.skip("needs htpasswd")
     auth = AuthConfig(username="ann", password="p:w")
@@ -225,10 +223,9 @@ async def test_basic_auth_takes_the_users_credentials(env: ImagesEnv, tmp_path: 
             await pull(env, name, "latest", "", None)
 
 
-async def test_a_cut_connection_is_resumed_where_it_ended(
+async def test_interrupted_download_resumes_with_a_range_request(
     env: ImagesEnv, registry: RegistryServer
 ) -> None:
-    """By a Range request, not from the beginning."""
     registry.push("a/cut", "latest", [big_layer(6 << 20)])
     async with run_faulty_proxy(registry.host) as proxy:
         proxy.cut_after, proxy.cuts = 3 << 20, 1
@@ -242,7 +239,7 @@ async def test_a_cut_connection_is_resumed_where_it_ended(
 async def test_a_corrupted_layer_is_refused_and_leaves_nothing(
     env: ImagesEnv, registry: RegistryServer
 ) -> None:
-    """The digest is what was asked for, or there is no image."""
+    """A layer that does not match its digest produces no image."""
     marker = b"marker-of-the-layer" * 10
     pushed = registry.push(
         "a/lie", "latest", [make_layer([ImageFile("x", marker)])], compress=False
@@ -260,10 +257,10 @@ async def test_a_corrupted_layer_is_refused_and_leaves_nothing(
     assert not env.snapshotter.layers()
 
 
-async def test_a_corrupted_manifest_is_refused_when_asked_by_digest(
+async def test_corrupted_manifest_is_refused_in_a_pull_by_digest(
     env: ImagesEnv, registry: RegistryServer
 ) -> None:
-    """Nobody on the way can exchange the image."""
+    """A man in the middle cannot substitute the image."""
     pushed = registry.push("a/forged", "latest", [])
     async with run_faulty_proxy(registry.host) as proxy:
         proxy.change = lambda data: data.replace(b"container.image.v1", b"container.image.v9")
@@ -272,25 +269,22 @@ async def test_a_corrupted_manifest_is_refused_when_asked_by_digest(
             await pull(env, f"{proxy.host}/a/forged", pushed.manifest, "", None)
 
 
-async def test_two_pulls_of_a_layer_download_it_once(
+async def test_concurrent_pulls_download_a_layer_once(
     env: ImagesEnv, registry: RegistryServer
 ) -> None:
-    """However many ask at the same time."""
     pushed = registry.push("a/shared", "latest", [big_layer(4 << 20)])
     async with run_faulty_proxy(registry.host) as proxy:
         name = f"{proxy.host}/a/shared"
 
-        done = await asyncio.gather(*(run_pull(env, name) for _ in range(4)))
+        pulls = await asyncio.gather(*(run_pull(env, name) for _ in range(4)))
 
-        asked = f"GET /v2/a/shared/blobs/{pushed.layers[0]} ".encode()
-        assert proxy.requests.count(asked) == 1
-        assert all(lines[-1]["status"].startswith("Status: ") for lines in done)
+        request_line = f"GET /v2/a/shared/blobs/{pushed.layers[0]} ".encode()
+        assert proxy.requests.count(request_line) == 1
+        assert all(lines[-1]["status"].startswith("Status: ") for lines in pulls)
 
 
-async def test_a_client_that_vanishes_ends_its_pull(
-    env: ImagesEnv, registry: RegistryServer
-) -> None:
-    """What came is kept to be resumed; the next pull goes on from there."""
+async def test_client_disconnect_cancels_the_pull(env: ImagesEnv, registry: RegistryServer) -> None:
+    """The partial download is kept, and the next pull resumes it."""
     pushed = registry.push("a/gone", "latest", [big_layer(64 << 20)])
     stream = await pull_lines(env, f"{registry.host}/a/gone", "latest", "", None)
     async for part in stream:
@@ -304,8 +298,8 @@ async def test_a_client_that_vanishes_ends_its_pull(
     assert lines[-1]["status"].startswith("Status: Downloaded")
 
 
-def sized(digit: str, size: int) -> dict[str, Any]:
-    """Return a descriptor of something that is nowhere."""
+def _blob(digit: str, size: int) -> dict[str, Any]:
+    """Return a descriptor of a blob that does not exist."""
     kind = "application/vnd.oci.image.config.v1+json"
     return {"mediaType": kind, "digest": f"sha256:{digit * 64}", "size": size}
 
@@ -313,16 +307,16 @@ def sized(digit: str, size: int) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("document", "content_type", "message"),
     [
-        ({"schemaVersion": 2, "config": sized("a", 1), "layers": [], "manifests": []},
+        ({"schemaVersion": 2, "config": _blob("a", 1), "layers": [], "manifests": []},
          "application/vnd.oci.image.manifest.v1+json", "ambiguous"),
         ({"schemaVersion": 2, "manifests": []},
          "application/vnd.oci.image.manifest.v1+json", "the registry announced"),
         ({"schemaVersion": 1, "fsLayers": []},
          "application/vnd.docker.distribution.manifest.v1+prettyjws", "schema 1"),
-        ({"schemaVersion": 2, "config": sized("a", -1), "layers": []}, "", "impossible size"),
-        ({"schemaVersion": 2, "config": sized("a", 1 << 40), "layers": []}, "", "larger than"),
-        ({"schemaVersion": 2, "config": sized("A", 1), "layers": []}, "", "digest"),
-        ({"schemaVersion": 2, "config": {**sized("a", 1), "digest": "sha256:../../x"},
+        ({"schemaVersion": 2, "config": _blob("a", -1), "layers": []}, "", "impossible size"),
+        ({"schemaVersion": 2, "config": _blob("a", 1 << 40), "layers": []}, "", "larger than"),
+        ({"schemaVersion": 2, "config": _blob("A", 1), "layers": []}, "", "digest"),
+        ({"schemaVersion": 2, "config": {**_blob("a", 1), "digest": "sha256:../../x"},
           "layers": []}, "", "digest"),
         (b"[" * 1_000_000, "", "malformed"),
         (b"<html>", "", "malformed"),
@@ -332,7 +326,7 @@ def sized(digit: str, size: int) -> dict[str, Any]:
 async def test_a_hostile_manifest_is_refused(
     env: ImagesEnv, document: dict[str, Any] | bytes, content_type: str, message: str
 ) -> None:
-    """Attacks 7 and 8: the last line says what is wrong, and nothing is kept."""
+    """The last line reports the reason, and nothing is stored."""
     raw = document if isinstance(document, bytes) else json.dumps(document).encode()
     async with serve_tokens("", "") as server:
         path = "/v2/x/manifests/latest"
@@ -346,29 +340,31 @@ async def test_a_hostile_manifest_is_refused(
     assert not env.blobs.digests()
 
 
-async def test_a_pull_that_failed_half_way_succeeds_later(
+async def test_failed_pull_is_rolled_back_and_a_retry_succeeds(
     env: ImagesEnv, registry: RegistryServer
 ) -> None:
-    """And left nothing, the layers that were good included."""
+    """The rollback includes the layers that were valid."""
     marker = b"marker-of-the-second" * 10
     layers = [busybox_layer(), make_layer([ImageFile("second", marker)])]
     registry.push("a/half", "latest", layers, compress=False)
     async with run_faulty_proxy(registry.host) as proxy:
         proxy.change = lambda data: data.replace(marker, marker[::-1])
         failed = await run_pull(env, f"{proxy.host}/a/half")
-        left = (env.snapshotter.layers(), env.blobs.digests())
+        leftovers = (env.snapshotter.layers(), env.blobs.digests())
         proxy.change = bytes
 
         lines = await run_pull(env, f"{proxy.host}/a/half")
 
     assert "verification failed" in failed[-1]["error"]
-    assert (set(), set()) == left
+    assert (set(), set()) == leftovers
     assert lines[-1]["status"].startswith("Status: Downloaded newer image")
     assert 2 == len(env.snapshotter.layers())
 
 
-async def test_a_mirror_stands_in_for_docker_hub(env: ImagesEnv, registry: RegistryServer) -> None:
-    """A registry that fetches from another one: our hub is never asked, the names are its own."""
+async def test_registry_mirror_replaces_docker_hub(
+    env: ImagesEnv, registry: RegistryServer
+) -> None:
+    """The mirror is a pull-through cache. Hub is never contacted, but images get its names."""
     pushed = registry.push("library/mirrored", "latest", [busybox_layer()])
     with run_registry(f"proxy: {{remoteurl: 'http://{registry.host}'}}\n") as mirror:
         settings = env.settings

@@ -1,4 +1,4 @@
-"""Pushing to a real registry, from the real store."""
+"""Pushes from the real image store to a real registry."""
 
 from __future__ import annotations
 
@@ -52,20 +52,20 @@ BIG = make_layer([ImageFile("big", os.urandom(24 << 20))])
 
 @pytest.fixture(scope="module")
 def registry() -> Iterator[RegistryServer]:
-    """Lend a registry without authentication."""
+    """Yield a registry without authentication."""
     with run_registry() as server:
         yield server
 
 
 @pytest_asyncio.fixture
 async def images(tmp_path: Path) -> AsyncIterator[ImageStoreHarness]:
-    """Lend an image store with busybox in it."""
-    found = ImageStoreHarness(tmp_path)
-    await found.load(busybox_archive())
-    yield found
-    await found.env.uploads.close()
-    await found.env.transfers.close()
-    await found.env.registry.close()
+    """Yield an image store with busybox in it."""
+    store = ImageStoreHarness(tmp_path)
+    await store.load(busybox_archive())
+    yield store
+    await store.env.uploads.close()
+    await store.env.transfers.close()
+    await store.env.registry.close()
 
 
 async def run_push(
@@ -77,32 +77,32 @@ async def run_push(
 
 
 async def run_pull(images: ImageStoreHarness, name: str, auth: AuthConfig | None = None) -> None:
-    """Pull a tagged name; fail with the registry's words."""
+    """Pull a tagged image, and fail with the registry's error."""
     repository, _, tag_name = name.rpartition(":")
     stream = await pull_lines(images.env, repository, tag_name, "", auth)
     last = decode_lines(b"".join([line async for line in stream]))[-1]
     assert "error" not in last, last
 
 
-def steps(lines: list[dict[str, Any]]) -> set[str]:
-    """Return what layers were told to be at, bars left out."""
+def layer_statuses(lines: list[dict[str, Any]]) -> set[str]:
+    """Return the layer statuses, without progress bar updates."""
     return {line["status"] for line in lines if "id" in line and line["status"] != "Pushing"}
 
 
-def manifest_of(server: RegistryServer, name: str, reference: str) -> tuple[dict[str, Any], str]:
+def fetch_manifest(server: RegistryServer, name: str, reference: str) -> tuple[dict[str, Any], str]:
     """Return a manifest that the registry has, and its media type."""
     request = urllib.request.Request(
         f"http://{server.host}/v2/{name}/manifests/{reference}",
         headers={"Accept": f"{DOCKER_MANIFEST}, application/vnd.oci.image.manifest.v1+json"},
     )
-    with urllib.request.urlopen(request, timeout=10) as answer:
-        return json.load(answer), answer.headers["Content-Type"]
+    with urllib.request.urlopen(request, timeout=10) as response:
+        return json.load(response), response.headers["Content-Type"]
 
 
-async def test_what_is_pushed_can_be_pulled_back_as_the_same_image(
+async def test_pushed_image_can_be_pulled_back_unchanged(
     images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
-    """In Docker's words; afterwards the image has a digest in that repository."""
+    """The messages are Docker's, and the image gets a digest in that repository."""
     name = f"{registry.host}/p/back"
     image_id = images.env.store.resolve("busybox").id
     await tag(images.env, "busybox", name, "v1")
@@ -110,8 +110,8 @@ async def test_what_is_pushed_can_be_pulled_back_as_the_same_image(
     lines = await run_push(images, name, "v1")
 
     assert {"status": f"The push refers to repository [{name}]"} == lines[0]
-    assert {"Preparing", "Pushed"} == steps(lines)
-    document, media_type = manifest_of(registry, "p/back", "v1")
+    assert {"Preparing", "Pushed"} == layer_statuses(lines)
+    document, media_type = fetch_manifest(registry, "p/back", "v1")
     aux = lines[-1]["aux"]
     assert f"v1: digest: {aux['Digest']} size: {aux['Size']}" == lines[-2]["status"]
     assert DOCKER_MANIFEST == media_type == document["mediaType"]
@@ -122,26 +122,26 @@ async def test_what_is_pushed_can_be_pulled_back_as_the_same_image(
     assert image_id == images.env.store.resolve(f"{name}:v1").id
 
 
-async def test_plain_layers_are_compressed_on_the_way(
+async def test_uncompressed_layers_are_gzipped_during_the_push(
     images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
-    """One ordinary gzip member, whose content is the layer."""
+    """The blob is one ordinary gzip member that contains the layer."""
     name = f"{registry.host}/p/packed"
     await tag(images.env, "busybox", name, "latest")
     stored = images.env.store.resolve("busybox").layer_digests[0]
 
     await run_push(images, name, "latest")
 
-    layer = manifest_of(registry, "p/packed", "latest")[0]["layers"][0]
-    packed = registry.blob_file(layer["digest"]).read_bytes()
-    assert layer["size"] == len(packed) < images.env.blobs.size(stored)
-    assert stored == digest_of(gzip.decompress(packed))
+    layer = fetch_manifest(registry, "p/packed", "latest")[0]["layers"][0]
+    compressed = registry.blob_file(layer["digest"]).read_bytes()
+    assert layer["size"] == len(compressed) < images.env.blobs.size(stored)
+    assert stored == digest_of(gzip.decompress(compressed))
 
 
 async def test_a_second_push_sends_nothing(
     images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
-    """Not even after a restart; the manifest is the same."""
+    """The same holds even after a restart, and the manifest is the same."""
     name = f"{registry.host}/p/again"
     await tag(images.env, "busybox", name, "latest")
     first = await run_push(images, name, "latest")
@@ -149,14 +149,14 @@ async def test_a_second_push_sends_nothing(
 
     second = await run_push(images, name, "latest")
 
-    assert {"Preparing", "Layer already exists"} == steps(second)
+    assert {"Preparing", "Layer already exists"} == layer_statuses(second)
     assert first[-1] == second[-1]
 
 
 async def test_layers_are_mounted_from_another_repository(
     images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
-    """Of the same registry, where the engine knows that it has them."""
+    """The engine knows that another repository of the same registry has them."""
     for repository in ("p/origin", "p/mounted"):
         await tag(images.env, "busybox", f"{registry.host}/{repository}", "latest")
     await run_push(images, f"{registry.host}/p/origin", "latest")
@@ -164,21 +164,21 @@ async def test_layers_are_mounted_from_another_repository(
     async with run_faulty_proxy(registry.host):
         lines = await run_push(images, f"{registry.host}/p/mounted", "latest")
 
-    assert {"Preparing", "Mounted from p/origin"} == steps(lines)
+    assert {"Preparing", "Mounted from p/origin"} == layer_statuses(lines)
 
 
-async def test_a_registry_may_redirect_looks_and_refuse_mounts(
+async def test_push_handles_redirected_head_requests_and_refused_mounts(
     images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
-    """As one does whose blobs are in S3, with a base that is another team's."""
+    """A registry backed by S3 does this when the base image belongs to another team."""
 
-    def instead(request: web.Request) -> web.Response | None:
+    def intercept(request: web.Request) -> web.Response | None:
         if request.method == "HEAD" and "/blobs/" in request.path:
             target = f"http://{registry.host}{request.path}"
             return web.Response(status=307, headers={"Location": target})
         return web.Response(status=403) if "mount" in request.query else None
 
-    async with run_intercepting_proxy(registry.host, instead) as host:
+    async with run_intercepting_proxy(registry.host, intercept) as host:
         for repository in ("p/base", "p/child"):
             await tag(images.env, "busybox", f"{host}/{repository}", "latest")
         await run_push(images, f"{host}/p/base", "latest")
@@ -186,15 +186,15 @@ async def test_a_registry_may_redirect_looks_and_refuse_mounts(
         first = await run_push(images, f"{host}/p/child", "latest")
         second = await run_push(images, f"{host}/p/child", "latest")
 
-    assert {"Preparing", "Pushed"} == steps(first)
-    assert {"Preparing", "Layer already exists"} == steps(second)
+    assert {"Preparing", "Pushed"} == layer_statuses(first)
+    assert {"Preparing", "Layer already exists"} == layer_statuses(second)
     assert "aux" in second[-1]
 
 
-async def test_a_pulled_image_is_pushed_as_it_came(
+async def test_pulled_image_is_pushed_with_its_original_manifest(
     images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
-    """The manifest is the same to the byte, so the digest is too."""
+    """The manifest is byte for byte the same, so the digest is too."""
     pushed = registry.push("p/came", "latest", [make_layer([ImageFile("f", b"x")])])
     await run_pull(images, f"{registry.host}/p/came:latest")
     await tag(images.env, f"{registry.host}/p/came", f"{registry.host}/p/gone", "latest")
@@ -204,24 +204,24 @@ async def test_a_pulled_image_is_pushed_as_it_came(
     assert pushed.manifest == lines[-1]["aux"]["Digest"]
 
 
-async def test_all_tags_are_pushed_when_none_is_named(
+async def test_empty_tag_pushes_all_tags(
     images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
-    """As `docker push -a` asks for it."""
+    """`docker push -a` sends this request."""
     name = f"{registry.host}/p/all"
-    for each in ("one", "two"):
-        await tag(images.env, "busybox", name, each)
+    for tag_name in ("one", "two"):
+        await tag(images.env, "busybox", name, tag_name)
 
     lines = await run_push(images, name)
 
     assert ["one", "two"] == [line["aux"]["Tag"] for line in lines if "aux" in line]
-    assert manifest_of(registry, "p/all", "one") == manifest_of(registry, "p/all", "two")
+    assert fetch_manifest(registry, "p/all", "one") == fetch_manifest(registry, "p/all", "two")
 
 
-async def test_what_cannot_be_pushed_is_told_in_dockers_words(
+async def test_push_errors_use_the_docker_messages(
     images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
-    """As the last line; nobody is left waiting."""
+    """The error is the last line, so the client never hangs."""
     name = f"{registry.host}/p/none"
     nowhere = "127.0.0.1:1/x"
     await tag(images.env, "busybox", nowhere, "latest")
@@ -237,23 +237,22 @@ async def test_what_cannot_be_pushed_is_told_in_dockers_words(
         await push_lines(images.env, f"{name}@sha256:{'a' * 64}", "", None, None)
 
 
-async def test_another_platform_than_asked_for_is_not_pushed(
+async def test_push_with_a_mismatched_platform_is_refused(
     images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
-    """API 1.46: `platform` chooses among those that are here."""
+    """Since API 1.46, `platform` selects among the local images."""
     await tag(images.env, "busybox", f"{registry.host}/p/arm", "latest")
-    wanted = OciPlatform(os="linux", architecture="arm64")
+    platform = OciPlatform(os="linux", architecture="arm64")
 
-    stream = await push_lines(images.env, f"{registry.host}/p/arm", "latest", wanted, None)
+    stream = await push_lines(images.env, f"{registry.host}/p/arm", "latest", platform, None)
     lines = decode_lines(b"".join([line async for line in stream]))
 
     assert "wanted linux/arm64, actual: linux/amd64" in lines[-1]["error"]
 
 
-async def test_credentials_are_needed_where_they_are(
+async def test_push_to_a_private_registry_needs_valid_credentials(
     images: ImageStoreHarness, tmp_path: Path
 ) -> None:
-    """None, wrong ones, good ones."""
     if shutil.which("htpasswd") is None:
         pytest.skip("needs htpasswd")
     header = "Basic " + base64.b64encode(b"ann:pw").decode()
@@ -270,10 +269,10 @@ async def test_credentials_are_needed_where_they_are(
     assert "latest" == right[-1]["aux"]["Tag"]
 
 
-async def test_a_broken_connection_is_tried_again(
+async def test_broken_upload_is_retried(
     images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
-    """From the beginning of the layer, with a new session."""
+    """The retry starts a new upload session from the beginning of the layer."""
     async with run_faulty_proxy(registry.host) as proxy:
         proxy.cut_after, proxy.cuts = 700, 1
         name = f"{proxy.host}/p/broken"
@@ -284,10 +283,10 @@ async def test_a_broken_connection_is_tried_again(
     assert "aux" in lines[-1]
 
 
-async def test_a_client_that_vanishes_ends_its_push(
+async def test_client_disconnect_cancels_the_push(
     images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
-    """Nothing is left half-done here, and a later push does it all."""
+    """No local state is left behind, and a later push succeeds."""
     await images.load(docker_archive([ImageSpec([f"{registry.host}/p/gone2:latest"], [BIG])]))
     before = images.on_disk()
     stream = await push_lines(images.env, f"{registry.host}/p/gone2", "latest", None, None)
@@ -300,23 +299,22 @@ async def test_a_client_that_vanishes_ends_its_push(
     assert "aux" in (await run_push(images, f"{registry.host}/p/gone2", "latest"))[-1]
 
 
-async def test_two_pushes_of_a_layer_send_it_once(
+async def test_concurrent_pushes_upload_a_layer_once(
     images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
-    """However many ask at the same time."""
     async with run_faulty_proxy(registry.host) as proxy:
         name = f"{proxy.host}/p/twice"
         await images.load(docker_archive([ImageSpec([f"{name}:a", f"{name}:b"], [BIG])]))
 
-        done = await asyncio.gather(run_push(images, name, "a"), run_push(images, name, "b"))
+        pushes = await asyncio.gather(run_push(images, name, "a"), run_push(images, name, "b"))
 
         patches = proxy.requests.count(b"PATCH /v2/p/twice/blobs/uploads/")
-    assert all("aux" in lines[-1] for lines in done)
+    assert all("aux" in lines[-1] for lines in pushes)
     assert patches <= 3  # the layer, and the small configuration from each
 
 
-def test_the_command_pushes_and_pulls(daemon: Node, registry: RegistryServer) -> None:
-    """As a user types it: all the words come, and the digest that push says is pulled."""
+def test_cli_pushes_and_pulls(daemon: Node, registry: RegistryServer) -> None:
+    """The CLI prints Docker's messages, and the printed digest can be pulled."""
     name = f"{registry.host}/p/typed"
     daemon.docker("tag", "busybox", f"{name}:one")
     daemon.docker("tag", "busybox", f"{name}:two")

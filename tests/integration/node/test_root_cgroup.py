@@ -1,4 +1,4 @@
-"""A daemon in a container leaves the root of its control groups to its own containers."""
+"""A daemon in a container leaves the root cgroup, so that it can create child cgroups."""
 
 from __future__ import annotations
 
@@ -12,14 +12,16 @@ LEAVE = "from agent.startup.root_cgroup import leave_root_cgroup; leave_root_cgr
 INSIDE = f'mount -t cgroup2 none /sys/fs/cgroup; "$0" -c "{LEAVE}"; grep ^0: /proc/$$/cgroup'
 
 
-def test_all_processes_of_the_container_leave_its_root_group() -> None:
-    group = cgroup2_mount() / f"skep-test-{secrets.token_hex(3)}"
-    group.mkdir()
-    enter = ("sh", "-ec", f'echo $$ >{group}/cgroup.procs; exec "$@"', "-")
+def test_all_processes_of_the_container_leave_the_root_cgroup() -> None:
+    cgroup = cgroup2_mount() / f"skep-test-{secrets.token_hex(3)}"
+    cgroup.mkdir()
+    enter = ("sh", "-ec", f'echo $$ >{cgroup}/cgroup.procs; exec "$@"', "-")
     script = f"mount -t tmpfs none /sys/fs/cgroup; {INSIDE}"
     try:
-        found = run(*enter, "unshare", "--cgroup", "--mount", "sh", "-ec", script, sys.executable)
+        membership = run(
+            *enter, "unshare", "--cgroup", "--mount", "sh", "-ec", script, sys.executable
+        )
     finally:
-        run("rmdir", f"{group}/init", str(group), check=False)
+        run("rmdir", f"{cgroup}/init", str(cgroup), check=False)
 
-    assert "0::/init\n" == found
+    assert "0::/init\n" == membership

@@ -1,4 +1,4 @@
-"""The tables of published ports in the kernel, changed piece by piece."""
+"""Incremental changes to the routing mesh's nftables tables."""
 
 from __future__ import annotations
 
@@ -16,38 +16,38 @@ PORTS = {("tcp", 8080), ("udp", 53), ("sctp", 7)}
 
 
 @pytest.fixture
-def space() -> Iterator[str]:
-    """Lend a network namespace."""
+def netns() -> Iterator[str]:
+    """Yield a network namespace."""
     name = f"mesh-{secrets.token_hex(3)}"
     run("ip", "netns", "add", name)
     yield f"/run/netns/{name}"
     run("ip", "netns", "del", name)
 
 
-def spread(*numbers: int) -> Mapping[tuple[str, int], Mapping[str, int]]:
-    """Return so many targets of both families behind each port."""
-    targets = [f"{start}{each} . 80" for each in numbers for start in ("10.0.0.", "fd00::")]
+def make_targets(*numbers: int) -> Mapping[tuple[str, int], Mapping[str, int]]:
+    """Return these targets, in both address families, for each port."""
+    targets = [f"{start}{number} . 80" for number in numbers for start in ("10.0.0.", "fd00::")]
     return {port: dict.fromkeys(targets, 1) for port in PORTS}
 
 
-async def test_the_kernel_takes_each_change_by_itself(space: str) -> None:
-    """No change needs the whole table anew, whose cost would be that of all services."""
-    balancers = SandboxNft()
+async def test_kernel_accepts_each_incremental_change(netns: str) -> None:
+    """No change rebuilds the table, which would cost time in proportion to all services."""
+    nft = SandboxNft()
     mesh = MeshTable("t", is_host=True)
     sizes = [range(2, last) for last in (3, 5, 12, 4, 3, 2, 7)]
 
-    await balancers.run("k", space, mesh.rebuild({}))
+    await nft.run("k", netns, mesh.rebuild({}))
     for size in sizes:
-        await balancers.run("k", space, mesh.change(spread(*size)))
+        await nft.run("k", netns, mesh.change(make_targets(*size)))
 
-    held = targets_in(space)
-    await balancers.run("k", space, mesh.change({}, PORTS))
-    balancers.close("k")
-    assert 2 * len(PORTS) * len(sizes[-1]) == held
-    assert 0 == targets_in(space)
+    target_count = count_targets(netns)
+    await nft.run("k", netns, mesh.change({}, PORTS))
+    nft.close("k")
+    assert 2 * len(PORTS) * len(sizes[-1]) == target_count
+    assert 0 == count_targets(netns)
 
 
-def targets_in(space: str) -> int:
-    """Return how many targets the tables have."""
-    listed = run("nsenter", f"--net={space}", "nft", "list", "table", "inet", "t")
-    return len(re.findall(r" \. 80\b", listed))
+def count_targets(netns: str) -> int:
+    """Count the targets in the tables."""
+    ruleset = run("nsenter", f"--net={netns}", "nft", "list", "table", "inet", "t")
+    return len(re.findall(r" \. 80\b", ruleset))

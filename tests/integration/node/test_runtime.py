@@ -1,4 +1,4 @@
-"""Real processes: runc under conmon, as the engine's ports promise."""
+"""The runtime and monitor adapters on real runc and conmon."""
 
 from __future__ import annotations
 
@@ -37,11 +37,11 @@ pytestmark = [
 RUNC = RuntimeBinary("runc")
 ROOT = User(0, 0, (0,))
 _WAIT_S = 20.0 * TIMEOUT_SCALE
-_APPLETS = "sh cat true sleep echo head yes stty ls env id wc dd seq kill tail".split()  # noqa: SIM905  (a command line's words)
+_APPLETS = "sh cat true sleep echo head yes stty ls env id wc dd seq kill tail".split()  # noqa: SIM905  (shorter than a list)
 
 
-class Box:
-    """Containers over one busybox tree, all removed at the end."""
+class RuntimeHarness:
+    """Runs containers on one busybox rootfs, and removes them afterwards."""
 
     def __init__(self, directory: Path) -> None:
         settings = LiveSettings(Settings(exec_root=directory / "run"))
@@ -70,10 +70,10 @@ class Box:
         host: HostConfig | None = None,
         config: ContainerConfig | None = None,
     ) -> MonitoredProcess:
-        """Create a container up to its start."""
+        """Create a container without starting it."""
         container_id = self.id_of(name)
         config = config or ContainerConfig()
-        given = SpecInput(
+        spec_input = SpecInput(
             container_id=container_id,
             config=config,
             host_config=host or HostConfig(),
@@ -86,9 +86,9 @@ class Box:
             namespaces=Namespaces(cgroup="" if self.features.cgroup_version == 2 else "host"),
             cgroups_path=f"/skep-test-e/{container_id}",
         )
-        self.inputs[container_id] = given
-        bundle = await self.bundles.write(container_id, build_spec(given))
-        order = MonitorSpec(
+        self.inputs[container_id] = spec_input
+        bundle = await self.bundles.write(container_id, build_spec(spec_input))
+        spec = MonitorSpec(
             container_id=container_id,
             bundle=bundle,
             runtime=RUNC,
@@ -97,21 +97,21 @@ class Box:
             stdin=config.OpenStdin,
             leave_stdin_open=config.OpenStdin and not config.StdinOnce,
         )
-        return await self.monitor.create(order)
+        return await self.monitor.create(spec)
 
     async def start(self, name: str) -> None:
-        """Let it run."""
+        """Start a created container."""
         await self.runtime.start(RUNC, self.id_of(name))
 
     async def run(self, name: str, command: Sequence[str], **more: Any) -> tuple[int | None, str]:
-        """Run to the end; return exit code and the log's text without its prefixes."""
+        """Run a container until it exits; return its exit code and its log text."""
         monitored = await self.create(name, command, **more)
         await self.start(name)
-        seen = await asyncio.wait_for(self.monitor.wait(monitored), _WAIT_S)
-        return seen.exit_code, self.log(name)
+        exit_status = await asyncio.wait_for(self.monitor.wait(monitored), _WAIT_S)
+        return exit_status.exit_code, self.log(name)
 
     def log(self, name: str) -> str:
-        """Return what was logged, without times and stream names."""
+        """Return the log text, without timestamps and stream names."""
         lines = (self.bundles.directory(self.id_of(name)) / "log").read_text().splitlines()
         return "\n".join(line.split(" ", 3)[3] for line in lines)
 
@@ -124,7 +124,7 @@ class Box:
             container=self.inputs[container_id], command=command, user=ROOT, tty=tty
         )
         directory = await self.bundles.write_exec(container_id, "x1", process)
-        order = ExecSpec(
+        spec = ExecSpec(
             container_id=container_id,
             exec_id="x1",
             directory=directory,
@@ -132,106 +132,110 @@ class Box:
             tty=tty,
             stdin=stdin,
         )
-        return await self.monitor.exec(order)
+        return await self.monitor.exec(spec)
 
     async def clean(self) -> None:
         """Remove all containers, running or not."""
         for container_id in await self.runtime.list_ids() | await self.bundles.list_ids():
             await self.runtime.delete(RUNC, container_id)
             await self.bundles.remove(container_id)
-        for place in cgroups("skep-test-e"):
+        for directory in find_cgroups("skep-test-e"):
             with contextlib.suppress(OSError):
-                os.rmdir(place)
+                os.rmdir(directory)
 
 
-def cgroups(path: str) -> list[Path]:
-    """Return the directories of a group, one per hierarchy (version 1) or one (version 2)."""
+def find_cgroups(path: str) -> list[Path]:
+    """Return a cgroup's directories: one per hierarchy on v1, or a single one on v2."""
     mount = Path("/sys/fs/cgroup")
     return [*mount.glob(path), *mount.glob(f"*/{path}")]
 
 
-def runc_changed_ns() -> int:
-    """Return when the host's runtime was changed last."""
+def runc_mtime_ns() -> int:
+    """Return the mtime of the host's runc binary."""
     return Path(shutil.which("runc") or "").stat().st_mtime_ns
 
 
 @pytest.fixture
-async def box(tmp_path: Path) -> AsyncIterator[Box]:
-    """Lend a tree to run in, and the adapters."""
-    made = Box(tmp_path)
+async def harness(tmp_path: Path) -> AsyncIterator[RuntimeHarness]:
+    """Yield a harness with a rootfs and the adapters."""
+    runtime = RuntimeHarness(tmp_path)
     try:
-        yield made
+        yield runtime
     finally:
-        await made.clean()
+        await runtime.clean()
 
 
 async def drain(stream: ConmonStream) -> dict[int, bytes]:
     """Read a stream to its end; return the bytes by stream number."""
-    got: dict[int, bytes] = {}
+    output: dict[int, bytes] = {}
     async with asyncio.timeout(_WAIT_S):
         while (chunk := await stream.read()) is not None:
-            got[chunk[0]] = got.get(chunk[0], b"") + chunk[1]
-    return got
+            output[chunk[0]] = output.get(chunk[0], b"") + chunk[1]
+    return output
 
 
 async def read_until(stream: ConmonStream, mark: bytes) -> bytes:
-    """Read until the text was seen."""
-    got = b""
+    """Read until the output contains `mark`."""
+    output = b""
     async with asyncio.timeout(_WAIT_S):
-        while mark not in got:
+        while mark not in output:
             chunk = await stream.read()
-            assert chunk is not None, got
-            got += chunk[1]
-    return got
+            assert chunk is not None, output
+            output += chunk[1]
+    return output
 
 
 @pytest.mark.parametrize("code", [0, 1, 42, 255])
-async def test_exit_code_is_the_processs_own(box: Box, code: int) -> None:
-    assert await box.run("code", ["sh", "-c", f"exit {code}"]) == (code, "")
+async def test_exit_code_is_that_of_the_process(harness: RuntimeHarness, code: int) -> None:
+    assert await harness.run("code", ["sh", "-c", f"exit {code}"]) == (code, "")
 
 
-async def test_death_by_signal_counts_128_more(box: Box) -> None:
-    monitored = await box.create("killed", ["sleep", "100"])
-    await box.start("killed")
-    box.runtime.signal(monitored.pid, signal.SIGKILL)
+async def test_death_by_signal_exits_with_128_plus_the_signal(harness: RuntimeHarness) -> None:
+    monitored = await harness.create("killed", ["sleep", "100"])
+    await harness.start("killed")
+    harness.runtime.signal(monitored.pid, signal.SIGKILL)
 
-    seen = await asyncio.wait_for(box.monitor.wait(monitored), _WAIT_S)
+    exit_status = await asyncio.wait_for(harness.monitor.wait(monitored), _WAIT_S)
 
-    assert seen.exit_code == 137
+    assert exit_status.exit_code == 137
 
 
 @pytest.mark.parametrize(("command", "code"), [("nosuch", 127), ("/etc", 126), ("/nosuch", 127)])
-async def test_command_that_cannot_run_is_told_with_its_code(
-    box: Box, command: str, code: int
+async def test_unusable_command_fails_create_with_126_or_127(
+    harness: RuntimeHarness, command: str, code: int
 ) -> None:
-    with pytest.raises(RuntimeFailed, match="OCI runtime create failed: runc create failed") as e:
-        await box.create("bad", [command])
+    with pytest.raises(
+        RuntimeFailed, match="OCI runtime create failed: runc create failed"
+    ) as caught:
+        await harness.create("bad", [command])
 
-    assert e.value.exit_code == code
-    assert "unable to start container process" in e.value.message
+    assert caught.value.exit_code == code
+    assert "unable to start container process" in caught.value.message
 
 
-async def test_output_is_logged_whole(box: Box) -> None:
-    code, text = await box.run("lines", ["seq", "1", "1000"])
+async def test_output_is_logged_completely(harness: RuntimeHarness) -> None:
+    code, text = await harness.run("lines", ["seq", "1", "1000"])
 
     assert (code, text.split()) == (0, [str(n) for n in range(1, 1001)])
 
 
-async def test_attached_before_start_sees_both_streams_from_the_first_byte(box: Box) -> None:
-    monitored = await box.create("att", ["sh", "-c", "echo out; echo err >&2"])
-    stream = await box.monitor.attach(monitored.directory)
+async def test_attached_before_start_sees_both_streams_from_the_first_byte(
+    harness: RuntimeHarness,
+) -> None:
+    monitored = await harness.create("att", ["sh", "-c", "echo out; echo err >&2"])
+    stream = await harness.monitor.attach(monitored.directory)
 
-    await box.start("att")
+    await harness.start("att")
 
     assert await drain(stream) == {1: b"out\n", 2: b"err\n"}
     stream.close()
 
 
-async def test_end_of_stdin_reaches_the_process(box: Box) -> None:
+async def test_stdin_eof_reaches_the_process(harness: RuntimeHarness) -> None:
     config = ContainerConfig(OpenStdin=True, StdinOnce=True)
-    monitored = await box.create("cat", ["wc", "-c"], config=config)
-    stream = await box.monitor.attach(monitored.directory)
-    await box.start("cat")
+    monitored = await harness.create("cat", ["wc", "-c"], config=config)
+    stream = await harness.monitor.attach(monitored.directory)
+    await harness.start("cat")
 
     reading = asyncio.create_task(drain(stream))
     await stream.write(b"x" * 1_000_000)
@@ -241,197 +245,199 @@ async def test_end_of_stdin_reaches_the_process(box: Box) -> None:
     stream.close()
 
 
-async def test_terminal_takes_its_size(box: Box) -> None:
+async def test_terminal_can_be_resized(harness: RuntimeHarness) -> None:
     config = ContainerConfig(Tty=True, OpenStdin=True)
-    monitored = await box.create("tty", ["sh"], config=config)
-    stream = await box.monitor.attach(monitored.directory)
-    await box.start("tty")
+    monitored = await harness.create("tty", ["sh"], config=config)
+    stream = await harness.monitor.attach(monitored.directory)
+    await harness.start("tty")
 
-    box.monitor.resize(monitored.directory, 33, 77)
+    harness.monitor.resize(monitored.directory, 33, 77)
     await stream.write(b"while [ \"$(stty size)\" != '33 77' ]; do :; done; echo si''zed\n")
     await read_until(stream, b"sized")
     await stream.write(b"exit 5\n")
 
-    seen = await asyncio.wait_for(box.monitor.wait(monitored), _WAIT_S)
-    assert seen.exit_code == 5
+    exit_status = await asyncio.wait_for(harness.monitor.wait(monitored), _WAIT_S)
+    assert exit_status.exit_code == 5
     stream.close()
 
 
-async def test_exec_runs_beside_the_process(box: Box) -> None:
-    await box.create("host", ["sleep", "100"])
-    await box.start("host")
+async def test_exec_runs_in_a_running_container(harness: RuntimeHarness) -> None:
+    await harness.create("host", ["sleep", "100"])
+    await harness.start("host")
 
-    monitored, stream = await box.exec("host", ["sh", "-c", "echo in; echo er >&2; exit 9"])
+    monitored, stream = await harness.exec("host", ["sh", "-c", "echo in; echo er >&2; exit 9"])
 
     assert await drain(stream) == {1: b"in\n", 2: b"er\n"}
-    seen = await asyncio.wait_for(box.monitor.wait(monitored), _WAIT_S)
-    assert seen.exit_code == 9
+    exit_status = await asyncio.wait_for(harness.monitor.wait(monitored), _WAIT_S)
+    assert exit_status.exit_code == 9
     stream.close()
 
 
-async def test_exec_reads_stdin_to_its_end(box: Box) -> None:
-    await box.create("host", ["sleep", "100"])
-    await box.start("host")
+async def test_exec_reads_stdin_until_eof(harness: RuntimeHarness) -> None:
+    await harness.create("host", ["sleep", "100"])
+    await harness.start("host")
 
-    monitored, stream = await box.exec("host", ["cat"], stdin=True)
+    monitored, stream = await harness.exec("host", ["cat"], stdin=True)
     await stream.write(b"ping\n")
     await read_until(stream, b"ping\n")
     stream.write_eof()
 
-    assert (await asyncio.wait_for(box.monitor.wait(monitored), _WAIT_S)).exit_code == 0
+    assert (await asyncio.wait_for(harness.monitor.wait(monitored), _WAIT_S)).exit_code == 0
     stream.close()
 
 
-async def test_exec_gives_what_children_write_after_its_end(box: Box) -> None:
-    """`exec > >(tee log)` in a script: the last lines come from the child."""
-    await box.create("host", ["sleep", "100"])
-    await box.start("host")
+async def test_exec_delivers_output_that_children_write_after_it_exits(
+    harness: RuntimeHarness,
+) -> None:
+    """With `exec > >(tee log)` in a script, the last lines come from the child."""
+    await harness.create("host", ["sleep", "100"])
+    await harness.start("host")
     script = "(usleep 300000; echo out; echo err >&2) & echo first; exit 4"
 
-    monitored, stream = await box.exec("host", ["sh", "-c", script], stdin=True)
+    monitored, stream = await harness.exec("host", ["sh", "-c", script], stdin=True)
 
     assert await drain(stream) == {1: b"first\nout\n", 2: b"err\n"}
-    assert (await asyncio.wait_for(box.monitor.wait(monitored), _WAIT_S)).exit_code == 4
+    assert (await asyncio.wait_for(harness.monitor.wait(monitored), _WAIT_S)).exit_code == 4
     stream.close()
 
 
-async def test_exec_ends_although_a_child_keeps_its_output_open(box: Box) -> None:
-    """A service that a command leaves behind; what it wrote by then is there."""
-    await box.create("host", ["sleep", "100"])
-    await box.start("host")
+async def test_exec_ends_although_a_child_keeps_its_output_open(harness: RuntimeHarness) -> None:
+    """The child may be a background service. Its output up to then is delivered."""
+    await harness.create("host", ["sleep", "100"])
+    await harness.start("host")
     script = "(while :; do echo on; usleep 50000; done) & exit 0"
 
-    _, stream = await box.exec("host", ["sh", "-c", script])
+    _, stream = await harness.exec("host", ["sh", "-c", script])
 
     assert (await asyncio.wait_for(drain(stream), _WAIT_S))[1].count(b"on\n") > 5
     stream.close()
 
 
-async def test_exec_on_a_terminal(box: Box) -> None:
-    await box.create("host", ["sleep", "100"])
-    await box.start("host")
+async def test_exec_on_a_terminal(harness: RuntimeHarness) -> None:
+    await harness.create("host", ["sleep", "100"])
+    await harness.start("host")
 
-    monitored, stream = await box.exec(
+    monitored, stream = await harness.exec(
         "host", ["sh", "-c", "test -t 0 && echo tty; exit 3"], tty=True
     )
 
     assert b"tty" in await read_until(stream, b"\r\n")
-    assert (await asyncio.wait_for(box.monitor.wait(monitored), _WAIT_S)).exit_code == 3
+    assert (await asyncio.wait_for(harness.monitor.wait(monitored), _WAIT_S)).exit_code == 3
     stream.close()
 
 
 @pytest.mark.parametrize(("command", "code"), [("nosuch", 127), ("/etc", 126)])
-async def test_exec_that_cannot_run_is_told_in_dockers_words(
-    box: Box, command: str, code: int
+async def test_unusable_exec_command_fails_with_the_docker_message(
+    harness: RuntimeHarness, command: str, code: int
 ) -> None:
-    await box.create("host", ["sleep", "100"])
-    await box.start("host")
+    await harness.create("host", ["sleep", "100"])
+    await harness.start("host")
 
-    with pytest.raises(RuntimeFailed) as e:
-        await box.exec("host", [command])
+    with pytest.raises(RuntimeFailed) as caught:
+        await harness.exec("host", [command])
 
-    assert e.value.exit_code == code
-    assert e.value.message.startswith("OCI runtime exec failed: exec failed: unable to start ")
-    assert f'container process: exec: "{command}"' in e.value.message
+    assert caught.value.exit_code == code
+    assert caught.value.message.startswith("OCI runtime exec failed: exec failed: unable to start ")
+    assert f'container process: exec: "{command}"' in caught.value.message
 
 
-async def test_sleeping_reader_loses_nothing_and_hides_no_exit(box: Box) -> None:
+async def test_stalled_reader_loses_no_output_and_gets_the_exit(harness: RuntimeHarness) -> None:
     size = 8 << 20
-    monitored = await box.create("slow", ["sh", "-c", f"yes 0123456 | head -c {size}"])
-    stream = await box.monitor.attach(monitored.directory)
-    await box.start("slow")
+    monitored = await harness.create("slow", ["sh", "-c", f"yes 0123456 | head -c {size}"])
+    stream = await harness.monitor.attach(monitored.directory)
+    await harness.start("slow")
 
-    first = await stream.read()  # and then nobody reads until the process has ended or waits
+    first = await stream.read()  # then stop reading until the process exits or blocks
     assert first is not None
-    box.monitor.reopen_log(monitored.directory)
+    harness.monitor.reopen_log(monitored.directory)
     rest = await drain(stream)
 
     assert len(first[1]) + len(rest[1]) == size
-    assert (await asyncio.wait_for(box.monitor.wait(monitored), _WAIT_S)).exit_code == 0
+    assert (await asyncio.wait_for(harness.monitor.wait(monitored), _WAIT_S)).exit_code == 0
     stream.close()
 
 
-async def test_exit_is_seen_while_a_reader_sleeps(box: Box) -> None:
-    monitored = await box.create("stuck", ["sh", "-c", "yes"])
-    stream = await box.monitor.attach(monitored.directory)
-    await box.start("stuck")
+async def test_exit_is_detected_while_a_reader_is_stalled(harness: RuntimeHarness) -> None:
+    monitored = await harness.create("stuck", ["sh", "-c", "yes"])
+    stream = await harness.monitor.attach(monitored.directory)
+    await harness.start("stuck")
     assert await stream.read() is not None
 
-    box.runtime.signal(monitored.pid, signal.SIGKILL)
+    harness.runtime.signal(monitored.pid, signal.SIGKILL)
 
-    seen = await asyncio.wait_for(box.monitor.wait(monitored), _WAIT_S)
-    assert seen.exit_code == 137
+    exit_status = await asyncio.wait_for(harness.monitor.wait(monitored), _WAIT_S)
+    assert exit_status.exit_code == 137
     stream.close()
 
 
-async def test_a_monitor_works_in_its_own_directory(box: Box) -> None:
-    monitored = await box.create("cwd", ["true"])
+async def test_monitor_runs_in_its_own_directory(harness: RuntimeHarness) -> None:
+    monitored = await harness.create("cwd", ["true"])
 
-    works_in = os.readlink(f"/proc/{monitored.monitor_pid}/cwd")
+    cwd = os.readlink(f"/proc/{monitored.monitor_pid}/cwd")
 
-    assert works_in == str(monitored.directory)
+    assert cwd == str(monitored.directory)
 
 
-async def test_too_much_memory_is_told_as_oom(box: Box) -> None:
+async def test_oom_kill_is_reported(harness: RuntimeHarness) -> None:
     host = HostConfig(Memory=8 << 20, MemorySwap=8 << 20)
-    monitored = await box.create("oom", ["tail", "/dev/zero"], host=host)
-    await box.start("oom")
+    monitored = await harness.create("oom", ["tail", "/dev/zero"], host=host)
+    await harness.start("oom")
 
-    seen = await asyncio.wait_for(box.monitor.wait(monitored), _WAIT_S)
+    exit_status = await asyncio.wait_for(harness.monitor.wait(monitored), _WAIT_S)
 
-    assert (seen.exit_code, seen.oom_killed) == (137, True)
-
-
-async def test_delete_leaves_no_state_and_no_cgroup(box: Box) -> None:
-    await box.run("gone", ["true"])
-
-    await box.runtime.delete(RUNC, box.id_of("gone"))
-
-    assert box.id_of("gone") not in await box.runtime.list_ids()
-    assert cgroups(f"skep-test-e/{box.id_of('gone')}") == []
+    assert (exit_status.exit_code, exit_status.oom_killed) == (137, True)
 
 
-async def test_delete_kills_what_still_runs(box: Box) -> None:
-    monitored = await box.create("alive", ["sleep", "100"])
-    await box.start("alive")
+async def test_delete_leaves_no_state_and_no_cgroup(harness: RuntimeHarness) -> None:
+    await harness.run("gone", ["true"])
 
-    await box.runtime.delete(RUNC, box.id_of("alive"))
+    await harness.runtime.delete(RUNC, harness.id_of("gone"))
 
-    assert (await asyncio.wait_for(box.monitor.wait(monitored), _WAIT_S)).exit_code == 137
+    assert harness.id_of("gone") not in await harness.runtime.list_ids()
+    assert find_cgroups(f"skep-test-e/{harness.id_of('gone')}") == []
 
 
-async def test_frozen_process_goes_on_after_resume(box: Box) -> None:
+async def test_delete_kills_a_running_container(harness: RuntimeHarness) -> None:
+    monitored = await harness.create("alive", ["sleep", "100"])
+    await harness.start("alive")
+
+    await harness.runtime.delete(RUNC, harness.id_of("alive"))
+
+    assert (await asyncio.wait_for(harness.monitor.wait(monitored), _WAIT_S)).exit_code == 137
+
+
+async def test_paused_process_continues_after_resume(harness: RuntimeHarness) -> None:
     config = ContainerConfig(OpenStdin=True, StdinOnce=True)
-    monitored = await box.create("ice", ["cat"], config=config)
-    stream = await box.monitor.attach(monitored.directory)
-    await box.start("ice")
+    monitored = await harness.create("ice", ["cat"], config=config)
+    stream = await harness.monitor.attach(monitored.directory)
+    await harness.start("ice")
 
-    await box.runtime.pause(RUNC, box.id_of("ice"))
+    await harness.runtime.pause(RUNC, harness.id_of("ice"))
     await stream.write(b"late\n")
-    await box.runtime.resume(RUNC, box.id_of("ice"))
+    await harness.runtime.resume(RUNC, harness.id_of("ice"))
 
     assert b"late\n" in await read_until(stream, b"late\n")
     stream.close()
 
 
-async def test_many_may_wait_for_one_exit(box: Box) -> None:
-    monitored = await box.create("many", ["sh", "-c", "exit 4"])
-    waits = [asyncio.create_task(box.monitor.wait(monitored)) for _ in range(20)]
-    await box.start("many")
+async def test_many_waiters_get_the_same_exit(harness: RuntimeHarness) -> None:
+    monitored = await harness.create("many", ["sh", "-c", "exit 4"])
+    waits = [asyncio.create_task(harness.monitor.wait(monitored)) for _ in range(20)]
+    await harness.start("many")
 
-    seen = await asyncio.wait_for(asyncio.gather(*waits), _WAIT_S)
+    exit_status = await asyncio.wait_for(asyncio.gather(*waits), _WAIT_S)
 
-    assert {each.exit_code for each in seen} == {4}
+    assert {status.exit_code for status in exit_status} == {4}
 
 
 _CREATOR = """
 import asyncio, os, signal, sys
 from pathlib import Path
-from tests.integration.node.test_runtime import Box
+from tests.integration.node.test_runtime import RuntimeHarness
 from api.types.containers import ContainerConfig
 async def main() -> None:
-    box = Box.__new__(Box)
-    Box.__init__(box, Path(sys.argv[1]))
+    box = RuntimeHarness.__new__(RuntimeHarness)
+    RuntimeHarness.__init__(box, Path(sys.argv[1]))
     config = ContainerConfig(OpenStdin=True)
     await box.create("kept", ["sh", "-c", "read line; echo got $line; exit 6"], config=config)
     await box.start("kept")
@@ -442,7 +448,7 @@ asyncio.run(main())
 
 
 async def test_killing_the_daemon_leaves_the_container_adoptable(tmp_path: Path) -> None:
-    made = await asyncio.to_thread(
+    creator = await asyncio.to_thread(
         subprocess.run,
         [sys.executable, "-c", _CREATOR, str(tmp_path)],
         capture_output=True,
@@ -450,8 +456,8 @@ async def test_killing_the_daemon_leaves_the_container_adoptable(tmp_path: Path)
         check=False,
         cwd=Path(__file__).parents[3],
     )
-    container_id = made.stdout.strip()
-    assert made.returncode == -signal.SIGKILL, made.stderr
+    container_id = creator.stdout.strip()
+    assert creator.returncode == -signal.SIGKILL, creator.stderr
     settings = LiveSettings(Settings(exec_root=tmp_path / "run"))
     monitor, bundles, runtime = Conmon(settings), BundleDirectories(settings), Runc(settings)
     try:
@@ -461,30 +467,30 @@ async def test_killing_the_daemon_leaves_the_container_adoptable(tmp_path: Path)
         stream = await monitor.attach(monitored.directory)
         await stream.write(b"again\n")
         assert (await drain(stream))[1] == b"got again\n"
-        seen = await asyncio.wait_for(monitor.wait(monitored), _WAIT_S)
-        assert seen.exit_code == 6
-        assert monitor.last_exit(monitored.directory) == seen
+        exit_status = await asyncio.wait_for(monitor.wait(monitored), _WAIT_S)
+        assert exit_status.exit_code == 6
+        assert monitor.last_exit(monitored.directory) == exit_status
         assert monitor.adopt(monitored.directory) is None
         stream.close()
     finally:
         await runtime.delete(RUNC, container_id)
 
 
-async def test_fresh_container_has_only_its_three_descriptors(box: Box) -> None:
-    """CVE-2024-21626: a leaked descriptor of the host would lead out of the container."""
-    _, text = await box.run("fds", ["sh", "-c", "for f in /proc/self/fd/*; do echo $f; done"])
+async def test_fresh_container_has_only_its_three_descriptors(harness: RuntimeHarness) -> None:
+    """CVE-2024-21626: a leaked host descriptor would allow an escape from the container."""
+    _, text = await harness.run("fds", ["sh", "-c", "for f in /proc/self/fd/*; do echo $f; done"])
 
     numbers = {int(line.rsplit("/", 1)[1]) for line in text.split() if line[-1].isdigit()}
     assert numbers <= {0, 1, 2, 3}, text  # 3 is the shell reading its own directory
 
 
-async def test_rights_are_the_default_ones(box: Box) -> None:
-    """CVE-2022-24769: nothing inheritable, no ambient capability, exact groups, a filter."""
-    _, text = await box.run("caps", ["cat", "/proc/self/status"])
+async def test_default_capabilities_groups_and_seccomp(harness: RuntimeHarness) -> None:
+    """CVE-2022-24769: no inheritable or ambient capabilities, exact groups, and a filter."""
+    _, text = await harness.run("caps", ["cat", "/proc/self/status"])
 
     status = dict(line.split(":", 1) for line in text.splitlines() if ":" in line)
-    shown = {name: status[name].strip() for name in ("CapInh", "CapAmb", "Groups", "Seccomp")}
-    assert shown == {
+    fields = {name: status[name].strip() for name in ("CapInh", "CapAmb", "Groups", "Seccomp")}
+    assert fields == {
         "CapInh": "0" * 16,
         "CapAmb": "0" * 16,
         "Groups": "0",
@@ -493,34 +499,36 @@ async def test_rights_are_the_default_ones(box: Box) -> None:
     assert status["CapBnd"].strip() == status["CapEff"].strip() == "00000000a80425fb"
 
 
-async def test_default_masks_hide_and_protect_what_they_name(box: Box) -> None:
+async def test_default_masked_and_read_only_paths_are_enforced(harness: RuntimeHarness) -> None:
     script = "wc -c </proc/keys; echo 1 >/proc/sys/kernel/panic || echo protected; ls /sys/firmware"
-    _, text = await box.run("masks", ["sh", "-c", script])
+    _, text = await harness.run("masks", ["sh", "-c", script])
 
     assert text.split()[0] == "0"
     assert "protected" in text
 
 
-async def test_process_of_the_image_cannot_be_the_runtime_itself(box: Box) -> None:
-    """CVE-2019-5736: an entry point of /proc/self/exe must not reach the host's program."""
-    before = runc_changed_ns()
+async def test_proc_self_exe_entrypoint_cannot_overwrite_runc(harness: RuntimeHarness) -> None:
+    """CVE-2019-5736: an entrypoint of /proc/self/exe must not reach the host's binary."""
+    before = runc_mtime_ns()
 
     with contextlib.suppress(RuntimeFailed):
-        code, _ = await box.run("self", ["/proc/self/exe", "--version"])
+        code, _ = await harness.run("self", ["/proc/self/exe", "--version"])
         assert code != 0
 
-    assert before == runc_changed_ns()
+    assert before == runc_mtime_ns()
 
 
 @pytest.mark.parametrize("link", ["dev", "proc", "sys"])
-async def test_image_with_a_link_for_a_system_directory_stays_inside(box: Box, link: str) -> None:
-    """CVE-2026-41579: a link in the place of /dev must not lead a mount to the host."""
-    outside = box.directory / "outside"
+async def test_symlinked_dev_proc_or_sys_cannot_escape_the_rootfs(
+    harness: RuntimeHarness, link: str
+) -> None:
+    """CVE-2026-41579: a symlink in place of /dev must not redirect a mount to the host."""
+    outside = harness.directory / "outside"
     outside.mkdir()
-    (box.rootfs / link).rmdir()
-    (box.rootfs / link).symlink_to(outside)
+    (harness.rootfs / link).rmdir()
+    (harness.rootfs / link).symlink_to(outside)
 
     with contextlib.suppress(RuntimeFailed):
-        await box.run("link", ["true"])
+        await harness.run("link", ["true"])
 
     assert list(outside.iterdir()) == []

@@ -1,4 +1,4 @@
-"""Transactions inside of sandboxes that come and go."""
+"""nftables transactions in sandboxes that are closed and reopened."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.integration.cluster.lan import run
 
 @pytest.fixture
 def name() -> Iterator[str]:
-    """Lend the name of a network namespace."""
+    """Yield the name of a network namespace."""
     name = f"nft-{secrets.token_hex(3)}"
     run("ip", "netns", "add", name)
     yield name
@@ -23,23 +23,21 @@ def name() -> Iterator[str]:
 
 
 @pytest.mark.parametrize("together", [False, True])
-async def test_a_sandbox_that_goes_during_a_change_is_not_taken_for_the_next_one(
-    name: str, together: bool
-) -> None:
-    """What is kept for a sandbox holds its namespace; a container is started again under its id."""
-    balancers = SandboxNft()
+async def test_sandbox_closed_during_a_transaction_is_not_reused(name: str, together: bool) -> None:
+    """A cached handle keeps the old namespace alive, but a restarted container has the same id."""
+    nft = SandboxNft()
     path = f"/run/netns/{name}"
-    order = NftTransaction("box", path, "add table inet before")
-    work = balancers.run_all([order]) if together else balancers.run("box", path, order.text)
-    changing = asyncio.ensure_future(work)
+    transaction = NftTransaction("box", path, "add table inet before")
+    work = nft.run_all([transaction]) if together else nft.run("box", path, transaction.text)
+    change = asyncio.ensure_future(work)
     await asyncio.sleep(0)
 
-    balancers.close("box")
-    await changing
+    nft.close("box")
+    await change
     run("ip", "netns", "del", name)
     run("ip", "netns", "add", name)
-    await balancers.run("box", path, "add table inet after")
+    await nft.run("box", path, "add table inet after")
 
-    listed = run("nsenter", f"--net={path}", "nft", "list", "tables")
-    balancers.close_all()
-    assert listed == "table inet after\n"
+    tables = run("nsenter", f"--net={path}", "nft", "list", "tables")
+    nft.close_all()
+    assert tables == "table inet after\n"

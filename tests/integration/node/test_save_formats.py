@@ -1,4 +1,4 @@
-"""A saved archive lists all layers of an image in one form, and stays a valid OCI layout."""
+"""A saved archive has all layers of an image in one format, and is a valid OCI layout."""
 
 from __future__ import annotations
 
@@ -38,8 +38,10 @@ async def images(tmp_path: Path) -> AsyncIterator[ImageStoreHarness]:
     store.snapshotter.close()
 
 
-def encode(forms: Sequence[str]) -> list[bytes]:
-    return [ENCODERS[form](layer) for form, layer in zip(forms, LAYERS, strict=True)]
+def encode(formats: Sequence[str]) -> list[bytes]:
+    return [
+        ENCODERS[layer_format](layer) for layer_format, layer in zip(formats, LAYERS, strict=True)
+    ]
 
 
 def member_name(digest: str) -> str:
@@ -51,28 +53,28 @@ def pack(documents: dict[str, Any], blobs: Sequence[bytes]) -> bytes:
     return make_layer([*files, *(ImageFile(member_name(digest_of(blob)), blob) for blob in blobs)])
 
 
-def docker_archive(forms: Sequence[str]) -> bytes:
-    config, *layers = (member_name(digest_of(blob)) for blob in (CONFIG, *encode(forms)))
+def docker_archive(formats: Sequence[str]) -> bytes:
+    config, *layers = (member_name(digest_of(blob)) for blob in (CONFIG, *encode(formats)))
     item = {"Config": config, "RepoTags": ["app:1"], "Layers": layers}
-    return pack({"manifest.json": [item]}, [CONFIG, *encode(forms)])
+    return pack({"manifest.json": [item]}, [CONFIG, *encode(formats)])
 
 
-def oci_archive(forms: Sequence[str]) -> tuple[bytes, str]:
+def oci_archive(formats: Sequence[str]) -> tuple[bytes, str]:
     """Return an OCI layout and the digest of its manifest, which the store keeps as for a pull."""
 
     def describe(kind: str, blob: bytes) -> dict[str, Any]:
         return {"mediaType": f"{OCI}.{kind}", "digest": digest_of(blob), "size": len(blob)}
 
     layers = [
-        describe(f"layer.v1.tar+{form}".removesuffix("+plain"), blob)
-        for form, blob in zip(forms, encode(forms), strict=True)
+        describe(f"layer.v1.tar+{layer_format}".removesuffix("+plain"), blob)
+        for layer_format, blob in zip(formats, encode(formats), strict=True)
     ]
     config = describe("config.v1+json", CONFIG)
     manifest = json.dumps({"schemaVersion": 2, "config": config, "layers": layers}).encode()
     entry = describe("manifest.v1+json", manifest)
     entry["annotations"] = {"io.containerd.image.name": "app:1"}
     index = {"schemaVersion": 2, "manifests": [entry]}
-    return pack({"index.json": index}, [CONFIG, manifest, *encode(forms)]), digest_of(manifest)
+    return pack({"index.json": index}, [CONFIG, manifest, *encode(formats)]), digest_of(manifest)
 
 
 async def save_app(images: ImageStoreHarness) -> tuple[bytes, dict[str, bytes]]:
@@ -108,7 +110,7 @@ def oci_layers(members: dict[str, bytes]) -> list[bytes]:
         ("gzip gzip", "gzip gzip"),
     ],
 )
-async def test_layers_are_saved_once_and_in_one_form(
+async def test_layers_are_saved_once_and_in_one_format(
     images: ImageStoreHarness, stored: str, saved: str
 ) -> None:
     await images.load(docker_archive(stored.split()))
@@ -119,7 +121,7 @@ async def test_layers_are_saved_once_and_in_one_form(
     assert sum(name.startswith("blobs/") for name in members) == 4
 
 
-async def test_original_manifest_keeps_its_digest_beside_the_plain_layers(
+async def test_original_manifest_keeps_its_digest_alongside_uncompressed_layers(
     images: ImageStoreHarness,
 ) -> None:
     archive, digest = oci_archive(["gzip", "zstd"])

@@ -1,4 +1,4 @@
-"""Statistics of real containers, beside the kernel's own files."""
+"""`docker stats` of real containers, compared with the kernel's files."""
 
 from __future__ import annotations
 
@@ -16,47 +16,47 @@ SLEEPER = ("busybox", "sleep", "1000")
 
 
 def stats_of(daemon: Node, ref: str) -> dict[str, Any]:
-    """Return one answer."""
+    """Return one stats sample."""
     client = daemon.api()
     try:
-        found = client.containers.get(ref).stats(stream=False)
+        stats = client.containers.get(ref).stats(stream=False)
     finally:
         client.close()
-    assert isinstance(found, dict)
-    return found
+    assert isinstance(stats, dict)
+    return stats
 
 
-def test_numbers_agree_with_the_kernel(daemon: Node) -> None:
-    """Limits, processes and traffic; two samples, the older one's CPU times with them."""
+def test_stats_agree_with_the_kernel(daemon: Node) -> None:
+    """The response has limits, pids, networks, and the CPU times of two samples."""
     daemon.docker("run", "-d", "--name", "some", "-m", "32m", "--pids-limit", "20", *SLEEPER)
 
-    found = stats_of(daemon, "some")
+    stats = stats_of(daemon, "some")
 
-    assert found["name"] == "/some"
-    assert found["memory_stats"]["limit"] == 32 << 20
-    assert 0 < found["memory_stats"]["usage"] < 32 << 20
-    assert (found["pids_stats"]["current"], found["pids_stats"]["limit"]) == (1, 20)
-    assert set(found["networks"]) == {"eth0"}
-    before, after = found["precpu_stats"], found["cpu_stats"]
+    assert stats["name"] == "/some"
+    assert stats["memory_stats"]["limit"] == 32 << 20
+    assert 0 < stats["memory_stats"]["usage"] < 32 << 20
+    assert (stats["pids_stats"]["current"], stats["pids_stats"]["limit"]) == (1, 20)
+    assert set(stats["networks"]) == {"eth0"}
+    before, after = stats["precpu_stats"], stats["cpu_stats"]
     assert 0 < before["cpu_usage"]["total_usage"] <= after["cpu_usage"]["total_usage"]
     assert 0 < before["system_cpu_usage"] < after["system_cpu_usage"]
     lines = Path("/proc/stat").read_text().splitlines()
     assert after["online_cpus"] == sum(line.startswith("cpu") for line in lines) - 1
 
 
-def test_a_busy_container_is_seen(daemon: Node) -> None:
-    """The formula of `docker stats`."""
+def test_busy_container_shows_cpu_usage(daemon: Node) -> None:
+    """The CLI computes the percentage."""
     daemon.docker("run", "-d", "--name", "busy", "busybox", "sh", "-c", "while :; do :; done")
 
-    shown = daemon.docker("stats", "--no-stream", "--format", "{{.Name}} {{.CPUPerc}}").stdout
+    output = daemon.docker("stats", "--no-stream", "--format", "{{.Name}} {{.CPUPerc}}").stdout
 
-    name, percent = shown.split()
+    name, percent = output.split()
     assert name == "busy"
     assert float(percent.removesuffix("%")) > 5
 
 
-def test_the_stream_goes_on_and_each_answer_knows_the_one_before(daemon: Node) -> None:
-    """One line a second."""
+def test_each_streamed_sample_includes_the_previous_one(daemon: Node) -> None:
+    """The stream has one sample per second."""
     daemon.docker("run", "-d", "--name", "some", *SLEEPER)
     client = daemon.api()
 
@@ -69,19 +69,18 @@ def test_the_stream_goes_on_and_each_answer_knows_the_one_before(daemon: Node) -
     assert second["precpu_stats"] == first["cpu_stats"]
 
 
-def test_what_does_not_run_has_counted_nothing(daemon: Node) -> None:
-    """Docker's empty answer, not an error."""
+def test_stopped_container_has_empty_stats(daemon: Node) -> None:
+    """Docker also returns an empty sample instead of an error."""
     daemon.docker("create", "--name", "idle", "busybox")
 
-    found = stats_of(daemon, "idle")
+    stats = stats_of(daemon, "idle")
 
-    assert found["memory_stats"] == found["pids_stats"] == {}
-    assert found["cpu_stats"]["cpu_usage"]["total_usage"] == 0
-    assert found["read"] == "0001-01-01T00:00:00Z"
+    assert stats["memory_stats"] == stats["pids_stats"] == {}
+    assert stats["cpu_stats"]["cpu_usage"]["total_usage"] == 0
+    assert stats["read"] == "0001-01-01T00:00:00Z"
 
 
-def test_nobody_by_that_name(daemon: Node) -> None:
-    """404."""
+def test_unknown_container_gets_404(daemon: Node) -> None:
     client = daemon.api()
     with pytest.raises(NotFound):
         client.api.stats("nosuch", stream=False)

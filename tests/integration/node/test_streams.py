@@ -1,4 +1,4 @@
-"""Commands with any input and output, while the daemon and monitors are killed."""
+"""Commands with random input and output, while the daemon and monitors are killed."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.streams.soak import Soak
 
 
 def test_no_output_and_no_exit_code_is_lost(killable_daemon: Node) -> None:
-    """Some seconds of `python -m tests.streams`; the package says what counts as lost."""
+    """Run a short `python -m tests.streams`, which defines what counts as lost."""
     soak = Soak(killable_daemon, seed=7, pace_s=1)
 
     asyncio.run(soak.run(range(16), math.inf, workers=4))

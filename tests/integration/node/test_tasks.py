@@ -1,4 +1,4 @@
-"""Tasks on a real engine: the executor, files in memory, and a worker with all of it."""
+"""Swarm tasks on a real engine: the executor, tmpfs secret files and the task worker."""
 
 from __future__ import annotations
 
@@ -47,14 +47,14 @@ NAME = "web.1.t"
 
 
 async def until(condition: Callable[[], bool]) -> None:
-    """Return when the condition holds."""
+    """Wait until the condition holds."""
     async with asyncio.timeout(20 * TIMEOUT_SCALE):
-        while not condition():  # noqa: ASYNC110 - it is not ours to be told by
+        while not condition():  # noqa: ASYNC110 - there is no event to wait for
             await asyncio.sleep(0.005)
 
 
 class WorkerHarness:
-    """A worker on an engine, and the manager that it tells."""
+    """A task worker on an engine, and a fake manager that receives its reports."""
 
     def __init__(self, engine: ContainersEnv, root: Path) -> None:
         self.engine = engine
@@ -78,19 +78,19 @@ class WorkerHarness:
         task = replace(TASK, Spec=TaskSpec(ContainerSpec=spec), **fields)
         self.manager.assignment_messages.put_nowait(AssignmentsMessage(items=(task,)))
 
-    async def told(self, state: TaskState) -> TaskStatus:
-        """Return the task's status once the manager has heard that it is in this state."""
+    async def wait_for_state(self, state: TaskState) -> TaskStatus:
+        """Wait until the task is reported in this state, and return its status."""
 
-        def is_told() -> bool:
+        def is_reported() -> bool:
             return bool(self.manager.reports) and self.manager.reports[-1]["t"].State is state
 
-        await until(is_told)
+        await until(is_reported)
         return self.manager.reports[-1]["t"]
 
 
 @pytest.fixture
 async def harness() -> AsyncIterator[WorkerHarness]:
-    """Lend a worker on an engine of its own."""
+    """Yield a worker on an engine of its own."""
     root = Path(tempfile.mkdtemp(prefix="skep-tasks-"))
     node = Node(root, root.name[-6:].replace("_", "x"))
     settings = Settings(
@@ -103,14 +103,17 @@ async def harness() -> AsyncIterator[WorkerHarness]:
     try:
         async for _ in load(engine.containers.images, stream_chunks(busybox_archive())):
             pass
-        made = WorkerHarness(engine.containers, root)
-        parts = [made.worker.run(), *made.worker.session_loops(made.manager, "s")]
-        running = [asyncio.ensure_future(each) for each in parts]
-        yield made
-        made.manager.assignment_messages.put_nowait(AssignmentsMessage(is_complete=True))
-        await until(lambda: not made.engine.store.all())
-        for part in running:
-            part.cancel()
+        worker_harness = WorkerHarness(engine.containers, root)
+        loops = [
+            worker_harness.worker.run(),
+            *worker_harness.worker.session_loops(worker_harness.manager, "s"),
+        ]
+        running = [asyncio.ensure_future(loop) for loop in loops]
+        yield worker_harness
+        worker_harness.manager.assignment_messages.put_nowait(AssignmentsMessage(is_complete=True))
+        await until(lambda: not worker_harness.engine.store.all())
+        for task in running:
+            task.cancel()
         await asyncio.wait(running)
     finally:
         await engine.stop()
@@ -119,57 +122,61 @@ async def harness() -> AsyncIterator[WorkerHarness]:
 
 async def test_a_task_runs_and_is_shut_down(harness: WorkerHarness) -> None:
     harness.assign(SPEC)
-    status = await harness.told(TaskState.RUNNING)
-    shown = await inspect(harness.engine, NAME)
+    status = await harness.wait_for_state(TaskState.RUNNING)
+    container = await inspect(harness.engine, NAME)
     assert status.ContainerStatus is not None
-    assert (shown.Id, shown.State.Pid) == (
+    assert (container.Id, container.State.Pid) == (
         status.ContainerStatus.ContainerID,
         status.ContainerStatus.PID,
     )
 
     harness.assign(SPEC, DesiredState=TaskState.SHUTDOWN)
 
-    status = await harness.told(TaskState.SHUTDOWN)
+    status = await harness.wait_for_state(TaskState.SHUTDOWN)
     assert status.ContainerStatus is not None
     assert 137 == status.ContainerStatus.ExitCode
     assert "exited" == (await inspect(harness.engine, NAME)).State.Status
 
 
-async def test_a_program_that_is_not_there_fails_the_task(harness: WorkerHarness) -> None:
+async def test_missing_executable_fails_the_task(harness: WorkerHarness) -> None:
     harness.assign(replace(SPEC, Command=["/no/such"]))
 
-    assert "/no/such" in (await harness.told(TaskState.FAILED)).Err
+    assert "/no/such" in (await harness.wait_for_state(TaskState.FAILED)).Err
 
 
-async def test_an_image_that_cannot_be_had_rejects_the_task(harness: WorkerHarness) -> None:
+async def test_unavailable_image_rejects_the_task(harness: WorkerHarness) -> None:
     harness.assign(replace(SPEC, Image="127.0.0.1:1/nothing:x"))
 
-    assert "127.0.0.1:1" in (await harness.told(TaskState.REJECTED)).Err
+    assert "127.0.0.1:1" in (await harness.wait_for_state(TaskState.REJECTED)).Err
 
 
-async def test_a_published_port_of_the_host_is_told(harness: WorkerHarness) -> None:
+async def test_host_mode_port_is_reported(harness: WorkerHarness) -> None:
     port = PortConfig(Protocol="tcp", TargetPort=80, PublishMode="host")
 
     harness.assign(SPEC, Ports=[port])
 
-    status = await harness.told(TaskState.RUNNING)
-    (given,) = status.PortStatus.Ports
-    assert ("tcp", 80, "host") == (given.Protocol, given.TargetPort, given.PublishMode)
-    assert given.PublishedPort > 0
+    status = await harness.wait_for_state(TaskState.RUNNING)
+    (published,) = status.PortStatus.Ports
+    assert ("tcp", 80, "host") == (published.Protocol, published.TargetPort, published.PublishMode)
+    assert published.PublishedPort > 0
 
 
 @pytest.mark.parametrize(("probe", "state"), [("true", "running"), ("false", "failed")])
-async def test_a_probe_decides(harness: WorkerHarness, probe: str, state: str) -> None:
+async def test_health_check_decides_between_running_and_failed(
+    harness: WorkerHarness, probe: str, state: str
+) -> None:
     health = HealthConfig(Test=["CMD", probe], Interval=50_000_000, Retries=1)
 
     harness.assign(replace(SPEC, Healthcheck=health))
 
-    status = await harness.told(TaskState(state))
+    status = await harness.wait_for_state(TaskState(state))
     assert ("unhealthy container" in status.Err) is (state == "failed")
 
 
-async def test_a_secret_is_read_in_the_task_and_shown_nowhere(harness: WorkerHarness) -> None:
-    """Owner and mode are as asked; nothing of it is on the disk, or in inspect."""
+async def test_secret_is_readable_in_the_task_and_hidden_from_inspect(
+    harness: WorkerHarness,
+) -> None:
+    """The file has the requested owner and mode, and is never written to disk."""
     target = FileTarget(Name="pw", UID="33", GID="34", Mode=0o440)
     reference = SecretReference(File=target, SecretID="s", SecretName="pw")
     script = (
@@ -181,10 +188,10 @@ async def test_a_secret_is_read_in_the_task_and_shown_nowhere(harness: WorkerHar
 
     harness.assign(replace(SPEC, Command=["sh", "-c", script], Secrets=[reference]))
 
-    await harness.told(TaskState.COMPLETE)
-    shown = await inspect(harness.engine, NAME)
-    assert [] == shown.Mounts
-    assert "hunter2" not in str(shown)
+    await harness.wait_for_state(TaskState.COMPLETE)
+    container = await inspect(harness.engine, NAME)
+    assert [] == container.Mounts
+    assert "hunter2" not in str(container)
 
 
 async def test_completed_task_loses_its_secrets_but_its_files_can_be_copied(
@@ -198,14 +205,14 @@ async def test_completed_task_loses_its_secrets_but_its_files_can_be_copied(
 
     harness.assign(replace(SPEC, Command=["sh", "-c", script], Secrets=[reference]))
 
-    await harness.told(TaskState.COMPLETE)
+    await harness.wait_for_state(TaskState.COMPLETE)
     assert await harness.files.tasks() == set()
     _, chunks = await get_archive(harness.engine, NAME, "/result")
     assert b"mode=0." in b"".join([chunk async for chunk in chunks])
 
 
 @pytest.mark.skipif(BINARY is None, reason="needs docker-registry")
-async def test_moved_tag_is_pulled_and_the_local_image_outlasts_its_registry(
+async def test_moved_tag_is_pulled_and_local_image_is_used_if_the_registry_is_down(
     harness: WorkerHarness,
 ) -> None:
     executor, images = EngineExecutor(harness.engine, OverlayState()), harness.engine.images.store
@@ -221,20 +228,20 @@ async def test_moved_tag_is_pulled_and_the_local_image_outlasts_its_registry(
     assert images.resolve_id(name) == pushed.config
 
 
-def seen(path: str) -> tuple[bytes, int]:
+def read_content_and_mode(path: str) -> tuple[bytes, int]:
     """Return a file's content and mode."""
     return Path(path).read_bytes(), stat.S_IMODE(Path(path).stat().st_mode)
 
 
-async def test_files_are_in_memory_and_gone_with_their_task(tmp_path: Path) -> None:
+async def test_task_files_are_on_tmpfs_and_removed_with_their_task(tmp_path: Path) -> None:
     files = TmpfsTaskFiles(tmp_path / "tasks")
     content = b"x" * 500_000
 
     placed = await files.place("t", [TaskFile("/a", 0, 0, 0o400, content)] * 2)
 
-    assert ["/a", "/a"] == [each.target for each in placed]
-    assert (content, 0o400) == seen(placed[1].source)
-    mounts, _ = seen("/proc/self/mountinfo")
+    assert ["/a", "/a"] == [file.target for file in placed]
+    assert (content, 0o400) == read_content_and_mode(placed[1].source)
+    mounts, _ = read_content_and_mode("/proc/self/mountinfo")
     assert f"{tmp_path}/tasks/t rw,nosuid,nodev" in mounts.decode()
     assert {"t"} == await files.tasks()
 
@@ -243,7 +250,7 @@ async def test_files_are_in_memory_and_gone_with_their_task(tmp_path: Path) -> N
     assert [] == list((tmp_path / "tasks").iterdir())
 
 
-async def test_what_is_kept_of_tasks_comes_back(tmp_path: Path) -> None:
+async def test_task_database_survives_a_restart(tmp_path: Path) -> None:
     record = TaskRecord(
         replace(TASK, Spec=TaskSpec(ContainerSpec=SPEC)), TaskStatus(State=TaskState.RUNNING)
     )
@@ -253,8 +260,8 @@ async def test_what_is_kept_of_tasks_comes_back(tmp_path: Path) -> None:
     await database.close()
 
     again = TaskDatabase(tmp_path / "tasks.db")
-    kept = await again.load()
-    assert ({"t": record}, {"net": network}) == (kept.tasks, kept.networks)
+    loaded = await again.load()
+    assert ({"t": record}, {"net": network}) == (loaded.tasks, loaded.networks)
     await again.remove(["t"], ["net"])
     assert {} == (await again.load()).tasks
     await again.close()

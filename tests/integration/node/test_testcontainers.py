@@ -1,4 +1,4 @@
-"""testcontainers, unmodified, as test suites use it."""
+"""The unmodified testcontainers library."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 
 from tests.integration.node.node import Node, wait_until
 
-# Its reaper is an image that would have to be pulled; these tests clean up by themselves.
+# The Ryuk reaper image would have to be pulled, so these tests clean up themselves.
 os.environ.setdefault("TESTCONTAINERS_RYUK_DISABLED", "true")
 testcontainers = pytest.importorskip("testcontainers.core.container")
 network = pytest.importorskip("testcontainers.core.network")
@@ -26,8 +26,7 @@ def docker_host(daemon: Node, monkeypatch: pytest.MonkeyPatch) -> Node:
     return daemon
 
 
-def test_a_server_is_started_waited_for_and_asked(docker_host: Node) -> None:
-    """The first example of every guide: ports, logs, commands inside; then it is gone."""
+def test_server_container_with_ports_logs_and_exec(docker_host: Node) -> None:
     container = (
         testcontainers.DockerContainer("busybox:latest")
         .with_command(SERVE)
@@ -47,8 +46,8 @@ def test_a_server_is_started_waited_for_and_asked(docker_host: Node) -> None:
     assert "tc-server" not in docker_host.docker("ps", "-a").stdout
 
 
-def test_containers_of_a_network_find_one_another(docker_host: Node) -> None:
-    """By the alias that the test gives; the network goes with the test."""
+def test_containers_on_a_network_resolve_each_other_by_alias(docker_host: Node) -> None:
+    """The network is removed at the end of the block."""
     with network.Network() as net:
         server = (
             testcontainers.DockerContainer("busybox:latest")
@@ -58,16 +57,15 @@ def test_containers_of_a_network_find_one_another(docker_host: Node) -> None:
             .waiting_for(waiting.LogMessageWaitStrategy("serving"))
         )
         with server:
-            asked = docker_host.docker(
+            result = docker_host.docker(
                 "run", "--rm", "--network", net.name, "busybox", "wget", "-qO-", "http://server/"
             )
 
-    assert "hello\n" == asked.stdout
+    assert "hello\n" == result.stdout
     assert net.name not in docker_host.docker("network", "ls").stdout
 
 
-def test_files_of_the_host_are_mounted(docker_host: Node, tmp_path: Path) -> None:
-    """Read-only, as the library does unless told otherwise."""
+def test_volume_mapping_is_read_only_by_default(docker_host: Node, tmp_path: Path) -> None:
     (tmp_path / "seed.sql").write_text("create table t;")
     container = (
         testcontainers.DockerContainer("busybox:latest")
@@ -85,8 +83,8 @@ def test_files_of_the_host_are_mounted(docker_host: Node, tmp_path: Path) -> Non
 
 def _get(url: str) -> bytes:
     try:
-        with urllib.request.urlopen(url, timeout=5) as answer:
-            content: bytes = answer.read()
+        with urllib.request.urlopen(url, timeout=5) as response:
+            content: bytes = response.read()
             return content
     except OSError:
         return b""

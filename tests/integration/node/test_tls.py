@@ -1,4 +1,4 @@
-"""The docker command over mutual TLS: streams both ways, ends of input, strangers."""
+"""The docker CLI over mutual TLS: bidirectional streams, half-close and untrusted clients."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ from tests.integration.node.terminal import Terminal
 from tests.ports import free_port
 
 
-class Remote:
-    """A daemon on a TLS port, and the docker command that reaches it there."""
+class TlsDaemon:
+    """A daemon on a TLS port, and a docker CLI that connects to it."""
 
     def __init__(self, node: Node, port: int, certificates: Path) -> None:
         self.node = node
@@ -40,7 +40,7 @@ class Remote:
     def run(
         self, *arguments: str, stdin: bytes = b"", client: str = "client"
     ) -> subprocess.CompletedProcess[bytes]:
-        """Run docker to its end."""
+        """Run docker and capture its output."""
         environment = {**os.environ, "DOCKER_CONFIG": str(self.node.root / "cli")}
         return subprocess.run(
             self.command(*arguments, client=client), input=stdin, capture_output=True,
@@ -49,8 +49,8 @@ class Remote:
 
 
 @pytest.fixture(scope="module")
-def remote(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Remote]:
-    """Lend a daemon that listens with mutual TLS."""
+def remote(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TlsDaemon]:
+    """Yield a daemon that listens with mutual TLS."""
     certificates = make_certificates(tmp_path_factory.mktemp("tls"))
     port = free_port()
     node = new_node(
@@ -61,7 +61,7 @@ def remote(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Remote]:
     )  # fmt: skip
     try:
         node.start()
-        remote = Remote(node, port, certificates)
+        remote = TlsDaemon(node, port, certificates)
         loaded = remote.run("load", stdin=busybox_archive())
         assert loaded.returncode == 0, loaded.stderr
         yield remote
@@ -69,36 +69,36 @@ def remote(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Remote]:
         node.destroy()
 
 
-def test_exit_code_comes_although_stdin_was_not_read(remote: Remote) -> None:
-    """The daemon ends first, and the client still sends."""
-    done = remote.run(
+def test_exit_code_is_returned_although_stdin_was_not_read(remote: TlsDaemon) -> None:
+    """The daemon finishes while the client is still sending."""
+    result = remote.run(
         "run", "--rm", "-i", "busybox", "sh", "-c", "echo result; exit 3", stdin=bytes(4_000_000)
     )
 
-    assert (3, b"result\n", b"") == (done.returncode, done.stdout, done.stderr)
+    assert (3, b"result\n", b"") == (result.returncode, result.stdout, result.stderr)
 
 
-def test_output_goes_on_when_the_input_has_ended(remote: Remote) -> None:
-    """A close_notify ends one direction alone; the answer comes later and is whole."""
+def test_output_continues_after_stdin_is_closed(remote: TlsDaemon) -> None:
+    """A close_notify closes only one direction, so the later output is complete."""
     text = os.urandom(1 << 20).hex().encode()
 
-    done = remote.run(
+    result = remote.run(
         "run", "--rm", "-i", "busybox", "sh", "-c", "cat > /tmp/x; sleep 0.3; cat /tmp/x",
         stdin=text,
     )  # fmt: skip
 
-    assert (0, True) == (done.returncode, text == done.stdout), done.stderr
+    assert (0, True) == (result.returncode, text == result.stdout), result.stderr
 
 
-def test_megabytes_pass_both_ways_at_once(remote: Remote) -> None:
+def test_large_streams_pass_in_both_directions_concurrently(remote: TlsDaemon) -> None:
     content = os.urandom(16 << 20)
 
-    done = remote.run("run", "--rm", "-i", "busybox", "cat", stdin=content)
+    result = remote.run("run", "--rm", "-i", "busybox", "cat", stdin=content)
 
-    assert (0, True) == (done.returncode, content == done.stdout), done.stderr
+    assert (0, True) == (result.returncode, content == result.stdout), result.stderr
 
 
-def test_terminal(remote: Remote) -> None:
+def test_terminal(remote: TlsDaemon) -> None:
     terminal = Terminal(remote.command("run", "--rm", "-it", "busybox", "sh"), 30, 100)
     terminal.wait_for("# ")
     terminal.type("stty size\r")
@@ -108,7 +108,7 @@ def test_terminal(remote: Remote) -> None:
     assert 7 == terminal.finish()
 
 
-def test_exec_and_followed_logs(remote: Remote) -> None:
+def test_exec_and_followed_logs(remote: TlsDaemon) -> None:
     script = "trap 'echo two; exit' USR1; echo one; while :; do sleep 0.05; done"
     remote.run("run", "-d", "--name", "tls", "busybox", "sh", "-c", script)
     follower = subprocess.Popen(
@@ -117,45 +117,45 @@ def test_exec_and_followed_logs(remote: Remote) -> None:
 
     assert follower.stdout is not None
     assert "one\n" == follower.stdout.readline()
-    done = remote.run("exec", "-i", "tls", "cat", stdin=b"given")
+    result = remote.run("exec", "-i", "tls", "cat", stdin=b"given")
     remote.run("kill", "--signal", "USR1", "tls")
 
-    assert (0, b"given") == (done.returncode, done.stdout)
+    assert (0, b"given") == (result.returncode, result.stdout)
     assert "two\n" == follower.communicate(timeout=20)[0]
     remote.run("rm", "-f", "tls")
 
 
 @pytest.mark.parametrize("client", ["", "ca"])
-def test_strangers_are_turned_away(remote: Remote, client: str, tmp_path: Path) -> None:
-    """Neither without a certificate nor with one of another authority."""
-    strangers = remote
+def test_untrusted_clients_are_rejected(remote: TlsDaemon, client: str, tmp_path: Path) -> None:
+    """The client has either no certificate, or one from another CA."""
+    untrusted = remote
     if client:
         other = make_certificates(tmp_path)
         (other / "ca.pem").write_bytes((remote.certificates / "ca.pem").read_bytes())
-        strangers = Remote(remote.node, remote.port, other)
+        untrusted = TlsDaemon(remote.node, remote.port, other)
 
-    done = strangers.run("version", client="client" if client else "")
+    result = untrusted.run("version", client="client" if client else "")
 
-    assert 0 != done.returncode
-    assert b"tls" in done.stderr.lower() or b"certificate" in done.stderr.lower()
-    assert b"Server" not in done.stdout
+    assert 0 != result.returncode
+    assert b"tls" in result.stderr.lower() or b"certificate" in result.stderr.lower()
+    assert b"Server" not in result.stdout
 
 
-def test_clients_that_vanish_leave_no_descriptor(remote: Remote) -> None:
-    """Half a handshake, none at all, and a killed `docker attach`."""
+def test_disconnected_clients_leak_no_descriptors(remote: TlsDaemon) -> None:
+    """The cases are half a handshake, no handshake, and a killed `docker attach`."""
     assert remote.node.process is not None
     fds = Path(f"/proc/{remote.node.process.pid}/fd")
     remote.run("run", "-d", "-i", "--name", "held", "busybox", "cat")
     before = len(list(fds.iterdir()))
 
-    silent = [socket.create_connection(("127.0.0.1", remote.port)) for _ in range(20)]
-    for connection in silent[:10]:
+    idle = [socket.create_connection(("127.0.0.1", remote.port)) for _ in range(20)]
+    for connection in idle[:10]:
         connection.sendall(b"\x16\x03\x01\x02\x00\x01\x00")
     attached = subprocess.Popen(remote.command("attach", "held"), stdin=subprocess.PIPE)
     wait_until(lambda: len(list(fds.iterdir())) >= before + 21, "the clients to be connected")
     attached.kill()
     attached.communicate()
-    for connection in silent:
+    for connection in idle:
         connection.close()
 
     wait_until(lambda: len(list(fds.iterdir())) <= before, "the descriptors to be closed")
@@ -163,8 +163,8 @@ def test_clients_that_vanish_leave_no_descriptor(remote: Remote) -> None:
 
 
 @needs_plugins
-def test_build_sends_its_context(remote: Remote, tmp_path: Path) -> None:
-    """BuildKit's connections are taken over from HTTP, inside of TLS too."""
+def test_build_sends_its_context(remote: TlsDaemon, tmp_path: Path) -> None:
+    """BuildKit's hijacked connections also work inside TLS."""
     (tmp_path / "Dockerfile").write_text("FROM busybox\nCOPY f /f\n")
     content = secrets.token_bytes(3_000_000)
     (tmp_path / "f").write_bytes(content)
@@ -173,6 +173,6 @@ def test_build_sends_its_context(remote: Remote, tmp_path: Path) -> None:
     plugins.symlink_to(CONFIGS[0] / "cli-plugins")
 
     built = remote.run("build", "-q", str(tmp_path))
-    found = remote.run("run", "--rm", built.stdout.decode().strip(), "cat", "/f")
+    result = remote.run("run", "--rm", built.stdout.decode().strip(), "cat", "/f")
 
-    assert content == found.stdout, built.stderr
+    assert content == result.stdout, built.stderr

@@ -1,4 +1,4 @@
-"""Changing the limits of real containers."""
+"""`docker update` of the limits of real containers."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ SLEEPER = ("busybox", "sleep", "1000")
 
 
 def limits_of(daemon: Node, ref: str) -> dict[str, str]:
-    """Return memory and process limits as the kernel has them."""
-    shown = daemon.inspect(ref)
-    state: Any = shown["State"]
+    """Return the memory and pids limits in the container's cgroup."""
+    container = daemon.inspect(ref)
+    state: Any = container["State"]
     membership = Path(f"/proc/{state['Pid']}/cgroup").read_text()
-    files = cgroup_files(membership, str(shown["Id"]))
+    files = cgroup_files(membership, str(container["Id"]))
     memory = files.get("memory.limit_in_bytes") or files["memory.max"]
     return {
         "memory": memory.read_text().strip(),
@@ -26,8 +26,8 @@ def limits_of(daemon: Node, ref: str) -> dict[str, str]:
     }
 
 
-def test_limits_of_a_running_container_change_at_once(daemon: Node) -> None:
-    """In the kernel and on record; what is not named stays."""
+def test_update_changes_a_running_container_immediately(daemon: Node) -> None:
+    """The cgroup and the record both change, and unspecified limits stay."""
     daemon.docker("run", "-d", "--name", "it", "-m", "32m", "--pids-limit", "20", *SLEEPER)
 
     daemon.docker("update", "-m", "48m", "--memory-swap", "-1", "it")
@@ -41,7 +41,7 @@ def test_limits_of_a_running_container_change_at_once(daemon: Node) -> None:
 
 
 def test_a_stopped_container_starts_with_its_new_limits(daemon: Node) -> None:
-    """The restart policy is changed with them."""
+    """The restart policy is updated too."""
     daemon.docker("create", "--name", "it", *SLEEPER)
 
     daemon.docker("update", "--pids-limit", "33", "--restart", "unless-stopped", "it")
@@ -53,7 +53,7 @@ def test_a_stopped_container_starts_with_its_new_limits(daemon: Node) -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "words"),
+    ("arguments", "message"),
     [
         (("-m", "1m"), "Minimum memory limit allowed is 6MB"),
         (("-m", "128m"), "already set memoryswap limit"),
@@ -62,15 +62,15 @@ def test_a_stopped_container_starts_with_its_new_limits(daemon: Node) -> None:
         (("--restart", "sometimes"), "restart policy"),
     ],
 )
-def test_what_is_refused_changes_nothing(
-    daemon: Node, arguments: tuple[str, ...], words: str
+def test_refused_update_changes_nothing(
+    daemon: Node, arguments: tuple[str, ...], message: str
 ) -> None:
-    """Neither on record nor in the kernel."""
+    """Neither the record nor the cgroup changes."""
     daemon.docker("run", "-d", "--name", "it", "-m", "32m", *SLEEPER)
     before = daemon.inspect("it")["HostConfig"]
 
     refused = daemon.docker("update", *arguments, "it", check=False)
 
-    assert words in refused.stderr
+    assert message in refused.stderr
     assert daemon.inspect("it")["HostConfig"] == before
     assert limits_of(daemon, "it")["memory"] == str(32 << 20)

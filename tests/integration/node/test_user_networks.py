@@ -18,59 +18,59 @@ from tests.integration.node.network_harness import NetworkHarness, create_harnes
 
 @pytest.fixture
 async def harness() -> AsyncIterator[NetworkHarness]:
-    """Lend a bed."""
-    made = await create_harness()
+    """Yield a networking harness."""
+    networking = await create_harness()
     try:
-        yield made
+        yield networking
     finally:
-        await made.destroy()
+        await networking.destroy()
 
 
-def wanted(
+def network_request(
     name: str, *subnets: str, ipv6: bool = False, bridge: str | None = None
 ) -> NetworkCreateRequest:
-    """Ask for a network with these subnets, its bridge by this name."""
-    pools = IPAM(Config=[IPAMConfig(Subnet=each) for each in subnets])
+    """Return a request for a network with these subnets and bridge name."""
+    pools = IPAM(Config=[IPAMConfig(Subnet=subnet) for subnet in subnets])
     options = None if bridge is None else {"com.docker.network.bridge.name": bridge}
     return NetworkCreateRequest(Name=name, IPAM=pools, EnableIPv6=ipv6, Options=options)
 
 
-def pings(namespace: str, address: str) -> bool:
-    """Tell whether an address answers."""
-    done = run("nsenter", f"--net={namespace}", "busybox", "ping", "-c1", "-W1", address)
-    return done.returncode == 0
+def can_ping(namespace: str, address: str) -> bool:
+    """Return whether an address answers a ping from a namespace."""
+    result = run("nsenter", f"--net={namespace}", "busybox", "ping", "-c1", "-W1", address)
+    return result.returncode == 0
 
 
 async def test_a_dual_stack_network_carries_both_families(harness: NetworkHarness) -> None:
-    """And a container on two networks has an interface on each."""
-    await create(harness.env, wanted("dual", "10.214.1.0/24", "fd00:d214::/64", ipv6=True))
+    """A container on two networks has an interface on each."""
+    await create(harness.env, network_request("dual", "10.214.1.0/24", "fd00:d214::/64", ipv6=True))
 
-    one = await open_sandbox(harness.env, request("a1", bridge="", dual=""))
-    two = await open_sandbox(harness.env, request("a2", dual=""))
+    first = await open_sandbox(harness.env, request("a1", bridge="", dual=""))
+    second = await open_sandbox(harness.env, request("a2", dual=""))
 
-    endpoint = one.endpoints["dual"]
-    assert pings(two.netns_path, endpoint.IPAddress)
-    assert pings(two.netns_path, endpoint.GlobalIPv6Address)
-    shown = await inspect(harness.env, "dual")
-    assert set(shown.Containers or ()) == {"a1", "a2"}
+    endpoint = first.endpoints["dual"]
+    assert can_ping(second.netns_path, endpoint.IPAddress)
+    assert can_ping(second.netns_path, endpoint.GlobalIPv6Address)
+    network = await inspect(harness.env, "dual")
+    assert set(network.Containers or ()) == {"a1", "a2"}
 
 
 async def test_networks_are_isolated_from_one_another(harness: NetworkHarness) -> None:
-    """What is not published is not reached from another bridge."""
-    await create(harness.env, wanted("other", "10.214.2.0/24"))
+    """Unpublished ports are unreachable from another bridge."""
+    await create(harness.env, network_request("other", "10.214.2.0/24"))
 
-    one = await open_sandbox(harness.env, request("a1"))
-    two = await open_sandbox(harness.env, request("a2", other=""))
+    first = await open_sandbox(harness.env, request("a1"))
+    second = await open_sandbox(harness.env, request("a2", other=""))
 
-    assert not pings(two.netns_path, one.endpoints["bridge"].IPAddress)
+    assert not can_ping(second.netns_path, first.endpoints["bridge"].IPAddress)
 
 
-async def test_a_network_in_use_is_kept_and_a_free_one_goes_without_a_trace(
+async def test_network_in_use_is_kept_and_an_unused_one_is_fully_removed(
     harness: NetworkHarness,
 ) -> None:
-    """Bridge, table elements and name."""
+    """Its bridge and its table elements are deleted."""
     before = run("nft", "list", "table", "inet", harness.settings.firewall_table).stdout
-    await create(harness.env, wanted("mine", "10.214.3.0/24"))
+    await create(harness.env, network_request("mine", "10.214.3.0/24"))
     await open_sandbox(harness.env, request("a1", mine=""))
     bridge = harness.env.store.get("mine").bridge
 
@@ -84,18 +84,18 @@ async def test_a_network_in_use_is_kept_and_a_free_one_goes_without_a_trace(
 
 
 async def test_overlapping_subnets_are_refused(harness: NetworkHarness) -> None:
-    """With Docker's words, and nothing is left."""
-    await create(harness.env, wanted("mine", "10.214.4.0/24"))
+    """No network is created."""
+    await create(harness.env, network_request("mine", "10.214.4.0/24"))
 
     with pytest.raises(PoolOverlaps):
-        await create(harness.env, wanted("yours", "10.214.0.0/16"))
+        await create(harness.env, network_request("yours", "10.214.0.0/16"))
 
     assert harness.env.store.find("yours") is None
 
 
 @pytest.mark.parametrize("part", ["firewall", "records"])
 async def test_a_failed_creation_leaves_nothing(harness: NetworkHarness, part: str) -> None:
-    """Neither bridge nor record."""
+    """Neither a bridge nor a record remains."""
     bridge = f"{harness.settings.bridge}x"
     if part == "firewall":
         run("nft", "delete", "table", "inet", harness.settings.firewall_table)
@@ -103,7 +103,7 @@ async def test_a_failed_creation_leaves_nothing(harness: NetworkHarness, part: s
         harness.records.is_failing = True
 
     with pytest.raises(SkepError):
-        await create(harness.env, wanted("mine", "10.214.5.0/24", bridge=bridge))
+        await create(harness.env, network_request("mine", "10.214.5.0/24", bridge=bridge))
 
     harness.records.is_failing = False
     assert harness.env.store.find("mine") is None

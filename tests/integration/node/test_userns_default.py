@@ -1,4 +1,4 @@
-"""The values of userns-remap, looked up in the user database: of a machine within the machine."""
+"""Resolution of `userns-remap` values, against a private copy of the user database."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-_ASK = """
+_RESOLVE_SCRIPT = """
 import sys
 from agent.startup.remapping import remapped
 from api.errors import SkepError
@@ -19,31 +19,33 @@ try:
 except SkepError as error:
     print("=", error.message)
 """
-_WITHIN = """
+_WITH_PRIVATE_ETC = """
 mount -t overlay overlay -o "lowerdir=/etc,upperdir=$1/upper,workdir=$1/work" /etc &&
 rm -f /etc/subuid /etc/subgid && printf %s "$2" > /etc/subuid && printf %s "$2" > /etc/subgid &&
 shift 2 && exec "$@"
 """
 
 
-def ask(directory: Path, subordinates: str, *specs: str) -> list[str]:
-    """Return what each spec comes to on a machine whose /etc is a copy, kept from spec to spec."""
+def resolve_specs(directory: Path, subordinates: str, *specs: str) -> list[str]:
+    """Resolve each spec in turn, in a mount namespace with one overlay on /etc."""
     for name in ("upper", "work"):
         (directory / name).mkdir(exist_ok=True)
     script = "\n".join(f'"{sys.executable}" -c "$ASK" {spec} 2>/dev/null' for spec in specs)
-    done = subprocess.run(
-        ["unshare", "--mount", "--propagation", "private", "sh", "-c", _WITHIN, "sh",
+    result = subprocess.run(
+        ["unshare", "--mount", "--propagation", "private", "sh", "-c", _WITH_PRIVATE_ETC, "sh",
          str(directory), subordinates, "sh", "-c", script],
         capture_output=True, text=True, check=True, timeout=60,
-        env={"ASK": _ASK, "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},
+        env={"ASK": _RESOLVE_SCRIPT, "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},
     )  # fmt: skip
-    lines = done.stdout.splitlines()
+    lines = result.stdout.splitlines()
     return [line.removeprefix("= ") for line in lines if line.startswith("= ")]
 
 
-def test_default_makes_a_user_with_ids_that_nobody_has(tmp_path: Path) -> None:
-    """It stays the same at the next start; the machine's own user database is left alone."""
-    first, second = ask(tmp_path, "ann:100000:65536\nbob:200000:70000\n", "default", "default")
+def test_default_creates_dockremap_with_a_free_id_range(tmp_path: Path) -> None:
+    """The range is the same at the next start, and the host's user database is unchanged."""
+    first, second = resolve_specs(
+        tmp_path, "ann:100000:65536\nbob:200000:70000\n", "default", "default"
+    )
 
     assert "0:270000:65536;0:270000:65536; 270000.270000" == first
     assert first == second
@@ -52,17 +54,17 @@ def test_default_makes_a_user_with_ids_that_nobody_has(tmp_path: Path) -> None:
     assert "dockremap" not in Path("/etc/subuid").read_text()
 
 
-def test_users_and_groups_are_taken_by_name_and_number(tmp_path: Path) -> None:
+def test_users_and_groups_are_accepted_by_name_and_number(tmp_path: Path) -> None:
     lines = "daemon:400000:1000\ndaemon:500000:1000\n"
 
-    found = ask(tmp_path, lines, "daemon", "daemon:root", "1", "1:0", "1:daemon")
+    results = resolve_specs(tmp_path, lines, "daemon", "daemon:root", "1", "1:0", "1:daemon")
 
     ranges = "0:400000:1000,1000:500000:1000"
-    assert [f"{ranges};{ranges}; 400000.400000"] * 5 == found
+    assert [f"{ranges};{ranges}; 400000.400000"] * 5 == results
 
 
 @pytest.mark.parametrize(
-    ("spec", "words"),
+    ("spec", "message"),
     [
         ("root", "None skep"),
         ("bin", 'no subuid ranges found for user "bin" in /etc/subuid: add a line'),
@@ -71,7 +73,7 @@ def test_users_and_groups_are_taken_by_name_and_number(tmp_path: Path) -> None:
         ("daemon:nobody-such", "there is no group nobody-such"),
     ],
 )
-def test_what_cannot_be_had_is_said(tmp_path: Path, spec: str, words: str) -> None:
-    (found,) = ask(tmp_path, "daemon:400000:1000\n", spec)
+def test_unusable_remap_spec_is_reported(tmp_path: Path, spec: str, message: str) -> None:
+    (result,) = resolve_specs(tmp_path, "daemon:400000:1000\n", spec)
 
-    assert words in found
+    assert message in result

@@ -1,4 +1,4 @@
-"""User namespaces: root of a container is a subordinate user of the host, and its files are too."""
+"""With userns-remap, container root and its files map to a subordinate user of the host."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from tests.integration.node.images import (
     docker_archive,
 )
 from tests.integration.node.node import Node, wait_until
-from tests.integration.node.subordinate_ids import Subordinates, lent_subordinates
+from tests.integration.node.subordinate_ids import SubordinateIds, assign_subordinate_ids
 
 _SLEEP = ("busybox", "sleep", "1000")
 _WWW = 33
@@ -37,27 +37,27 @@ _CAPABILITY = struct.pack("<5I", 0x02000001, 1 << 7, 0, 0, 0)
 
 
 @pytest.fixture(scope="module")
-def ids() -> Iterator[Subordinates]:
-    """Lend a user with subordinate ids."""
-    with lent_subordinates() as lent:
-        yield lent
+def ids() -> Iterator[SubordinateIds]:
+    """Yield a user with subordinate ids."""
+    with assign_subordinate_ids() as subordinate_ids:
+        yield subordinate_ids
 
 
 @pytest.fixture(scope="module")
-def remapping_daemon(ids: Subordinates) -> Iterator[Node]:
-    """Lend a daemon that remaps, to the whole module."""
+def remapping_daemon(ids: SubordinateIds) -> Iterator[Node]:
+    """Share one daemon with userns-remap among the tests of this module."""
     with with_busybox(remapping_node(ids)) as node:
         yield node
 
 
 @pytest.fixture
 def node(remapping_daemon: Node) -> Iterator[Node]:
-    """Lend the remapping daemon; what a test leaves is removed behind it."""
+    """Yield the shared daemon, and remove the test's containers afterwards."""
     yield remapping_daemon
     remapping_daemon.remove_containers()
 
 
-def remapping_node(ids: Subordinates) -> Node:
+def remapping_node(ids: SubordinateIds) -> Node:
     """Return a daemon, not started yet, that remaps to a user's ids."""
     node = new_node("--userns-remap", ids.user)
     node.root.chmod(0o711)
@@ -65,7 +65,7 @@ def remapping_node(ids: Subordinates) -> Node:
 
 
 def pid_of(node: Node, ref: str) -> int:
-    """Return the host's number of a container's first process."""
+    """Return the host pid of a container's init process."""
     return int(node.docker("inspect", "-f", "{{.State.Pid}}", ref).stdout)
 
 
@@ -75,7 +75,7 @@ def archive_of(node: Node, ref: str, path: str) -> tarfile.TarFile:
     return tarfile.open(fileobj=io.BytesIO(b"".join(chunks)))
 
 
-def test_root_of_a_container_is_a_subordinate_of_the_host(node: Node, ids: Subordinates) -> None:
+def test_container_root_maps_to_a_subordinate_uid(node: Node, ids: SubordinateIds) -> None:
     node.docker("run", "-d", "--name", "box", *_SLEEP)
 
     assert ids.first == Path(f"/proc/{pid_of(node, 'box')}").stat().st_uid
@@ -110,56 +110,54 @@ def test_mounted_api_socket_is_replaced_after_daemon_restart(node: Node) -> None
     assert Path(f"/proc/{pid}/root/api.sock").samefile(node.socket)
 
 
-def test_info_tells_of_the_namespace_and_its_data_root(node: Node, ids: Subordinates) -> None:
+def test_info_reports_userns_and_the_remapped_data_root(node: Node, ids: SubordinateIds) -> None:
     info = json.loads(node.docker("info", "-f", "{{json .}}").stdout)
 
     assert "name=userns" in info["SecurityOptions"]
     assert str(node.root / "data" / f"{ids.first}.{ids.first}") == info["DockerRootDir"]
 
 
-def test_a_container_sees_its_files_as_the_image_has_them(node: Node) -> None:
-    shown = node.docker(
+def test_container_sees_root_owned_files_as_root(node: Node) -> None:
+    output = node.docker(
         "run", "--rm", "busybox", "stat", "-c", "%u:%g %n",
         "/", "/bin/busybox", "/etc/hosts", "/etc/resolv.conf", "/tmp", "/dev/shm",
     ).stdout.split("\n")  # fmt: skip
 
-    assert {"0:0"} == {line.split()[0] for line in shown if line}
+    assert {"0:0"} == {line.split()[0] for line in output if line}
 
 
-def test_what_a_container_writes_is_its_users_on_the_host(
-    node: Node, ids: Subordinates, tmp_path: Path
+def test_written_files_have_remapped_owners_on_the_host(
+    node: Node, ids: SubordinateIds, tmp_path: Path
 ) -> None:
-    """Volumes, binds made on the way, tmpfs, the files of /etc."""
-    made = node.root / "made" / "here"
+    """The test covers volumes, auto-created bind sources, tmpfs and the files in /etc."""
+    bind_source = node.root / "made" / "here"
     node.docker(
-        "run", "--rm", "-v", "written:/v", "-v", f"{made}:/b", "--tmpfs", "/t:uid=33,size=1m",
-        "busybox", "sh", "-ec",
+        "run", "--rm", "-v", "written:/v", "-v", f"{bind_source}:/b",
+        "--tmpfs", "/t:uid=33,size=1m", "busybox", "sh", "-ec",
         "touch /v/f /b/f; chown 33 /v/f; echo x >> /etc/hosts; test 33 = $(stat -c %u /t)",
     )  # fmt: skip
     volume = Path(node.docker("volume", "inspect", "-f", "{{.Mountpoint}}", "written").stdout[:-1])
 
     assert ids.first == volume.stat().st_uid
     assert ids.first + _WWW == (volume / "f").stat().st_uid
-    owners = [each.stat().st_uid for each in (made, made.parent, made / "f")]
-    shutil.rmtree(made.parent)
+    owners = [path.stat().st_uid for path in (bind_source, bind_source.parent, bind_source / "f")]
+    shutil.rmtree(bind_source.parent)
     assert [ids.first] * 3 == owners
 
 
-def test_an_image_fills_a_volume_with_owners_mapped_once(node: Node) -> None:
+def test_volume_copy_up_maps_owners_only_once(node: Node) -> None:
     layer = [busybox_layer(), _layer_of(ImageFile("data/f", b"x", 0o640, _WWW, _WWW))]
     node.docker("load", stdin=docker_archive([ImageSpec(["filled:1"], layer)]))
 
-    shown = node.docker("run", "--rm", "-v", "/data", "filled:1", "stat", "-c", "%u:%g", "/data/f")
+    output = node.docker("run", "--rm", "-v", "/data", "filled:1", "stat", "-c", "%u:%g", "/data/f")
 
-    assert "33:33" == shown.stdout.strip()
+    assert "33:33" == output.stdout.strip()
 
 
 @pytest.mark.parametrize("is_running", [True, False])
 @pytest.mark.parametrize("size", [3, 2 << 20])
-def test_copies_speak_of_the_containers_own_users(
-    node: Node, size: int, *, is_running: bool
-) -> None:
-    """In both directions, through the short way and through the process for large files."""
+def test_cp_and_export_use_container_ids(node: Node, size: int, *, is_running: bool) -> None:
+    """Small files take the fast path, and large files go through a helper process."""
     node.docker("create", "--name", "box", *_SLEEP)
     if is_running:
         node.docker("start", "box")
@@ -170,58 +168,58 @@ def test_copies_speak_of_the_containers_own_users(
 
     assert (_WWW, _WWW, size) == (member.uid, member.gid, member.size)
     chunks: Iterator[bytes] = node.api().containers.get("box").export()  # type: ignore[assignment]  # the stubs say str
-    with tarfile.open(fileobj=io.BytesIO(b"".join(chunks))) as tree:
-        assert _WWW == tree.getmember("tmp/f").uid
+    with tarfile.open(fileobj=io.BytesIO(b"".join(chunks))) as tar:
+        assert _WWW == tar.getmember("tmp/f").uid
 
 
 def test_an_owner_beyond_the_range_is_refused(node: Node) -> None:
-    """Such an image cannot be had, in the reference engine's words."""
+    """The message is Docker's."""
     layer = _layer_of(ImageFile("f", b"x", 0o644, 70_000, 0))
 
-    done = node.docker("load", stdin=docker_archive([ImageSpec(["far:1"], [layer])]), check=False)
+    result = node.docker("load", stdin=docker_archive([ImageSpec(["far:1"], [layer])]), check=False)
 
-    assert "Container ID 70000 cannot be mapped to a host ID" in done.stderr + done.stdout
+    assert "Container ID 70000 cannot be mapped to a host ID" in result.stderr + result.stdout
 
 
-def test_the_kernels_own_files_are_out_of_reach_of_copies(node: Node) -> None:
+def test_cp_cannot_read_proc(node: Node) -> None:
     node.docker("run", "-d", "--name", "box", *_SLEEP)
 
-    done = node.docker("cp", "box:/proc/version", "-", check=False)
+    result = node.docker("cp", "box:/proc/version", "-", check=False)
 
-    assert "Could not find the file /proc/version" in done.stderr
+    assert "Could not find the file /proc/version" in result.stderr
 
 
-def test_a_commit_has_the_containers_own_users(node: Node, ids: Subordinates) -> None:
+def test_commit_stores_container_ids(node: Node, ids: SubordinateIds) -> None:
     node.docker("run", "--name", "box", "busybox", "sh", "-c", "touch /a /b; chown 33:29 /b")
     node.docker("commit", "box", "made:1")
 
-    shown = node.docker("run", "--rm", "made:1", "stat", "-c", "%u:%g", "/a", "/b").stdout.split()
+    output = node.docker("run", "--rm", "made:1", "stat", "-c", "%u:%g", "/a", "/b").stdout.split()
     saved = b"".join(node.api().images.get("made:1").save())
 
-    assert ["0:0", "33:29"] == shown
+    assert ["0:0", "33:29"] == output
     assert b"%o" % ids.first not in saved
     assert ["A /a", "A /b"] == node.docker("diff", "box").stdout.splitlines()
 
 
-def test_capabilities_of_files_hold_inside_and_travel_in_images(node: Node) -> None:
-    """Those that hold everywhere would not in a user namespace that did not set them."""
+def test_file_capabilities_work_in_the_namespace_and_survive_export(node: Node) -> None:
+    """Unconverted capabilities would not apply in a user namespace that did not set them."""
     layer = _layer_of(ImageFile("bin/busybox-setuid", BUSYBOX.read_bytes()), _CAPABILITY)
     node.docker("load", stdin=docker_archive([ImageSpec(["able:1"], [busybox_layer(), layer])]))
 
     node.docker("create", "--name", "box", "able:1")
     command = ("/bin/busybox-setuid", "grep", "CapEff", "/proc/self/status")
-    held = node.docker("run", "--rm", "-u", "www", "able:1", *command).stdout
+    status = node.docker("run", "--rm", "-u", "www", "able:1", *command).stdout
 
-    assert 1 << 7 == int(held.split()[1], 16)
+    assert 1 << 7 == int(status.split()[1], 16)
     member = archive_of(node, "box", "/bin/busybox-setuid").getmembers()[0]
-    carried = member.pax_headers["SCHILY.xattr.security.capability"]
-    assert _CAPABILITY == carried.encode("utf-8", "surrogateescape")
+    exported = member.pax_headers["SCHILY.xattr.security.capability"]
+    assert _CAPABILITY == exported.encode("utf-8", "surrogateescape")
 
 
-def _answers(url: str) -> bool:
+def _is_serving(url: str) -> bool:
     try:
-        with urllib.request.urlopen(url, timeout=10) as answer:
-            return bool(answer.read() == b"hello\n")
+        with urllib.request.urlopen(url, timeout=10) as response:
+            return bool(response.read() == b"hello\n")
     except OSError:
         return False
 
@@ -233,14 +231,14 @@ def test_published_ports_and_joined_namespaces_work(node: Node) -> None:
     )  # fmt: skip
     port = node.docker("port", "web", "80").stdout.rpartition(":")[2].strip()
 
-    wait_until(lambda: _answers(f"http://127.0.0.1:{port}/"), "the server to answer")
+    wait_until(lambda: _is_serving(f"http://127.0.0.1:{port}/"), "the server to answer")
     joined = ("run", "--rm", "--network", "container:web", "busybox")
     assert "hello\n" == node.docker(*joined, "wget", "-qO-", "127.0.0.1").stdout
-    seen = node.docker("run", "--rm", "--pid", "container:web", "busybox", "ps").stdout
-    assert "httpd -f" in seen
+    processes = node.docker("run", "--rm", "--pid", "container:web", "busybox", "ps").stdout
+    assert "httpd -f" in processes
 
 
-def test_a_network_can_be_connected_and_named(node: Node) -> None:
+def test_network_connect_and_dns_work(node: Node) -> None:
     node.docker("network", "create", "mapped")
     node.docker("run", "-d", "--name", "box", "--network", "mapped", *_SLEEP)
     node.docker("run", "-d", "--name", "late", *_SLEEP)
@@ -252,36 +250,37 @@ def test_a_network_can_be_connected_and_named(node: Node) -> None:
         node.docker("network", "rm", "mapped")
 
 
-def test_root_of_a_container_is_master_of_its_own_network_alone(node: Node) -> None:
+def test_container_root_administers_only_its_own_network(node: Node) -> None:
     allowed = ("run", "--rm", "--cap-add", "NET_ADMIN", "busybox", "sh", "-ec")
 
     node.docker(*allowed, "ip link set eth0 mtu 1400; ip link show eth0 | grep 'mtu 1400'")
     node.docker("run", "--rm", "--sysctl", "net.ipv4.ip_forward=0", "busybox", "true")
-    done = node.docker("run", "--rm", "--cap-add", "MKNOD", "busybox", "mknod", "/d", "b", "7", "0",
-                       check=False)  # fmt: skip
+    result = node.docker(
+        "run", "--rm", "--cap-add", "MKNOD", "busybox", "mknod", "/d", "b", "7", "0", check=False
+    )
 
-    assert "Operation not permitted" in done.stderr
+    assert "Operation not permitted" in result.stderr
 
 
 @pytest.mark.parametrize(
-    ("flags", "words"),
+    ("flags", "message"),
     [
         (["--privileged"], "privileged mode is incompatible with user namespaces.  You must run"),
         (["--network", "host"], "cannot share the host's network namespace when user namespaces"),
         (["--pid", "host"], "cannot share the host PID namespace when user namespaces are enabled"),
     ],
 )
-def test_what_a_user_namespace_forbids_is_refused_but_in_the_hosts(
-    node: Node, flags: list[str], words: str
+def test_host_namespaces_and_privileged_need_userns_host(
+    node: Node, flags: list[str], message: str
 ) -> None:
-    done = node.docker("run", "--rm", *flags, "busybox", "true", check=False)
+    result = node.docker("run", "--rm", *flags, "busybox", "true", check=False)
 
-    assert words in done.stderr
+    assert message in result.stderr
     node.docker("run", "--rm", "--userns", "host", *flags, "busybox", "true")
 
 
-def test_the_hosts_user_namespace_can_be_chosen(node: Node, ids: Subordinates) -> None:
-    """Its root is the host's; the image's files stay those of the remapped root, as in Docker."""
+def test_userns_host_disables_the_remapping(node: Node, ids: SubordinateIds) -> None:
+    """Root is the host's root, but image files keep their remapped owners, as in Docker."""
     node.docker("run", "-d", "--name", "plain", "--userns", "host", *_SLEEP)
     node.docker("exec", "plain", "touch", "/mine")
     owners = node.docker(
@@ -292,13 +291,13 @@ def test_the_hosts_user_namespace_can_be_chosen(node: Node, ids: Subordinates) -
     assert 0 == Path(f"/proc/{pid_of(node, 'plain')}").stat().st_uid
     assert [str(ids.first), "0"] == owners
     assert "host" == node.docker("inspect", "-f", "{{.HostConfig.UsernsMode}}", "plain").stdout[:-1]
-    shown = node.docker("run", "--rm", "plain:1", "stat", "-c", "%u", "/mine").stdout.strip()
-    assert "0" == shown
-    done = node.docker("run", "--rm", "--pid", "container:plain", "busybox", "true", check=False)
-    assert "is in the host's user namespace" in done.stderr
+    output = node.docker("run", "--rm", "plain:1", "stat", "-c", "%u", "/mine").stdout.strip()
+    assert "0" == output
+    result = node.docker("run", "--rm", "--pid", "container:plain", "busybox", "true", check=False)
+    assert "is in the host's user namespace" in result.stderr
 
 
-def test_containers_live_through_a_kill_of_the_daemon(ids: Subordinates) -> None:
+def test_remapped_containers_survive_a_daemon_crash(ids: SubordinateIds) -> None:
     with with_busybox(remapping_node(ids)) as node:
         node.docker("run", "-d", "--name", "box", *_SLEEP)
         pid = pid_of(node, "box")
@@ -313,8 +312,8 @@ def test_containers_live_through_a_kill_of_the_daemon(ids: Subordinates) -> None
         assert not any(node.leftovers().values())
 
 
-def test_the_mapping_stays_while_containers_run(ids: Subordinates) -> None:
-    """Another data root would not know them, and would end them as strangers."""
+def test_remap_setting_cannot_change_while_containers_run(ids: SubordinateIds) -> None:
+    """A daemon on another data root would not know the containers, and would kill them."""
     node = remapping_node(ids)
     with with_busybox(node):
         node.docker("run", "-d", "--name", "box", *_SLEEP)
@@ -328,28 +327,28 @@ def test_the_mapping_stays_while_containers_run(ids: Subordinates) -> None:
         assert "true" == node.docker("inspect", "-f", "{{.State.Running}}", "box").stdout.strip()
 
 
-def test_root_of_containers_can_change_nothing_but_their_files(
-    node: Node, ids: Subordinates
-) -> None:
-    """A remapped root on the host rewrites no file of ours (CVE-2021-21284)."""
+def test_remapped_root_can_write_only_container_files(node: Node, ids: SubordinateIds) -> None:
+    """CVE-2021-21284: a remapped root on the host cannot rewrite the daemon's files."""
     node.docker("run", "-d", "--name", "box", "-v", "kept:/v", *_SLEEP)
     data = node.root / "data"
-    own = _own_trees(data / f"{ids.first}.{ids.first}")
+    writable_roots = _container_owned_paths(data / f"{ids.first}.{ids.first}")
 
-    changed = _reached(ids.first, _walk(node.root), os.W_OK)
+    writable = _accessible_paths(ids.first, _walk(node.root), os.W_OK)
 
-    assert changed
-    assert [] == [each for each in changed if not any(each.is_relative_to(tree) for tree in own)]
+    assert writable
+    assert [] == [
+        path for path in writable if not any(path.is_relative_to(root) for root in writable_roots)
+    ]
 
 
-def test_no_stranger_walks_the_data_root(node: Node, ids: Subordinates) -> None:
-    """A set-user-id file of a layer is out of the host's users' reach (CVE-2021-41091)."""
+def test_other_users_cannot_traverse_the_data_root(node: Node, ids: SubordinateIds) -> None:
+    """CVE-2021-41091: host users cannot reach a setuid file in a layer."""
     node.docker("run", "-d", "--name", "box", "-v", "kept:/v", *_SLEEP)
     data = node.root / "data"
 
-    reached = _reached(65534, _walk(data), os.F_OK)
+    accessible = _accessible_paths(65534, _walk(data), os.F_OK)
 
-    assert [data] == reached
+    assert [data] == accessible
 
 
 def _layer_of(file: ImageFile, capability: bytes = b"") -> bytes:
@@ -368,25 +367,25 @@ def _layer_of(file: ImageFile, capability: bytes = b"") -> bytes:
 
 
 def _walk(top: Path) -> Iterator[Path]:
-    """Yield a directory and all that root finds below it."""
+    """Yield a directory and every path under it."""
     yield top
     for directory, names, files in os.walk(top):
         for name in (*names, *files):
             yield Path(directory, name)
 
 
-def _own_trees(root: Path) -> list[Path]:
-    """Return what containers may change: their trees, volumes and three files of /etc."""
-    volumes = [each / "_data" for each in (root / "volumes").iterdir()]
-    roots = [each / part for each in (root / "roots").iterdir() for part in ("diff", "merged")]
+def _container_owned_paths(root: Path) -> list[Path]:
+    """Return the paths that containers may write: rootfs, volumes and three /etc files."""
+    volumes = [volume / "_data" for volume in (root / "volumes").iterdir()]
+    roots = [rootfs / part for rootfs in (root / "roots").iterdir() for part in ("diff", "merged")]
     files = ("hosts", "hostname", "resolv.conf")
-    etc = [each / name for each in (root / "containers").iterdir() for name in files]
+    etc = [container / name for container in (root / "containers").iterdir() for name in files]
     return [*volumes, *roots, *etc]
 
 
-def _reached(uid: int, paths: Iterable[Path], rights: int) -> list[Path]:
-    """Return what a process of a user (and group) of the host has these rights to; links aside."""
-    told = [path for path in paths if not path.is_symlink()]
+def _accessible_paths(uid: int, paths: Iterable[Path], mode: int) -> list[Path]:
+    """Return the paths, except symlinks, that a host uid and gid may access with `mode`."""
+    candidates = [path for path in paths if not path.is_symlink()]
     reader, writer = os.pipe()
     pid = os.fork()
     if pid == 0:
@@ -394,34 +393,34 @@ def _reached(uid: int, paths: Iterable[Path], rights: int) -> list[Path]:
             os.setgroups([])
             os.setgid(uid)
             os.setuid(uid)
-            report.write(bytes(os.access(path, rights) for path in told))
+            report.write(bytes(os.access(path, mode) for path in candidates))
         os._exit(0)
     os.close(writer)
     with open(reader, "rb") as report:
         answers = report.read()
     assert os.waitpid(pid, 0)[1] == 0
-    return [path for path, is_reached in zip(told, answers, strict=True) if is_reached]
+    return [path for path, is_reached in zip(candidates, answers, strict=True) if is_reached]
 
 
-def test_a_copy_has_no_more_rights_than_the_containers_root(node: Node) -> None:
-    """What the container shows as its own may be the host's: a link to a mounted directory."""
-    kept = node.root / "kept"
-    kept.mkdir()
-    (kept / "file").write_text("the host's")
-    node.docker("run", "-d", "--name", "box", "-v", f"{kept}:/kept", *_SLEEP)
+def test_cp_has_no_more_privileges_than_container_root(node: Node) -> None:
+    """A symlink in the container may lead to a bind-mounted directory of the host's root."""
+    host_dir = node.root / "kept"
+    host_dir.mkdir()
+    (host_dir / "file").write_text("the host's")
+    node.docker("run", "-d", "--name", "box", "-v", f"{host_dir}:/kept", *_SLEEP)
     node.docker("exec", "box", "ln", "-s", "/kept", "/trap")
     upload = _layer_of(ImageFile("file", b"from outside", 0o644))
 
     with pytest.raises(APIError, match="file: Permission denied"):
         node.api().containers.get("box").put_archive("/trap", upload)
 
-    assert "the host's" == (kept / "file").read_text()
-    assert (0, 0) == ((kept / "file").stat().st_uid, kept.stat().st_uid)
+    assert "the host's" == (host_dir / "file").read_text()
+    assert (0, 0) == ((host_dir / "file").stat().st_uid, host_dir.stat().st_uid)
 
 
 @needs_plugins
 def test_built_files_belong_to_users_of_the_container(node: Node, tmp_path: Path) -> None:
-    """Copied ones, those of a command, and what a command is shown of the context."""
+    """The test covers copied files, files created by RUN, and bind mounts of the context."""
     (tmp_path / "Dockerfile").write_text(
         "FROM busybox\nCOPY f /f\nCOPY --chown=33:34 f /g\nRUN id -u >/made\n"
         "RUN --mount=type=bind,target=/c stat -c '%u %a' /c/f >/shown && cat /c/f\n"
@@ -431,7 +430,7 @@ def test_built_files_belong_to_users_of_the_container(node: Node, tmp_path: Path
     (node.root / "cli/cli-plugins").symlink_to(CONFIGS[0] / "cli-plugins")
 
     image = node.docker("build", "-q", str(tmp_path)).stdout.strip()
-    look = "stat -c '%n %u:%g' /f /g /made; cat /shown"
+    script = "stat -c '%n %u:%g' /f /g /made; cat /shown"
 
-    found = node.docker("run", "--rm", image, "sh", "-c", look).stdout
-    assert "/f 0:0\n/g 33:34\n/made 0:0\n0 644\n" == found
+    output = node.docker("run", "--rm", image, "sh", "-c", script).stdout
+    assert "/f 0:0\n/g 33:34\n/made 0:0\n0 644\n" == output

@@ -1,4 +1,4 @@
-"""Volumes on a real disk: what copying keeps, and that nothing leads out."""
+"""Volumes on a real disk: copy-up preserves metadata, and no path escapes the volume."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ CAPABILITY = bytes.fromhex("0100000200200000000000000000000000000000")
 
 @pytest.fixture
 async def disk(tmp_path: Path) -> AsyncIterator[LocalVolumeDisk]:
-    """Return an empty store of volumes; what tests leave mounted is taken off."""
+    """Yield an empty volume store, and unmount its volumes afterwards."""
     root = tmp_path / "volumes"
     volumes = LocalVolumeDisk(root)
     yield volumes
@@ -31,7 +31,7 @@ async def disk(tmp_path: Path) -> AsyncIterator[LocalVolumeDisk]:
 
 @pytest.fixture
 def image(tmp_path: Path) -> Path:
-    """Return a container root with one of everything in /var/www."""
+    """Return a rootfs that has every file type in /var/www."""
     root = tmp_path / "root"
     top = root / "var/www"
     top.mkdir(parents=True)
@@ -57,30 +57,30 @@ def image(tmp_path: Path) -> Path:
     return root
 
 
-async def filled(disk: LocalVolumeDisk, image: Path, *, is_exclusive: bool = True) -> Path:
-    """Return the content of a volume that /var/www was copied to."""
+async def copy_up_www(disk: LocalVolumeDisk, image: Path, *, is_exclusive: bool = True) -> Path:
+    """Copy /var/www up into a new volume, and return the volume's directory."""
     await disk.create("data")
     await disk.copy_up("data", "", image, "/var/www", is_exclusive=is_exclusive)
     return disk.mountpoint("data")
 
 
-def mounts_on(point: Path) -> int:
+def count_mounts(point: Path) -> int:
     """Return how many mounts are on this directory."""
     return Path("/proc/self/mountinfo").read_text().count(f" {point} ")
 
 
 @pytest.mark.parametrize("is_exclusive", [True, False])
-async def test_copy_keeps_everything(
+async def test_copy_up_preserves_all_metadata(
     disk: LocalVolumeDisk, image: Path, is_exclusive: bool
 ) -> None:
-    copy = await filled(disk, image, is_exclusive=is_exclusive)
+    copy = await copy_up_www(disk, image, is_exclusive=is_exclusive)
 
     source = image / "var/www"
     for path in [source, *sorted(source.rglob("*"))]:
-        expected, found = path.lstat(), (copy / path.relative_to(source)).lstat()
-        kept = ("st_mode", "st_uid", "st_gid", "st_rdev", "st_mtime_ns", "st_nlink")
-        assert [getattr(expected, each) for each in kept] == [
-            getattr(found, each) for each in kept
+        expected, actual = path.lstat(), (copy / path.relative_to(source)).lstat()
+        fields = ("st_mode", "st_uid", "st_gid", "st_rdev", "st_mtime_ns", "st_nlink")
+        assert [getattr(expected, field) for field in fields] == [
+            getattr(actual, field) for field in fields
         ], path
     assert "hello" == (copy / "deep/er/third-page").read_text()
     assert (copy / "page").stat().st_ino == (copy / "deep/er/third-page").stat().st_ino
@@ -89,14 +89,12 @@ async def test_copy_keeps_everything(
     assert b"kept" == os.getxattr(copy / "deep", "user.note")
 
 
-async def test_a_big_tree_is_copied_by_a_process_as_well(
-    disk: LocalVolumeDisk, image: Path
-) -> None:
-    """An image's database of thousands of files must not hold up the engine."""
+async def test_large_copy_up_runs_in_a_child_process(disk: LocalVolumeDisk, image: Path) -> None:
+    """Thousands of files in an image must not block the engine."""
     for number in range(700):
         (image / f"var/www/deep/file-{number}").write_text(str(number))
 
-    content = await filled(disk, image)
+    content = await copy_up_www(disk, image)
 
     assert len(os.listdir(content / "deep")) == 701
     assert (content / "deep/file-699").read_text() == "699"
@@ -105,13 +103,12 @@ async def test_a_big_tree_is_copied_by_a_process_as_well(
     assert (content.stat().st_uid, stat.S_IMODE(content.stat().st_mode)) == (82, 0o2750)
 
 
-async def test_a_copying_process_says_why_it_failed(tmp_path: Path) -> None:
-    """The kernel's own reason comes through."""
+async def test_copy_process_reports_the_os_error(tmp_path: Path) -> None:
     source, target = tmp_path / "source", tmp_path / "target"
-    for each in (source, target):
-        each.mkdir()
-        (each / "same").mkdir()
-    opened = [os.open(each, os.O_RDONLY | os.O_DIRECTORY) for each in (source, target)]
+    for directory in (source, target):
+        directory.mkdir()
+        (directory / "same").mkdir()
+    opened = [os.open(directory, os.O_RDONLY | os.O_DIRECTORY) for directory in (source, target)]
 
     try:
         with pytest.raises(FileExistsError):
@@ -121,18 +118,16 @@ async def test_a_copying_process_says_why_it_failed(tmp_path: Path) -> None:
             os.close(fd)
 
 
-async def test_holes_stay_holes(disk: LocalVolumeDisk, image: Path) -> None:
-    copy = await filled(disk, image)
+async def test_sparse_files_stay_sparse(disk: LocalVolumeDisk, image: Path) -> None:
+    copy = await copy_up_www(disk, image)
 
-    found = (copy / "sparse").stat()
-    assert (8 << 20) + 3 == found.st_size
-    assert found.st_blocks * 512 < 1 << 20
+    actual = (copy / "sparse").stat()
+    assert (8 << 20) + 3 == actual.st_size
+    assert actual.st_blocks * 512 < 1 << 20
     assert (image / "var/www/sparse").read_bytes() == (copy / "sparse").read_bytes()
 
 
-async def test_volume_that_holds_something_is_left_alone(
-    disk: LocalVolumeDisk, image: Path
-) -> None:
+async def test_copy_up_skips_a_non_empty_volume(disk: LocalVolumeDisk, image: Path) -> None:
     await disk.create("data")
     (disk.mountpoint("data") / "mine").write_text("precious")
 
@@ -150,13 +145,11 @@ async def test_empty_source_gives_owner_and_mode(disk: LocalVolumeDisk, tmp_path
 
     await disk.copy_up("data", "", tmp_path / "root", "/data", is_exclusive=True)
 
-    found = disk.mountpoint("data").stat()
-    assert (999, 998, 0o1770) == (found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode))
+    actual = disk.mountpoint("data").stat()
+    assert (999, 998, 0o1770) == (actual.st_uid, actual.st_gid, stat.S_IMODE(actual.st_mode))
 
 
-async def test_source_that_is_not_there_changes_nothing(
-    disk: LocalVolumeDisk, tmp_path: Path
-) -> None:
+async def test_missing_source_changes_nothing(disk: LocalVolumeDisk, tmp_path: Path) -> None:
     await disk.create("data")
 
     await disk.copy_up("data", "", tmp_path, "/none", is_exclusive=True)
@@ -165,10 +158,10 @@ async def test_source_that_is_not_there_changes_nothing(
 
 
 @pytest.mark.parametrize("target", ["/etc", "../../../../../../etc", "../etc"])
-async def test_link_in_the_image_does_not_lead_to_the_host(
+async def test_image_symlink_cannot_reach_the_host(
     disk: LocalVolumeDisk, tmp_path: Path, target: str
 ) -> None:
-    """Attack: the image's /data is a link to the host's /etc."""
+    """The image's /data is a symlink that would point at the host's /etc."""
     root = tmp_path / "root"
     (root / "etc").mkdir(parents=True)
     (root / "etc/of-image").write_text("")
@@ -183,7 +176,7 @@ async def test_link_in_the_image_does_not_lead_to_the_host(
 async def test_interrupted_copy_leaves_the_volume_empty(
     disk: LocalVolumeDisk, tmp_path: Path
 ) -> None:
-    """Nesting beyond the limit fails in the middle; nothing half-made may stay."""
+    """Nesting beyond the limit fails the copy halfway, and the partial copy is removed."""
     root = tmp_path / "root"
     deep = root / "data"
     deep.mkdir(parents=True)
@@ -204,16 +197,16 @@ async def test_interrupted_copy_leaves_the_volume_empty(
     assert [] == os.listdir(disk.mountpoint("data").parents[1] / ".staging")
 
 
-async def test_other_users_cannot_walk_in(disk: LocalVolumeDisk, image: Path) -> None:
-    """Attack: a host user runs a set-user-id file of a volume; CVE-2021-41091."""
-    await filled(disk, image)
+async def test_other_users_cannot_traverse_volumes(disk: LocalVolumeDisk, image: Path) -> None:
+    """CVE-2021-41091: a host user could otherwise run a setuid file in a volume."""
+    await copy_up_www(disk, image)
 
     home = disk.mountpoint("data").parent
     assert 0 == home.stat().st_mode & 0o066
     assert 0 == home.parent.stat().st_mode & 0o066
 
 
-async def test_tmpfs_is_mounted_once_and_taken_off(disk: LocalVolumeDisk) -> None:
+async def test_tmpfs_is_mounted_once_and_unmounted(disk: LocalVolumeDisk) -> None:
     await disk.create("scratch")
     options = {"type": "tmpfs", "device": "tmpfs", "o": "size=1m,mode=0700"}
 
@@ -221,10 +214,10 @@ async def test_tmpfs_is_mounted_once_and_taken_off(disk: LocalVolumeDisk) -> Non
     await disk.mount("scratch", options)
 
     point = disk.mountpoint("scratch")
-    assert 1 == mounts_on(point)
+    assert 1 == count_mounts(point)
     assert 1 << 20 == os.statvfs(point).f_blocks * os.statvfs(point).f_frsize
     await disk.unmount("scratch")
-    assert 0 == mounts_on(point)
+    assert 0 == count_mounts(point)
 
 
 async def test_read_only_bind_is_read_only(disk: LocalVolumeDisk, tmp_path: Path) -> None:
@@ -239,14 +232,14 @@ async def test_read_only_bind_is_read_only(disk: LocalVolumeDisk, tmp_path: Path
         (disk.mountpoint("shown") / "new").write_text("")
 
 
-async def test_failed_mount_says_why(disk: LocalVolumeDisk) -> None:
+async def test_failed_mount_reports_the_reason(disk: LocalVolumeDisk) -> None:
     await disk.create("broken")
 
     with pytest.raises(Internal, match=r"failed to mount local volume: mount /dev/none:.*such"):
         await disk.mount("broken", {"type": "ext4", "device": "/dev/none"})
 
 
-async def test_unknown_nfs_server_is_told(disk: LocalVolumeDisk) -> None:
+async def test_unresolvable_nfs_server_is_reported(disk: LocalVolumeDisk) -> None:
     await disk.create("remote")
 
     with pytest.raises(Internal, match="error resolving passed in network volume address"):
@@ -290,10 +283,10 @@ async def test_usage_counts_bytes_and_hard_links_once(disk: LocalVolumeDisk) -> 
     assert 1 << 20 == await disk.usage("data")
 
 
-async def test_the_server_of_a_network_file_system_is_looked_up_at_each_mount(
+async def test_network_volume_host_is_resolved_at_each_mount(
     disk: LocalVolumeDisk,
 ) -> None:
-    """No NFS server answers here, or none is known to the kernel; the message has the address."""
+    """The mounts fail here, but the error shows the resolved address."""
     await disk.create("data")
     options = {"type": "cifs", "device": "//localhost/x", "o": "password=hidden,addr=localhost"}
 

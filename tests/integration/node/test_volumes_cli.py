@@ -1,4 +1,4 @@
-"""Volumes as the docker command uses them."""
+"""Volumes through the docker CLI."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ def test_volume_carries_data_between_containers(daemon: Node) -> None:
 
 
 def test_new_volume_gets_the_images_content(daemon: Node) -> None:
-    listed = daemon.docker("run", "--rm", "-v", "filled:/bin", "busybox", "ls", "/bin/busybox")
+    result = daemon.docker("run", "--rm", "-v", "filled:/bin", "busybox", "ls", "/bin/busybox")
 
-    assert "/bin/busybox\n" == listed.stdout
+    assert "/bin/busybox\n" == result.stdout
     daemon.docker("volume", "rm", "filled")
 
 
-def test_anonymous_volume_goes_with_its_container(daemon: Node) -> None:
+def test_anonymous_volume_is_removed_with_its_container(daemon: Node) -> None:
     daemon.docker("run", "--rm", "-v", "/scratch", "busybox", "true")
 
-    left = daemon.docker("volume", "ls", "-q", "--filter", "label=com.docker.volume.anonymous")
-    assert "" == left.stdout
+    volumes = daemon.docker("volume", "ls", "-q", "--filter", "label=com.docker.volume.anonymous")
+    assert "" == volumes.stdout
 
 
 def test_tmpfs_volume_is_mounted_while_used(daemon: Node) -> None:
@@ -44,9 +44,9 @@ def test_tmpfs_volume_is_mounted_while_used(daemon: Node) -> None:
         "ram",
     )
 
-    shown = daemon.docker("run", "--rm", "-v", "ram:/ram", "busybox", "df", "-k", "/ram")
+    result = daemon.docker("run", "--rm", "-v", "ram:/ram", "busybox", "df", "-k", "/ram")
 
-    assert "1024" in shown.stdout.split()
+    assert "1024" in result.stdout.split()
     daemon.docker("volume", "rm", "ram")
 
 

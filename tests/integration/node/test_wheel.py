@@ -14,7 +14,7 @@ from tests.integration.node.debian import REPOSITORY
 
 
 @pytest.mark.timeout(600)
-def test_installation_from_a_git_address_runs_a_container(tmp_path: Path, monkeypatch) -> None:
+def test_installation_from_a_git_url_runs_a_container(tmp_path: Path, monkeypatch) -> None:
     if not (REPOSITORY / ".git").exists():
         pytest.skip("needs the repository")
     home = tmp_path / "venv"
@@ -33,4 +33,4 @@ def test_installation_from_a_git_address_runs_a_container(tmp_path: Path, monkey
 
     assert run(python, "-c", "import agent; print(agent.__file__)").startswith(str(home))
     assert "Skep can run here." in run(str(home / "bin/skep"), "check")
-    assert {"skep.service", "docs"} <= {each.name for each in (home / "share/skep").iterdir()}
+    assert {"skep.service", "docs"} <= {path.name for path in (home / "share/skep").iterdir()}

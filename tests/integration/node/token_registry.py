@@ -1,4 +1,4 @@
-"""A real registry that wants tokens, and the server that gives them to one user."""
+"""A real registry with token authentication, and a token server with one valid user."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ _ISSUER, _SERVICE = "test", "registry"
 
 @dataclass
 class TokenServer:
-    """Gives tokens for whatever is asked; `users` are those that asked, with their passwords."""
+    """Issues tokens for any scope. `users` records the credentials of each request."""
 
-    authority: Authority = field(default_factory=Authority)
+    ca: Authority = field(default_factory=Authority)
     users: list[tuple[str, str]] = field(default_factory=list)
 
     def token(self, scopes: list[str]) -> str:
@@ -40,13 +40,11 @@ class TokenServer:
             "iss": _ISSUER, "aud": _SERVICE, "sub": "", "jti": "1",
             "iat": now, "nbf": now - 60, "exp": now + 300, "access": access,
         }  # fmt: skip
-        der = self.authority.certificate.public_bytes(Encoding.DER)
+        der = self.ca.certificate.public_bytes(Encoding.DER)
         head = {"typ": "JWT", "alg": "ES256", "x5c": [base64.b64encode(der).decode()]}
-        signed = ".".join(_packed(json.dumps(each).encode()) for each in (head, claims))
-        numbers = decode_dss_signature(
-            self.authority.key.sign(signed.encode(), ec.ECDSA(hashes.SHA256()))
-        )
-        return f"{signed}.{_packed(b''.join(each.to_bytes(32, 'big') for each in numbers))}"
+        signed = ".".join(_base64url(json.dumps(part).encode()) for part in (head, claims))
+        numbers = decode_dss_signature(self.ca.key.sign(signed.encode(), ec.ECDSA(hashes.SHA256())))
+        return f"{signed}.{_base64url(b''.join(number.to_bytes(32, 'big') for number in numbers))}"
 
 
 @contextmanager
@@ -60,23 +58,23 @@ def run_token_registry(
         def do_GET(self) -> None:
             _, _, basic = self.headers.get("Authorization", "").partition(" ")
             name, _, secret = base64.b64decode(basic).decode().partition(":")
-            self._answer(parse_qsl(urlsplit(self.path).query), name, secret)
+            self._respond(parse_qsl(urlsplit(self.path).query), name, secret)
 
         def do_POST(self) -> None:
             form = self.rfile.read(int(self.headers["Content-Length"])).decode()
-            given = dict(parse_qsl(form))
-            self._answer(parse_qsl(form), given.get("username", ""), given.get("password", ""))
+            fields = dict(parse_qsl(form))
+            self._respond(parse_qsl(form), fields.get("username", ""), fields.get("password", ""))
 
-        def _answer(self, query: list[tuple[str, str]], name: str, secret: str) -> None:
+        def _respond(self, query: list[tuple[str, str]], name: str, secret: str) -> None:
             tokens.users.append((name, secret))
             is_known = (name, secret) == (user, password)
-            scopes = [each for key, value in query if key == "scope" for each in value.split()]
+            scopes = [scope for key, value in query if key == "scope" for scope in value.split()]
             token = tokens.token(scopes if is_known else [])
-            answer = json.dumps({"token": token, "access_token": token, "expires_in": 300})
+            body = json.dumps({"token": token, "access_token": token, "expires_in": 300})
             self.send_response(200)
-            self.send_header("Content-Length", str(len(answer)))
+            self.send_header("Content-Length", str(len(body)))
             self.end_headers()
-            self.wfile.write(answer.encode())
+            self.wfile.write(body.encode())
 
         def log_message(self, *_: object) -> None:
             pass
@@ -84,7 +82,7 @@ def run_token_registry(
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     roots = directory / "roots.pem"
-    roots.write_bytes(tokens.authority.certificate.public_bytes(Encoding.PEM))
+    roots.write_bytes(tokens.ca.certificate.public_bytes(Encoding.PEM))
     auth = (
         f"auth: {{token: {{realm: 'http://127.0.0.1:{server.server_port}/token', "
         f"service: {_SERVICE}, issuer: {_ISSUER}, rootcertbundle: {roots}}}}}\n"
@@ -97,5 +95,5 @@ def run_token_registry(
         server.server_close()
 
 
-def _packed(content: bytes) -> str:
+def _base64url(content: bytes) -> str:
     return base64.urlsafe_b64encode(content).rstrip(b"=").decode()

@@ -1,1 +1,1 @@
-"""`docker build` by unmodified clients against a whole daemon."""
+"""Builder tests: unmodified clients against a daemon, and the builder on a real engine."""

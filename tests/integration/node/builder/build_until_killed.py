@@ -1,4 +1,4 @@
-"""A program that builds images in DIRECTORY, its argument, until the test kills it.
+"""Build images in the directory given as the argument until the test kills this process.
 
 It prints `image NUMBER ID` for each image that it has acknowledged.
 """
@@ -22,7 +22,7 @@ RUN cp /number /again
 
 
 async def main(root: Path) -> None:
-    """Build one image after the other."""
+    """Build images in an endless loop."""
     harness = await start_builder(settings_in(root))
     harness.client.secrets["s"] = b"secret"
     harness.client.folders["context"] = root

@@ -1,4 +1,4 @@
-"""Trees for tests of a build's files: a context, what is below a layer, and the layer itself."""
+"""Directories for file operation tests: a context, a lower directory and an upper layer."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ PASSWD = "root:x:0:0::/:\nweb:x:33:44::/:\n"
 
 
 def write_files(root: Path, files: Mapping[str, str | None]) -> Path:
-    """Make files with contents; None makes a directory, `->TARGET` a link."""
+    """Create files under `root`. None creates a directory, and `->TARGET` a symlink."""
     root.mkdir(parents=True, exist_ok=True)
     for name, content in files.items():
         path = root / name
@@ -34,12 +34,12 @@ def write_files(root: Path, files: Mapping[str, str | None]) -> Path:
 
 
 class FileOpsHarness:
-    """A context to copy from, a tree to copy into, and `copy` as a COPY in a Dockerfile."""
+    """Runs COPY from a context into a new layer on top of a lower directory."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
         self.context = write_files(root / "context", {})
-        self.below = write_files(
+        self.lower = write_files(
             root / "below", {"etc/passwd": PASSWD, "etc/group": "staff:x:50:\n"}
         )
         self.upper = root / "step" / "upper"
@@ -49,27 +49,27 @@ class FileOpsHarness:
 
     async def copy(
         self,
-        *words: str,
+        *arguments: str,
         source: Source | None = None,
         shared: bool = True,
-        below: bool = True,
+        lower: bool = True,
         **options: object,
     ) -> None:
-        """Copy what the words say, the last one being the destination."""
-        *paths, destination = words
+        """Copy like the COPY instruction: the last argument is the destination."""
+        *paths, destination = arguments
         action = CopyFiles(
             parts=(CopyPart(source=source or LocalFiles("context"), paths=tuple(paths)),),
             destination=destination,
             **options,  # type: ignore[arg-type]
         )
         tree = FileTree(self.context, (self.context,) if shared else ())
-        layer = NewLayer(self.upper, self.below if below else None)
+        layer = NewLayer(self.upper, self.lower if lower else None)
         await self.files.copy([tree], action, layer, self.ids)
 
     async def digest(
         self, *paths: str, exclude: Sequence[str] = (), keeps_parents: bool = False
     ) -> str:
-        """Digest paths of the context."""
+        """Return the content hash of paths in the context."""
         return await self.files.digest(
             FileTree(self.context, (self.context,)),
             CopyPart(source=LocalFiles("context"), paths=paths or ("/",)),
@@ -79,23 +79,23 @@ class FileOpsHarness:
 
     @contextmanager
     def merged(self) -> Iterator[Path]:
-        """Show the layer over what is below it, as a container sees both."""
-        place, work = self.root / "merged", self.root / "step" / "work"
-        place.mkdir(exist_ok=True)
+        """Mount the layer over the lower directory, as a container would see them."""
+        mount_point, work = self.root / "merged", self.root / "step" / "work"
+        mount_point.mkdir(exist_ok=True)
         work.mkdir(exist_ok=True)
-        data = f"lowerdir={self.below},upperdir={self.upper},workdir={work}"
-        mount("overlay", place, "overlay", 0, data)
+        data = f"lowerdir={self.lower},upperdir={self.upper},workdir={work}"
+        mount("overlay", mount_point, "overlay", 0, data)
         try:
-            yield place
+            yield mount_point
         finally:
-            detach(place)
+            detach(mount_point)
 
 
-def listing(root: Path) -> dict[str, str]:
-    """Return all files of a tree with their contents, links as `->TARGET`, directories as `/`."""
-    found = {}
-    for directory, folders, files in os.walk(root):
-        for name in [*folders, *files]:
+def read_files(root: Path) -> dict[str, str]:
+    """Map each path under `root` to its content: `->TARGET` for symlinks, `/` for directories."""
+    contents = {}
+    for directory, subdirectories, files in os.walk(root):
+        for name in [*subdirectories, *files]:
             path = Path(directory, name)
             kind = stat.S_IFMT(path.lstat().st_mode)
             text = "/" if kind == stat.S_IFDIR else ""
@@ -103,11 +103,11 @@ def listing(root: Path) -> dict[str, str]:
                 text = f"->{path.readlink()}"
             elif kind == stat.S_IFREG:
                 text = path.read_text()
-            found[str(path.relative_to(root))] = text
-    return found
+            contents[str(path.relative_to(root))] = text
+    return contents
 
 
 def mode_and_owner(path: Path) -> tuple[str, int, int]:
     """Return permission bits (octal), uid and gid."""
-    found = path.lstat()
-    return f"{stat.S_IMODE(found.st_mode):o}", found.st_uid, found.st_gid
+    status = path.lstat()
+    return f"{stat.S_IMODE(status.st_mode):o}", status.st_uid, status.st_gid

@@ -1,4 +1,4 @@
-"""A builder on a real engine, and plans made by hand."""
+"""A builder on a real engine, and helpers that assemble build plans without a Dockerfile."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ _MAKES_LAYER = re.compile(r"\] (RunCommand|CopyFiles|MakeDirectory|RUN|COPY|WORK
 
 
 class StageBuilder:
-    """Steps one on another, as a stage has them; each is a line."""
+    """Assembles the steps of one stage. Each step counts as one Dockerfile line."""
 
     def __init__(self, chain_ids: tuple[str, ...], stage: str = "") -> None:
         self.stage = stage
@@ -69,27 +69,27 @@ class StageBuilder:
         return self.steps[-1].id
 
     def add(self, action: Action, **fields: Any) -> StageBuilder:
-        """Add a step on the last one."""
+        """Append a step whose base is the last step."""
         self.steps.append(self._step(action, self.last, **fields))
         return self
 
-    def run(self, script: str, *, new: bool = False, **fields: Any) -> StageBuilder:
-        """Add a shell command."""
+    def run(self, script: str, *, no_cache: bool = False, **fields: Any) -> StageBuilder:
+        """Append a RUN step. With `no_cache` it ignores the build cache."""
         fields.setdefault("environment", ("PATH=/bin",))
         command = RunCommand(arguments=("/bin/sh", "-c", script), **fields)
-        return self.add(command, ignores_cache=new)
+        return self.add(command, ignores_cache=no_cache)
 
     def copy(
         self, path: str, destination: str, source: Source = CONTEXT, **fields: Any
     ) -> StageBuilder:
-        """Add a copy of files."""
+        """Append a COPY step."""
         part = CopyPart(source=source, paths=(path,))
         return self.add(CopyFiles(parts=(part,), destination=destination, **fields))
 
 
 @dataclass
 class BuildHarness:
-    """A builder in a directory of its own."""
+    """A builder on an engine with private directories, and a fake client."""
 
     root: Path
     settings: Settings
@@ -104,48 +104,48 @@ class BuildHarness:
             pass
 
     async def stop(self) -> None:
-        """End the engine."""
-        await asyncio.sleep(0)  # what was just spawned is to begin, so that it can be ended
+        """Stop the engine."""
+        await asyncio.sleep(0)  # let new tasks start, so that they can be cancelled
         await self.engine.stop()
 
     async def destroy(self) -> None:
-        """End the engine, and take away what it has beside its directory."""
+        """Stop the engine, and remove its bridge and cgroups."""
         await self.stop()
         run("ip", "link", "del", self.settings.bridge)
-        for group in self._cgroups():
-            group.rmdir()
+        for cgroup in self._cgroups():
+            cgroup.rmdir()
 
     async def restart(self) -> None:
-        """End the engine and start another one on the same directories."""
+        """Restart the engine on the same directories."""
         await self.stop()
         self.engine = await start(LiveSettings(self.settings))
         self.env = self.engine.build
 
-    def chain(self, stage: str = "") -> StageBuilder:
-        """Return a stage on busybox."""
+    def new_stage(self, stage: str = "") -> StageBuilder:
+        """Return a new stage based on busybox."""
         image = self.env.images.store.resolve("busybox")
         return StageBuilder(tuple(image.chain_ids), stage)
 
     @asynccontextmanager
     async def job(self, **options: Any) -> AsyncIterator[BuildJob]:
-        """Begin a build, with a journal of its own."""
+        """Start a build job with a new progress journal."""
         self.journal = ProgressJournal()
 
         async def directory(source: Source) -> FileTree:
             assert isinstance(source, LocalFiles)
             return FileTree(self.client.folders[source.name])
 
-        asked = BuildOptions(**options)
-        async with start_job(self.env, asked, self.client, self.journal, directory) as job:
+        build_options = BuildOptions(**options)
+        async with start_job(self.env, build_options, self.client, self.journal, directory) as job:
             yield job
 
-    async def solve(self, *chains: StageBuilder, **options: Any) -> dict[str, tuple[str, ...]]:
-        """Make all steps of some stages."""
+    async def solve(self, *stages: StageBuilder, **options: Any) -> dict[str, tuple[str, ...]]:
+        """Solve the stages, and return the layers of each step by its id."""
         async with self.job(**options) as job:
-            return await solve(job, [step for chain in chains for step in chain.steps])
+            return await solve(job, [step for stage in stages for step in stage.steps])
 
     def request(self, dockerfile: str, **options: Any) -> BuildRequest:
-        """Return the request to build a Dockerfile; "context" is the client's folder."""
+        """Return a request to build `dockerfile` with the client's "context" directory."""
         (self.root / "dockerfile").mkdir(exist_ok=True)
         (self.root / "dockerfile" / "Dockerfile").write_text(dockerfile)
         self.client.folders["dockerfile"] = self.root / "dockerfile"
@@ -153,8 +153,8 @@ class BuildHarness:
         return BuildRequest(ref="r", options=BuildOptions(**options))
 
     @asynccontextmanager
-    async def built(self, dockerfile: str, **options: Any) -> AsyncIterator[BuildResult]:
-        """Lend what a Dockerfile gives."""
+    async def build_result(self, dockerfile: str, **options: Any) -> AsyncIterator[BuildResult]:
+        """Build a Dockerfile, yield the result, and release it afterwards."""
         request = self.request(dockerfile, **options)
         built = await build(self.env, request, self.client, self.journal)
         try:
@@ -163,65 +163,68 @@ class BuildHarness:
             release(self.env, built)
 
     async def build(self, dockerfile: str, name: str = "", **options: Any) -> ImageRecord:
-        """Return the image of a Dockerfile."""
-        asked = Export(kind="moby", attributes={"name": name} if name else {})
-        async with self.built(dockerfile, **options) as built:
-            said = await export(self.env, built, [asked], self.client, self.journal)
-        return self.env.images.store.resolve(said["containerimage.digest"])
+        """Build a Dockerfile and export it to the image store."""
+        exporter = Export(kind="moby", attributes={"name": name} if name else {})
+        async with self.build_result(dockerfile, **options) as built:
+            response = await export(self.env, built, [exporter], self.client, self.journal)
+        return self.env.images.store.resolve(response["containerimage.digest"])
 
     def output(self) -> str:
-        """Return what the commands of the last build printed."""
-        logs = [each for each in self.journal.events if isinstance(each, VertexLog)]
-        return b"".join(each.data for each in logs).decode()
+        """Return the output of the last build's RUN steps."""
+        logs = [event for event in self.journal.events if isinstance(event, VertexLog)]
+        return b"".join(log.data for log in logs).decode()
 
-    def cached(self) -> list[bool]:
-        """Return for each step of the last build that makes a layer whether it was cached."""
-        ended = {
-            each.id: each.is_cached
-            for each in self.journal.events
-            if isinstance(each, Vertex) and each.completed_ns and _MAKES_LAYER.search(each.name)
+    def cache_hits(self) -> list[bool]:
+        """Return, for each step of the last build that creates a layer, whether it was cached."""
+        is_cached = {
+            event.id: event.is_cached
+            for event in self.journal.events
+            if isinstance(event, Vertex) and event.completed_ns and _MAKES_LAYER.search(event.name)
         }
-        return list(ended.values())
+        return list(is_cached.values())
 
-    def layer(self, tree: tuple[str, ...]) -> Path:
-        """Return where the files of a tree's last layer are."""
-        (name,) = self.env.cache.disk_names(tree[-1:])
+    def layer(self, layers: tuple[str, ...]) -> Path:
+        """Return the directory of the top layer."""
+        (name,) = self.env.cache.disk_names(layers[-1:])
         return self.env.snapshotter.layer_path(name)
 
-    def files(self, tree: tuple[str, ...]) -> list[str]:
-        """Return what a tree's last layer holds."""
-        top = self.layer(tree).resolve()
-        return sorted(str(each.relative_to(top)) for each in top.rglob("*"))
+    def files(self, layers: tuple[str, ...]) -> list[str]:
+        """List the paths in the top layer."""
+        top = self.layer(layers).resolve()
+        return sorted(str(path.relative_to(top)) for path in top.rglob("*"))
 
     def leftovers(self) -> dict[str, list[str]]:
-        """Return what a build must not leave."""
+        """Return the resources that a finished build must have released, by kind."""
         mounts = [line.split()[4] for line in Path("/proc/self/mountinfo").read_text().splitlines()]
         links = run("ip", "-o", "link", "show", "master", self.settings.bridge).stdout
         return {
-            "mounts": [each for each in mounts if each.startswith(f"{self.root}/")],
+            "mounts": [mount for mount in mounts if mount.startswith(f"{self.root}/")],
             "links": links.splitlines(),
             "netns": _names(self.root / "exec" / "netns"),
             "bundles": _names(self.root / "exec" / "containers"),
             "runtime": _names(self.root / "exec" / "runtime" / "runc"),
             "roots": _names(self.root / "data" / "roots"),
             "cgroups": [
-                str(each) for top in self._cgroups() for each in top.iterdir() if each.is_dir()
+                str(cgroup)
+                for top in self._cgroups()
+                for cgroup in top.iterdir()
+                if cgroup.is_dir()
             ],
         }
 
     def _cgroups(self) -> list[Path]:
-        """Return the parent of all commands' groups, in each hierarchy."""
+        """Return the parent cgroup of all steps, in each hierarchy."""
         name = self.settings.cgroup_parent.strip("/")
         top = Path("/sys/fs/cgroup")
-        return [each for each in (top / name, *top.glob(f"*/{name}")) if each.is_dir()]
+        return [path for path in (top / name, *top.glob(f"*/{name}")) if path.is_dir()]
 
 
 def _names(directory: Path) -> list[str]:
-    return sorted(each.name for each in directory.iterdir()) if directory.is_dir() else []
+    return sorted(entry.name for entry in directory.iterdir()) if directory.is_dir() else []
 
 
 def settings_in(root: Path, **settings: Any) -> Settings:
-    """Return settings of a daemon that has all of its own below a directory."""
+    """Return daemon settings with all state under `root`, and unique kernel object names."""
     name = root.name[-6:].replace("_", "x")
     return Settings(
         data_root=root / "data",
@@ -235,17 +238,17 @@ def settings_in(root: Path, **settings: Any) -> Settings:
 
 
 async def start_builder(settings: Settings) -> BuildHarness:
-    """Start a builder; one that was killed in the same place is followed."""
+    """Start a builder, which recovers any state that a killed builder left."""
     engine = await start(LiveSettings(settings))
     return BuildHarness(settings.data_root.parent, settings, engine, engine.build)
 
 
 @asynccontextmanager
 async def running_builder(**settings: Any) -> AsyncIterator[BuildHarness]:
-    """Lend a builder on an engine that has the busybox image; take all of it away in the end."""
-    with tempfile.TemporaryDirectory(prefix="skep-build-") as folder:
-        os.chmod(folder, 0o711)
-        harness = await start_builder(settings_in(Path(folder), **settings))
+    """Yield a builder that has the busybox image, and destroy it afterwards."""
+    with tempfile.TemporaryDirectory(prefix="skep-build-") as root:
+        os.chmod(root, 0o711)
+        harness = await start_builder(settings_in(Path(root), **settings))
         try:
             await harness.load_busybox()
             yield harness

@@ -1,4 +1,4 @@
-"""A web server with one file and a git server, both on the loopback, for builds to read from."""
+"""An HTTP file server and git servers on the loopback interface, as remote build sources."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ LAST_MODIFIED = "Wed, 21 Oct 2015 07:28:00 GMT"
 
 
 class FileServer:
-    """A web server with one file, which counts how often it was sent."""
+    """An HTTP server with one file, which counts the full downloads."""
 
     def __init__(self) -> None:
         self.content = CONTENT
@@ -32,7 +32,7 @@ class FileServer:
         self.requests: list[tuple[str, str]] = []  # target and Authorization header
         self.server: TestServer | None = None
 
-    async def answer(self, request: web.Request) -> web.StreamResponse:
+    async def handle(self, request: web.Request) -> web.StreamResponse:
         self.requests.append((request.raw_path, request.headers.get("Authorization", "")))
         if request.path in self.redirects:
             return web.Response(status=302, headers={"Location": self.redirects[request.path]})
@@ -57,23 +57,23 @@ class FileServer:
         return web.Response(body=self.content, headers=headers)
 
     def url(self, path: str) -> str:
-        """Return the address of a path."""
+        """Return the URL of a path."""
         assert self.server is not None
         return str(self.server.make_url(path))
 
 
 @asynccontextmanager
 async def serve_file() -> AsyncIterator[FileServer]:
-    """Lend a web server."""
-    made = FileServer()
+    """Run a `FileServer` for the duration of the block."""
+    site = FileServer()
     app = web.Application()
-    app.router.add_get("/{path:.*}", made.answer)
-    made.server = TestServer(app, host="127.0.0.1")
-    await made.server.start_server()
+    app.router.add_get("/{path:.*}", site.handle)
+    site.server = TestServer(app, host="127.0.0.1")
+    await site.server.start_server()
     try:
-        yield made
+        yield site
     finally:
-        await made.server.close()
+        await site.server.close()
 
 
 class GitServer:
@@ -83,14 +83,21 @@ class GitServer:
         self.root = root
         self.url = f"git://127.0.0.1:{port}"
 
-    def git(self, name: str, *words: str) -> str:
+    def git(self, name: str, *arguments: str) -> str:
         """Run git in a repository."""
-        who = ["-c", "user.name=a", "-c", "user.email=a@b.test", "-c", "protocol.file.allow=always"]
-        command = ["git", "-C", str(self.root / name), *who, *words]
+        identity = [
+            "-c",
+            "user.name=a",
+            "-c",
+            "user.email=a@b.test",
+            "-c",
+            "protocol.file.allow=always",
+        ]
+        command = ["git", "-C", str(self.root / name), *identity, *arguments]
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
     def commit(self, name: str, files: dict[str, str | None]) -> str:
-        """Add files to a repository, made if need be; return the commit."""
+        """Commit files to a repository, creating it if needed, and return the commit id."""
         write_files(self.root / name, files)
         self.git(name, "init", "-q", "-b", "main")
         self.git(name, "add", "-A")
@@ -99,11 +106,11 @@ class GitServer:
 
 
 @asynccontextmanager
-async def serve_git_http(root: Path, login: str) -> AsyncIterator[str]:
+async def serve_git_http(root: Path, credentials: str) -> AsyncIterator[str]:
     """Serve repositories over HTTP to the user `name:password`; yield the host and port."""
-    expected = f"Basic {base64.b64encode(login.encode()).decode()}"
+    expected = f"Basic {base64.b64encode(credentials.encode()).decode()}"
 
-    async def answer(request: web.Request) -> web.Response:
+    async def handle(request: web.Request) -> web.Response:
         if request.headers.get("Authorization") != expected:
             return web.Response(status=401, headers={"WWW-Authenticate": 'Basic realm="git"'})
         variables = {
@@ -111,25 +118,25 @@ async def serve_git_http(root: Path, login: str) -> AsyncIterator[str]:
             "PATH_INFO": request.path, "QUERY_STRING": request.query_string,
             "REQUEST_METHOD": request.method, "CONTENT_TYPE": request.content_type,
         }  # fmt: skip
-        done = await asyncio.to_thread(
+        result = await asyncio.to_thread(
             subprocess.run, ["git", "http-backend"], input=await request.read(), env=variables,
             capture_output=True,
         )  # fmt: skip
-        head, _, body = done.stdout.partition(b"\r\n\r\n")
+        head, _, body = result.stdout.partition(b"\r\n\r\n")
         headers = dict(line.split(": ", 1) for line in head.decode().splitlines())
         return web.Response(
             status=int(headers.pop("Status", "200")[:3]), headers=headers, body=body
         )
 
     app = web.Application()
-    app.router.add_route("*", "/{path:.*}", answer)
+    app.router.add_route("*", "/{path:.*}", handle)
     async with TestServer(app, host="127.0.0.1") as server:
         yield f"127.0.0.1:{server.port}"
 
 
 @contextmanager
 def run_git_daemon(root: Path) -> Iterator[int]:
-    """Serve repositories on a free port until the end of the block."""
+    """Run `git daemon` on a free port for the duration of the block."""
     port = free_port()
     command = [
         "git", "daemon", f"--base-path={root}", "--export-all", "--reuseaddr", "--listen=127.0.0.1",

@@ -1,4 +1,4 @@
-"""ADD of archives: unpacked into the tree, and nowhere else."""
+"""ADD of archives: they are unpacked into the layer, and never outside it."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ from engine.builder.plan.steps import RemoteFile
 from engine.core.runtime.id_maps import IdMap, IdMaps
 from tests.integration.node.builder.fileops_harness import (
     FileOpsHarness,
-    listing,
     mode_and_owner,
+    read_files,
     write_files,
 )
 from tests.integration.node.node import wait_until
@@ -40,140 +40,147 @@ COMPRESSORS: dict[str, Callable[[bytes], bytes]] = {
 
 
 @pytest.fixture
-def tree(tmp_path: Path) -> FileOpsHarness:
-    """Lend an empty context and a tree."""
+def fileops(tmp_path: Path) -> FileOpsHarness:
+    """Return a harness with an empty context."""
     return FileOpsHarness(tmp_path)
 
 
 @pytest.mark.parametrize("kind", COMPRESSORS)
-@pytest.mark.parametrize("below", [True, False])
-async def test_archive_is_unpacked_whatever_its_name(
-    tree: FileOpsHarness, kind: str, below: bool
+@pytest.mark.parametrize("lower", [True, False])
+async def test_archive_is_detected_by_content_not_by_name(
+    fileops: FileOpsHarness, kind: str, lower: bool
 ) -> None:
     content = make_tar(entry("d", DIRECTORY, mode=0o750, uid=7, gid=8), (entry("d/x"), b"x"))
-    (tree.context / "some").write_bytes(COMPRESSORS[kind](content))
+    (fileops.context / "some").write_bytes(COMPRESSORS[kind](content))
 
-    await tree.copy("some", "/new/", unpack=None, below=below)
+    await fileops.copy("some", "/new/", unpack=None, lower=lower)
 
-    assert {"d": "/", "d/x": "x"} == listing(tree.upper / "new")
-    assert ("750", 7, 8) == mode_and_owner(tree.upper / "new/d")
-    assert ["upper"] == os.listdir(tree.root / "step")
+    assert {"d": "/", "d/x": "x"} == read_files(fileops.upper / "new")
+    assert ("750", 7, 8) == mode_and_owner(fileops.upper / "new/d")
+    assert ["upper"] == os.listdir(fileops.root / "step")
 
 
-async def test_archive_meets_what_is_below(tree: FileOpsHarness) -> None:
-    """Links in the tree are followed for parents; a file may take a directory's place."""
+async def test_archive_is_merged_with_lower_layers(fileops: FileOpsHarness) -> None:
+    """Symlinks are followed in parent paths, and a file may replace a directory."""
     write_files(
-        tree.below, {"usr/lib/old": "old", "lib": "->usr/lib", "d/deep/er/x": "x", "d/y": "y"}
+        fileops.lower, {"usr/lib/old": "old", "lib": "->usr/lib", "d/deep/er/x": "x", "d/y": "y"}
     )
     content = make_tar((entry("lib/new"), b"n"), (entry("d"), b"file"))
-    (tree.context / "a.tar").write_bytes(content)
+    (fileops.context / "a.tar").write_bytes(content)
 
-    await tree.copy("a.tar", "/", unpack=None)
+    await fileops.copy("a.tar", "/", unpack=None)
 
-    with tree.merged() as root:
-        assert {"old": "old", "new": "n"} == listing(root / "usr/lib")
-        assert "->usr/lib" == listing(root)["lib"]
+    with fileops.merged() as root:
+        assert {"old": "old", "new": "n"} == read_files(root / "usr/lib")
+        assert "->usr/lib" == read_files(root)["lib"]
         assert "file" == (root / "d").read_text()
 
 
-async def test_later_source_finds_what_an_archive_replaced(tree: FileOpsHarness) -> None:
-    write_files(tree.below, {"d/deep/x": "x"})
-    (tree.context / "1.tar").write_bytes(make_tar(entry("d", LINK, linkname="e")))
-    write_files(tree.context, {"2/d/y": "y"})
+async def test_later_source_sees_a_directory_that_an_archive_replaced(
+    fileops: FileOpsHarness,
+) -> None:
+    write_files(fileops.lower, {"d/deep/x": "x"})
+    (fileops.context / "1.tar").write_bytes(make_tar(entry("d", LINK, linkname="e")))
+    write_files(fileops.context, {"2/d/y": "y"})
 
     with pytest.raises(InvalidArgument, match="cannot copy to non-directory: /d"):
-        await tree.copy("1.tar", "2", "/", unpack=None)
+        await fileops.copy("1.tar", "2", "/", unpack=None)
 
 
-async def test_owner_is_that_of_all_entries(tree: FileOpsHarness) -> None:
-    (tree.context / "a.tar").write_bytes(make_tar(entry("x", uid=7, gid=8)))
+async def test_chown_and_userns_remap_apply_to_all_archive_entries(fileops: FileOpsHarness) -> None:
+    (fileops.context / "a.tar").write_bytes(make_tar(entry("x", uid=7, gid=8)))
     ids = IdMap(((0, 100_000, 65_536),))
 
-    await tree.copy("a.tar", "/own", unpack=None)
-    await tree.copy("a.tar", "/given", unpack=None, owner="web")
-    tree.ids = IdMaps(ids, ids)
-    await tree.copy("a.tar", "/mapped", unpack=None)
-    await tree.copy("a.tar", "/both", unpack=None, owner="web")
+    await fileops.copy("a.tar", "/own", unpack=None)
+    await fileops.copy("a.tar", "/given", unpack=None, owner="web")
+    fileops.ids = IdMaps(ids, ids)
+    await fileops.copy("a.tar", "/mapped", unpack=None)
+    await fileops.copy("a.tar", "/both", unpack=None, owner="web")
 
-    found = [
-        mode_and_owner(tree.upper / name / "x")[1:] for name in ("own", "given", "mapped", "both")
+    owners = [
+        mode_and_owner(fileops.upper / name / "x")[1:]
+        for name in ("own", "given", "mapped", "both")
     ]
-    assert [(7, 8), (33, 44), (100_007, 100_008), (100_033, 100_044)] == found
+    assert [(7, 8), (33, 44), (100_007, 100_008), (100_033, 100_044)] == owners
 
 
-async def test_what_is_no_archive_is_copied(tree: FileOpsHarness) -> None:
-    write_files(tree.context, {"text": "text", "empty": ""})
-    (tree.context / "text.gz").write_bytes(gzip.compress(b"text"))
-    (tree.context / "none.tar").write_bytes(bytes(1024))
+async def test_file_that_is_not_an_archive_is_copied(fileops: FileOpsHarness) -> None:
+    write_files(fileops.context, {"text": "text", "empty": ""})
+    (fileops.context / "text.gz").write_bytes(gzip.compress(b"text"))
+    (fileops.context / "none.tar").write_bytes(bytes(1024))
 
-    await tree.copy("text", "empty", "text.gz", "none.tar", "/d/", unpack=None)
+    await fileops.copy("text", "empty", "text.gz", "none.tar", "/d/", unpack=None)
 
-    assert ["empty", "none.tar", "text", "text.gz"] == sorted(os.listdir(tree.upper / "d"))
+    assert ["empty", "none.tar", "text", "text.gz"] == sorted(os.listdir(fileops.upper / "d"))
 
 
-async def test_downloaded_archive_is_unpacked_only_if_asked_for(tree: FileOpsHarness) -> None:
-    (tree.context / "a.tar").write_bytes(make_tar(entry("x")))
+async def test_remote_archive_is_unpacked_only_on_request(fileops: FileOpsHarness) -> None:
+    (fileops.context / "a.tar").write_bytes(make_tar(entry("x")))
     remote = RemoteFile("http://127.0.0.1/a.tar")
 
-    await tree.copy("a.tar", "/kept", unpack=None, source=remote)
-    await tree.copy("a.tar", "/unpacked", unpack=True, source=remote)
-    await tree.copy("a.tar", "/local", unpack=False)
+    await fileops.copy("a.tar", "/kept", unpack=None, source=remote)
+    await fileops.copy("a.tar", "/unpacked", unpack=True, source=remote)
+    await fileops.copy("a.tar", "/local", unpack=False)
 
-    assert (tree.upper / "kept").is_file()
-    assert (tree.upper / "unpacked/x").is_file()
-    assert (tree.upper / "local").is_file()
+    assert (fileops.upper / "kept").is_file()
+    assert (fileops.upper / "unpacked/x").is_file()
+    assert (fileops.upper / "local").is_file()
 
 
-async def test_nothing_leads_out_of_the_tree(tree: FileOpsHarness) -> None:
-    outside = tree.root / "outside"
+async def test_archive_cannot_escape_the_layer(fileops: FileOpsHarness) -> None:
+    outside = fileops.root / "outside"
     outside.mkdir()
-    (tree.context / "up.tar").write_bytes(make_tar(entry("../../x")))
+    (fileops.context / "up.tar").write_bytes(make_tar(entry("../../x")))
     link = entry("way", LINK, linkname=str(outside))
-    (tree.context / "way.tar").write_bytes(make_tar(link, entry("way/x")))
+    (fileops.context / "way.tar").write_bytes(make_tar(link, entry("way/x")))
 
-    for name, words in (("up.tar", "outside"), ("way.tar", "way/x: No such file")):
-        with pytest.raises(InvalidArgument, match=words):
-            await tree.copy(name, "/", unpack=None)
+    for name, message in (("up.tar", "outside"), ("way.tar", "way/x: No such file")):
+        with pytest.raises(InvalidArgument, match=message):
+            await fileops.copy(name, "/", unpack=None)
 
     assert [] == os.listdir(outside)
 
 
-async def test_damaged_archive_is_an_error(tree: FileOpsHarness) -> None:
+async def test_damaged_archive_is_an_error(fileops: FileOpsHarness) -> None:
     content = make_tar((entry("x"), os.urandom(3 << 20)))
-    (tree.context / "a.tar.gz").write_bytes(gzip.compress(content)[: 2 << 20])
+    (fileops.context / "a.tar.gz").write_bytes(gzip.compress(content)[: 2 << 20])
 
     with pytest.raises(InvalidArgument, match="cannot unpack"):
-        await tree.copy("a.tar.gz", "/", unpack=None)
+        await fileops.copy("a.tar.gz", "/", unpack=None)
 
-    assert ["upper"] == os.listdir(tree.root / "step")
+    assert ["upper"] == os.listdir(fileops.root / "step")
 
 
-async def test_cancelled_copy_ends_its_process_and_leaves_no_scratch(tree: FileOpsHarness) -> None:
-    """The archive has more zeros than any disk: it ends only because nobody waits any more."""
+async def test_cancelled_add_stops_its_process_and_leaves_no_temporary_files(
+    fileops: FileOpsHarness,
+) -> None:
+    """The archive is larger than any disk, so only cancellation can stop the unpacking."""
     head = make_tar(entry("endless"))[:512]
     header = tarfile.TarInfo.frombuf(head, "utf-8", "strict")
     header.size = 1 << 50
     zeros = gzip.compress(bytes(1 << 20))
-    with (tree.context / "a.tar.gz").open("wb") as file:
+    with (fileops.context / "a.tar.gz").open("wb") as file:
         file.write(gzip.compress(header.tobuf(tarfile.GNU_FORMAT)) + zeros * 20_000)
-    copying = asyncio.create_task(tree.copy("a.tar.gz", "/", unpack=None))
-    while not (tree.upper / "endless").exists():
+    copy_task = asyncio.create_task(fileops.copy("a.tar.gz", "/", unpack=None))
+    while not (fileops.upper / "endless").exists():
         await asyncio.sleep(0)
-        assert not copying.done()
+        assert not copy_task.done()
 
-    copying.cancel()
+    copy_task.cancel()
     with pytest.raises(asyncio.CancelledError):
-        await copying
+        await copy_task
 
-    assert ["upper"] == os.listdir(tree.root / "step")
-    wait_until(lambda: not users_of(tree.context / "a.tar.gz"), "the processes to end")
+    assert ["upper"] == os.listdir(fileops.root / "step")
+    wait_until(
+        lambda: not find_pids_with_open_file(fileops.context / "a.tar.gz"), "the processes to end"
+    )
 
 
-def users_of(path: Path) -> list[str]:
+def find_pids_with_open_file(path: Path) -> list[str]:
     """Return the processes that have a file open."""
-    found = []
+    pids = []
     for directory in Path("/proc").glob("[0-9]*/fd"):
         with suppress(OSError):
-            if any(os.readlink(each) == str(path) for each in directory.iterdir()):
-                found.append(directory.parent.name)
-    return found
+            if any(os.readlink(link) == str(path) for link in directory.iterdir()):
+                pids.append(directory.parent.name)
+    return pids

@@ -1,4 +1,4 @@
-"""Provenance and lists of packages, as docker's clients ask for them."""
+"""Provenance and SBOM attestations, as the docker CLI requests them."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.integration.node.registry import BINARY, RegistryServer, run_registry
 pytestmark = needs_plugins
 needs_registry = pytest.mark.skipif(BINARY is None, reason="needs docker-registry")
 
-# A generator that lists the files in the top directory of each tree that it is shown.
+# An SBOM generator that lists the top-level files of each file system that it scans.
 GENERATOR = """FROM busybox
 COPY --chmod=755 <<"EOF" /scan
 #!/bin/sh
@@ -33,7 +33,7 @@ CMD ["/scan"]
 """
 
 
-def test_attestations_lie_beside_the_files(every_client: Project) -> None:
+def test_local_exporter_writes_attestations_next_to_the_files(every_client: Project) -> None:
     every_client.write(GENERATOR)
     every_client.build("-t", "generator")
     every_client.write(
@@ -45,12 +45,12 @@ def test_attestations_lie_beside_the_files(every_client: Project) -> None:
         "--sbom=generator=generator", "--provenance=mode=max,version=v1", "-o", "out"
     )
 
-    out = every_client.folder / "out"
+    out = every_client.directory / "out"
     names = ["provenance.json", "result", "sbom-tools.spdx.json", "sbom.spdx.json"]
-    assert names == sorted(each.name for each in out.iterdir())
-    listed = json.loads((out / "sbom.spdx.json").read_text())
-    assert [{"name": "result"}] == listed["predicate"]["packages"]
-    assert ["result"] == [each["name"] for each in listed["subject"]]
+    assert names == sorted(path.name for path in out.iterdir())
+    sbom = json.loads((out / "sbom.spdx.json").read_text())
+    assert [{"name": "result"}] == sbom["predicate"]["packages"]
+    assert ["result"] == [subject["name"] for subject in sbom["subject"]]
     assert (
         "https://slsa.dev/provenance/v1"
         == json.loads((out / names[0]).read_text())["predicateType"]
@@ -59,64 +59,67 @@ def test_attestations_lie_beside_the_files(every_client: Project) -> None:
 
 @pytest.fixture
 def registry() -> Iterator[RegistryServer]:
-    """Lend an empty registry."""
+    """Yield an empty registry."""
     with run_registry() as registry:
         yield registry
 
 
 @needs_registry
-def test_pushed_image_brings_its_attestations(
+def test_pushed_image_includes_its_attestations(
     every_client: Project, registry: RegistryServer
 ) -> None:
-    """Those that a user asked for, at once or when a local image is pushed; else a small one."""
+    """Both `--push` and a later `docker push` send them; the default is minimal provenance."""
     every_client.write(GENERATOR)
     every_client.build("-t", "generator")
     every_client.write("FROM busybox\nARG WORD\nRUN echo $WORD >/f\n")
-    pushed, kept, plain = (f"{registry.host}/{name}:1" for name in ("pushed", "kept", "plain"))
-    wanted = ["--sbom=generator=generator", "--provenance=mode=max", "--build-arg=WORD=hello"]
+    pushed, stored, plain = (f"{registry.host}/{name}:1" for name in ("pushed", "kept", "plain"))
+    flags = ["--sbom=generator=generator", "--provenance=mode=max", "--build-arg=WORD=hello"]
 
-    every_client.build("-t", pushed, *wanted, "--push", "--iidfile=pushed")
-    every_client.build("-t", kept, *wanted, "--iidfile=kept")
-    every_client.docker("push", kept)
+    every_client.build("-t", pushed, *flags, "--push", "--iidfile=pushed")
+    every_client.build("-t", stored, *flags, "--iidfile=kept")
+    every_client.docker("push", stored)
     every_client.build("-t", plain, "--build-arg=WORD=hello", "--push", "--iidfile=plain")
 
-    for name in (pushed, kept):
-        full, packages = told(every_client, name)
+    for name in (pushed, stored):
+        full, packages = fetch_attestations(every_client, name)
         assert "hello" == full["invocation"]["parameters"]["args"]["build-arg:WORD"]
         assert {"name": "f"} in packages["SPDX"]["packages"]
-    small, _ = told(every_client, plain)
-    assert "buildConfig" not in small
-    assert small["materials"][0]["uri"].startswith("pkg:docker/busybox@latest")
-    ids = {(every_client.folder / name).read_text() for name in ("pushed", "kept", "plain")}
+    minimal, _ = fetch_attestations(every_client, plain)
+    assert "buildConfig" not in minimal
+    assert minimal["materials"][0]["uri"].startswith("pkg:docker/busybox@latest")
+    ids = {(every_client.directory / name).read_text() for name in ("pushed", "kept", "plain")}
     assert 1 == len(ids)
-    every_client.docker("image", "rm", pushed, kept, plain)
+    every_client.docker("image", "rm", pushed, stored, plain)
     assert "hello\n" == every_client.run(pushed, "cat /f")
 
 
-def told(project: Project, image: str) -> tuple[Any, Any]:
-    """Return the provenance and the list of packages that a registry has beside an image."""
-    form = "--format=[{{json .Provenance}},{{json .SBOM}}]"
-    printed = project.docker("buildx", "imagetools", "inspect", image, form)
+def fetch_attestations(project: Project, image: str) -> tuple[Any, Any]:
+    """Return the provenance and the SBOM of an image in a registry."""
+    template = "--format=[{{json .Provenance}},{{json .SBOM}}]"
+    printed = project.docker("buildx", "imagetools", "inspect", image, template)
     assert printed.code == 0, printed.err
     provenance, packages = json.loads(printed.out)
     return provenance["SLSA"], packages
 
 
-def test_archive_has_what_was_asked_for(project: Project) -> None:
+def test_oci_archive_has_attestations_only_on_request(project: Project) -> None:
     project.write("FROM busybox\nRUN echo >/f\n")
 
     project.build("-o", "type=oci,dest=asked.tar", "--provenance=true")
     project.build("-o", "type=oci,dest=plain.tar")
 
-    kinds = {
-        name: {each.get("platform", {}).get("os") for each in listed(project.folder / name)}
+    systems = {
+        name: {
+            manifest.get("platform", {}).get("os")
+            for manifest in read_index_manifests(project.directory / name)
+        }
         for name in ("asked.tar", "plain.tar")
     }
-    assert {"asked.tar": {"linux", "unknown"}, "plain.tar": set()} == kinds
+    assert {"asked.tar": {"linux", "unknown"}, "plain.tar": set()} == systems
 
 
-def listed(archive: Path) -> list[Any]:
-    """Return what the index lists that an archive holds; [] for a plain image."""
+def read_index_manifests(archive: Path) -> list[Any]:
+    """Return the manifests in the image index of an archive, or [] for a single image."""
     with tarfile.open(archive) as tar:
 
         def read(name: str) -> Any:
@@ -128,8 +131,8 @@ def listed(archive: Path) -> list[Any]:
         return list(read("blobs/" + top["digest"].replace(":", "/")).get("manifests", []))
 
 
-def test_past_build_tells_what_it_was_made_from(project: Project) -> None:
-    """By `history`, and in the metadata file; buildx reads the steps as those of BuildKit."""
+def test_history_and_metadata_file_list_the_build_materials(project: Project) -> None:
+    """The buildx client must be able to decode the steps as BuildKit's."""
     project.write(
         "FROM busybox AS a\nRUN --mount=type=cache,target=/c echo >/f\n"
         "FROM scratch\nCOPY --from=a --chown=1:2 --exclude=*.c /f /\nCOPY <<EOF /g\n1\nEOF\n"
@@ -137,18 +140,18 @@ def test_past_build_tells_what_it_was_made_from(project: Project) -> None:
     project.environment = {"BUILDX_METADATA_PROVENANCE": "max"}
 
     project.build("--metadata-file=facts.json")
-    facts = json.loads((project.folder / "facts.json").read_text())
-    ref = facts["buildx.build.ref"].rpartition("/")[2]
-    shown = project.docker("buildx", "history", "inspect", ref, "--format=json")
+    metadata = json.loads((project.directory / "facts.json").read_text())
+    ref = metadata["buildx.build.ref"].rpartition("/")[2]
+    inspection = project.docker("buildx", "history", "inspect", ref, "--format=json")
 
-    materials = facts["buildx.build.provenance"]["materials"]
+    materials = metadata["buildx.build.provenance"]["materials"]
     assert ["pkg:docker/busybox@latest?platform=linux%2Famd64"] == [
-        each["uri"] for each in materials
+        material["uri"] for material in materials
     ]
-    assert [each["uri"] for each in materials] == [
-        each["URI"] for each in json.loads(shown.out)["Materials"]
+    assert [material["uri"] for material in materials] == [
+        material["URI"] for material in json.loads(inspection.out)["Materials"]
     ]
-    attached = project.docker(
+    attachment = project.docker(
         "buildx", "history", "inspect", "attachment", "--type=provenance", ref
     )
-    assert "buildConfig" in json.loads(attached.out), attached.err
+    assert "buildConfig" in json.loads(attachment.out), attachment.err

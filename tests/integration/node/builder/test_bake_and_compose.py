@@ -1,4 +1,4 @@
-"""Several images at once: bake and compose."""
+"""Builds of several images with `buildx bake` and `compose`."""
 
 from __future__ import annotations
 
@@ -46,8 +46,8 @@ services:
 """
 
 
-def test_bake_builds_a_target_on_another(every_client: Project) -> None:
-    (every_client.folder / "docker-bake.hcl").write_text(TARGETS)
+def test_bake_uses_one_target_as_the_context_of_another(every_client: Project) -> None:
+    (every_client.directory / "docker-bake.hcl").write_text(TARGETS)
 
     printed = every_client.docker("buildx", "bake", "--progress=plain", "lower", "upper")
 
@@ -57,7 +57,7 @@ def test_bake_builds_a_target_on_another(every_client: Project) -> None:
 
 def test_compose_builds_its_services(every_client: Project) -> None:
     every_client.write("FROM busybox AS second\nCOPY f /f\nFROM second\nRUN cat /f >/g\n", f="text")
-    (every_client.folder / "compose.yaml").write_text(SERVICES)
+    (every_client.directory / "compose.yaml").write_text(SERVICES)
 
     printed = every_client.docker("compose", "build")
 
@@ -67,20 +67,20 @@ def test_compose_builds_its_services(every_client: Project) -> None:
 
 
 def test_compose_up_builds_and_watch_syncs_and_rebuilds(every_client: Project) -> None:
-    project, log = every_client, every_client.folder.parent / "log"
+    project, log = every_client, every_client.directory.parent / "log"
     project.write("FROM busybox\nCOPY src /src\nCOPY version /\n", src__page="1", version="1")
-    (project.folder / "compose.yaml").write_text(WATCHED)
+    (project.directory / "compose.yaml").write_text(WATCHED)
     assert 0 == project.docker("compose", "up", "--build", "-d").code
 
-    def shown() -> str:
+    def read_files() -> str:
         return project.docker("exec", "watched", "cat", "/src/page", "/version").out
 
     with log.open("w") as out, project.start("compose", "watch", "--no-up", output=out) as watch:
         try:
             wait_until(lambda: "Watch enabled" in log.read_text(), "the watch", 60)
-            (project.folder / "src/page").write_text("2")
-            wait_until(lambda: shown() == "21", "the synced file", 60)
-            (project.folder / "version").write_text("3")
-            wait_until(lambda: shown() == "23", "the rebuilt container", 60)
+            (project.directory / "src/page").write_text("2")
+            wait_until(lambda: read_files() == "21", "the synced file", 60)
+            (project.directory / "version").write_text("3")
+            wait_until(lambda: read_files() == "23", "the rebuilt container", 60)
         finally:
             os.killpg(watch.pid, signal.SIGTERM)

@@ -1,4 +1,4 @@
-"""What is built again, and what is not."""
+"""Build cache hits and misses."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ pytestmark = needs_plugins
 COPY, RUN = "COPY f /", "RUN cat /f"
 
 
-def test_unchanged_build_is_cached_whole(every_client: Project) -> None:
+def test_unchanged_build_is_fully_cached(every_client: Project) -> None:
     every_client.write("FROM busybox\nCOPY f /\nRUN cat /f\n", f=every_client.config.name)
     every_client.build("--iidfile", "one")
 
@@ -20,24 +20,24 @@ def test_unchanged_build_is_cached_whole(every_client: Project) -> None:
 
     assert again.steps()[COPY]
     assert again.steps()[RUN]
-    one, two = (every_client.folder / name for name in ("one", "two"))
-    assert one.read_text() == two.read_text()
+    first_id, second_id = (every_client.directory / name for name in ("one", "two"))
+    assert first_id.read_text() == second_id.read_text()
 
 
-def test_content_and_mode_count_and_times_do_not(project: Project) -> None:
+def test_cache_key_covers_content_and_mode_but_not_mtime(project: Project) -> None:
     project.write("FROM busybox\nCOPY f /\nRUN cat /f\n", f="1")
     project.build()
 
-    (project.folder / "f").touch()
+    (project.directory / "f").touch()
     touched = project.build().steps()
-    (project.folder / "f").chmod(0o700)
+    (project.directory / "f").chmod(0o700)
     changed = project.build().steps()
 
     assert (True, True) == (touched[COPY], touched[RUN])
     assert (False, False) == (changed[COPY], changed[RUN])
 
 
-def test_build_argument_counts_below_its_line(project: Project) -> None:
+def test_build_arg_invalidates_only_the_steps_after_its_declaration(project: Project) -> None:
     project.write("FROM busybox\nCOPY f /\nARG V\nRUN cat /f\n", f="2")
     project.build("--build-arg", "V=1")
 
@@ -46,7 +46,7 @@ def test_build_argument_counts_below_its_line(project: Project) -> None:
     assert (True, False) == (other[COPY], other[RUN])
 
 
-def test_stage_that_nothing_needs_does_not_run(project: Project) -> None:
+def test_unused_stage_is_skipped(project: Project) -> None:
     project.write(
         "FROM busybox AS a\nRUN echo first\nFROM busybox AS b\nRUN echo second\n"
         "FROM a\nRUN echo third\n"
@@ -57,22 +57,22 @@ def test_stage_that_nothing_needs_does_not_run(project: Project) -> None:
     assert {"RUN echo first", "RUN echo third"} == {name for name in steps if "RUN" in name}
 
 
-def test_pruned_cache_gives_its_space_back(project: Project) -> None:
-    project.docker("builder", "prune", "-af")  # what other tests left
+def test_builder_prune_reclaims_space(project: Project) -> None:
+    project.docker("builder", "prune", "-af")  # remove the cache of other tests
     project.write("FROM busybox\nRUN head -c 3000000 /dev/zero >/big\n")
     project.build("-o", "type=cacheonly")
 
-    listed = project.docker("buildx", "du")
+    usage = project.docker("buildx", "du")
     pruned = project.docker("builder", "prune", "-af")
     again = project.build("-o", "type=cacheonly").steps()
 
-    assert "Total:" in listed.out
+    assert "Total:" in usage.out
     assert "Total:" in pruned.out
     assert re.fullmatch(r"3(\.0\d*)?MB", pruned.out.rpartition("Total:")[2].strip())
     assert not again["RUN head -c 3000000 /dev/zero >/big"]
 
 
-def test_filter_builds_one_stage_without_the_cache(project: Project) -> None:
+def test_no_cache_filter_rebuilds_only_the_named_stage(project: Project) -> None:
     project.write("FROM busybox AS a\nRUN echo kept\nFROM a AS b\nRUN echo again\n")
     project.build()
 

@@ -1,4 +1,4 @@
-"""Caches that others take steps from: in images, and in folders of the client."""
+"""Cache import and export with the inline and local backends."""
 
 from __future__ import annotations
 
@@ -14,54 +14,56 @@ pytestmark = needs_plugins
 
 
 @pytest.mark.skipif(BINARY is None, reason="needs docker-registry")
-def test_image_from_a_registry_spares_its_steps(every_client: Project) -> None:
+def test_inline_cache_of_a_pushed_image_is_imported(every_client: Project) -> None:
     every_client.write("FROM busybox\nCOPY f /\nRUN cat /f && date +%N >/t\n", f="shared")
     with run_registry() as registry:
         name = f"{registry.host}/shared"
         every_client.build("--cache-to", "type=inline", "-t", name)
-        made = every_client.run(name, "cat /t")
-        for words in (["push", name], ["rmi", name], ["builder", "prune", "-af"]):
-            assert 0 == every_client.docker(*words).code
+        timestamp = every_client.run(name, "cat /t")
+        for arguments in (["push", name], ["rmi", name], ["builder", "prune", "-af"]):
+            assert 0 == every_client.docker(*arguments).code
 
         again = every_client.build("--cache-from", name, "-t", name)
 
-        kept = [kept for step, kept in again.steps().items() if "COPY" in step or "RUN" in step]
-        assert [True, True] == kept
-        assert made == every_client.run(name, "cat /t")
+        cached = [
+            cached for step, cached in again.steps().items() if "COPY" in step or "RUN" in step
+        ]
+        assert [True, True] == cached
+        assert timestamp == every_client.run(name, "cat /t")
         every_client.docker("rmi", name)
 
 
-def test_folder_of_the_client_has_the_steps_of_all_stages(every_client: Project) -> None:
+def test_local_cache_in_max_mode_covers_all_stages(every_client: Project) -> None:
     every_client.write(
         "FROM busybox AS made\nRUN date +%N >/t\nFROM busybox\nCOPY --from=made /t /\n"
     )
-    folder = str(every_client.folder.parent / "käse")
-    every_client.build("--cache-to", f"type=local,dest={folder},mode=max", "-t", "first")
+    directory = str(every_client.directory.parent / "käse")
+    every_client.build("--cache-to", f"type=local,dest={directory},mode=max", "-t", "first")
     every_client.docker("builder", "prune", "-af")
 
-    again = every_client.build("--cache-from", f"type=local,src={folder}", "-t", "second")
+    again = every_client.build("--cache-from", f"type=local,src={directory}", "-t", "second")
 
-    kept = [kept for step, kept in again.steps().items() if "COPY" in step or "RUN" in step]
-    assert [True, True] == kept
+    cached = [cached for step, cached in again.steps().items() if "COPY" in step or "RUN" in step]
+    assert [True, True] == cached
     assert every_client.run("first", "cat /t") == every_client.run("second", "cat /t")
 
 
-def test_folder_keeps_its_cache_when_the_next_one_does_not_fit(project: Project) -> None:
+def test_local_cache_survives_an_export_that_fills_the_disk(project: Project) -> None:
     project.write("FROM busybox\nRUN date +%N >/t\n")
-    folder = project.folder.parent / "cache"
-    folder.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", folder], check=True)
+    directory = project.directory.parent / "cache"
+    directory.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", directory], check=True)
     try:
-        project.build("--cache-to", f"type=local,dest={folder}")
+        project.build("--cache-to", f"type=local,dest={directory}")
         project.write("FROM busybox\nRUN date +%N >/t\nRUN head -c 3000000 /dev/urandom >/x\n")
-        failed = project.docker("build", "--cache-to", f"type=local,dest={folder}", ".")
+        failed = project.docker("build", "--cache-to", f"type=local,dest={directory}", ".")
         project.docker("builder", "prune", "-af")
         project.write("FROM busybox\nRUN date +%N >/t\n")
 
-        again = project.build("--cache-from", f"type=local,src={folder}")
+        again = project.build("--cache-from", f"type=local,src={directory}")
 
         assert "no space left on device" in failed.err
-        assert [True] == [kept for step, kept in again.steps().items() if "RUN" in step]
-        assert [] == list((folder / "ingest").iterdir())
+        assert [True] == [cached for step, cached in again.steps().items() if "RUN" in step]
+        assert [] == list((directory / "ingest").iterdir())
     finally:
-        subprocess.run(["umount", folder], check=True)
+        subprocess.run(["umount", directory], check=True)

@@ -1,4 +1,4 @@
-"""Checks of a Dockerfile, and questions about it that build nothing."""
+"""Build checks (`docker build --check`)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.integration.node.builder.conftest import Project
 pytestmark = needs_plugins
 
 
-def test_finding_of_a_check_is_told(project: Project) -> None:
+def test_lint_warning_is_reported_by_check_and_by_build(project: Project) -> None:
     project.write("FROM busybox\nCMD echo hi\n")
 
     checked = project.docker("build", "--check", ".")
@@ -19,7 +19,7 @@ def test_finding_of_a_check_is_told(project: Project) -> None:
     assert "1 warning found" in built.err
 
 
-def test_clean_file_passes(project: Project) -> None:
+def test_clean_dockerfile_passes_the_check(project: Project) -> None:
     project.write('FROM busybox\nCMD ["true"]\n')
 
     checked = project.docker("build", "--check", ".")

@@ -1,4 +1,4 @@
-"""Images built without BuildKit: by docker-py, and by the docker command with it turned off."""
+"""The classic builder, used by docker-py and by the CLI with DOCKER_BUILDKIT=0."""
 
 from __future__ import annotations
 
@@ -21,23 +21,23 @@ from docker.errors import APIError, BuildError
 from tests.integration.node.node import Node
 
 CLASSIC = {"DOCKER_BUILDKIT": "0"}
-COPIES = "FROM busybox\nCOPY x /\n"
+COPY_DOCKERFILE = "FROM busybox\nCOPY x /\n"
 
 
-def packed(**files: str) -> bytes:
+def make_context(**files: str) -> bytes:
     """Return a tar of files."""
-    found = io.BytesIO()
-    with tarfile.open(fileobj=found, mode="w") as tar:
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as tar:
         for name, text in files.items():
             entry = tarfile.TarInfo(name)
             entry.size = len(text)
             tar.addfile(entry, io.BytesIO(text.encode()))
-    return found.getvalue()
+    return buffer.getvalue()
 
 
 @pytest.fixture
 def client(daemon: Node) -> Iterator[DockerClient]:
-    """Lend docker-py on the shared daemon."""
+    """Yield docker-py on the shared daemon."""
     client = daemon.api()
     yield client
     client.close()
@@ -45,7 +45,7 @@ def client(daemon: Node) -> Iterator[DockerClient]:
 
 @pytest.fixture
 def context(tmp_path: Path) -> Path:
-    """Return a folder with a Dockerfile and what it copies."""
+    """Return a context with a Dockerfile and the files that it copies."""
     (tmp_path / "Dockerfile").write_text(
         "ARG BASE=busybox\nFROM $BASE AS make\nARG WORD=none\nRUN echo $WORD > /made\n"
         "FROM busybox\nENV GREETING=hello\nCOPY --from=make /made /\nCOPY . /all/\n"
@@ -66,19 +66,19 @@ def test_docker_py_builds_an_image(client: DockerClient, context: Path) -> None:
     assert "test" == image.labels["by"]
     assert b"said\n" == client.containers.run(image, remove=True)
     assert b"kept\n" == client.containers.run(image, "ls /all", remove=True)
-    shown = "".join(line.get("stream", "") for line in lines)
-    assert "Step 1/9 : FROM $BASE AS make\n" in shown
-    assert shown.endswith(f"Successfully built {image.id[7:19]}\nSuccessfully tagged py:1\n")
+    output = "".join(line.get("stream", "") for line in lines)
+    assert "Step 1/9 : FROM $BASE AS make\n" in output
+    assert output.endswith(f"Successfully built {image.id[7:19]}\nSuccessfully tagged py:1\n")
 
 
-def test_docker_py_builds_from_a_dockerfile_alone(client: DockerClient) -> None:
+def test_docker_py_builds_from_a_dockerfile_without_a_context(client: DockerClient) -> None:
     image, _ = client.images.build(fileobj=io.BytesIO(b"FROM busybox\nRUN touch /x\n"))
 
     assert b"/x\n" == client.containers.run(image, "ls /x", remove=True)
 
 
-def test_docker_py_raises_what_went_wrong(client: DockerClient) -> None:
-    """A failed command after lines of output, a mistake in the file before any."""
+def test_docker_py_raises_build_and_parse_errors(client: DockerClient) -> None:
+    """A failed RUN is reported in the stream, and a parse error by the HTTP status."""
     with pytest.raises(BuildError) as failed:
         client.images.build(fileobj=io.BytesIO(b"FROM busybox\nRUN echo why; exit 3\n"))
     with pytest.raises(APIError) as refused:
@@ -90,7 +90,7 @@ def test_docker_py_raises_what_went_wrong(client: DockerClient) -> None:
     assert "unknown instruction: RUNN (did you mean RUN?)" in refused.value.explanation
 
 
-def test_docker_command_builds_without_buildkit(daemon: Node, context: Path) -> None:
+def test_cli_builds_without_buildkit(daemon: Node, context: Path) -> None:
     first = daemon.docker("build", "-t", "cli:1", str(context), environment=CLASSIC)
     (context / "other").write_text("")
     second = daemon.docker("build", "-q", "-t", "cli:2", str(context), environment=CLASSIC)
@@ -101,7 +101,7 @@ def test_docker_command_builds_without_buildkit(daemon: Node, context: Path) -> 
     assert "kept\nother\n" == daemon.docker("run", "--rm", "cli:2", "ls").stdout
 
 
-def test_second_build_comes_from_the_cache(daemon: Node, context: Path) -> None:
+def test_second_build_uses_the_cache(daemon: Node, context: Path) -> None:
     daemon.docker("build", "-t", "cached:1", str(context), environment=CLASSIC)
     second = daemon.docker("build", "-t", "cached:2", str(context), environment=CLASSIC)
 
@@ -110,10 +110,9 @@ def test_second_build_comes_from_the_cache(daemon: Node, context: Path) -> None:
     assert 1 == len(set(ids))
 
 
-def test_dockerfile_may_lie_elsewhere(
+def test_dockerfile_may_be_outside_the_context_or_on_stdin(
     daemon: Node, context: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    """Outside of the context, or on standard input with it or alone."""
     outside = tmp_path_factory.mktemp("outside") / "file"
     outside.write_text("FROM busybox\nCOPY kept /\n")
 
@@ -131,15 +130,17 @@ def test_dockerfile_may_lie_elsewhere(
 
 
 @pytest.mark.parametrize("compress", [gzip.compress, lzma.compress, zstandard.compress])
-def test_contexts_come_compressed(client: DockerClient, compress: Callable[[bytes], bytes]) -> None:
-    content = io.BytesIO(compress(packed(Dockerfile=COPIES, x="found\n")))
+def test_compressed_contexts_are_accepted(
+    client: DockerClient, compress: Callable[[bytes], bytes]
+) -> None:
+    content = io.BytesIO(compress(make_context(Dockerfile=COPY_DOCKERFILE, x="found\n")))
 
     image, _ = client.images.build(fileobj=content, custom_context=True)
 
     assert b"found\n" == client.containers.run(image, "cat /x", remove=True)
 
 
-def test_prune_frees_what_only_builds_use(client: DockerClient) -> None:
+def test_prune_frees_cache_that_no_image_uses(client: DockerClient) -> None:
     client.images.build(
         fileobj=io.BytesIO(b"FROM busybox\nRUN dd if=/dev/zero of=/x bs=1M count=3\n")
     )
@@ -152,8 +153,8 @@ def test_prune_frees_what_only_builds_use(client: DockerClient) -> None:
 
 
 @pytest.fixture
-def served(tmp_path: Path) -> Iterator[str]:
-    """Serve a folder over http; return its address."""
+def server_url(tmp_path: Path) -> Iterator[str]:
+    """Serve the test's directory over HTTP, and yield its URL."""
     handler = partial(SimpleHTTPRequestHandler, directory=str(tmp_path))
     with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
         thread = threading.Thread(target=server.serve_forever)
@@ -163,15 +164,17 @@ def served(tmp_path: Path) -> Iterator[str]:
         thread.join()
 
 
-def test_context_is_fetched_from_an_address(
-    client: DockerClient, tmp_path: Path, served: str
+def test_remote_context_is_fetched_from_a_url(
+    client: DockerClient, tmp_path: Path, server_url: str
 ) -> None:
-    """A Dockerfile alone, a tar, a git repository."""
+    """The URL may name a Dockerfile, a tar or a git repository."""
     (tmp_path / "file").write_text("FROM busybox\nRUN echo one >/x\n")
-    (tmp_path / "all.tar.gz").write_bytes(gzip.compress(packed(Dockerfile=COPIES, x="two\n")))
+    (tmp_path / "all.tar.gz").write_bytes(
+        gzip.compress(make_context(Dockerfile=COPY_DOCKERFILE, x="two\n"))
+    )
     repository = tmp_path / "r.git"
     (tmp_path / "sub").mkdir()
-    (tmp_path / "sub" / "Dockerfile").write_text(COPIES)
+    (tmp_path / "sub" / "Dockerfile").write_text(COPY_DOCKERFILE)
     (tmp_path / "sub" / "x").write_text("three\n")
     git = ["git", "-c", "user.name=a", "-c", "user.email=a@b", "-C", str(tmp_path)]
     for command in (
@@ -183,11 +186,11 @@ def test_context_is_fetched_from_an_address(
         subprocess.run([*git, *command.split()], check=True)
     subprocess.run(["git", "-C", str(repository), "update-server-info"], check=True)
 
-    for address, expected in (
-        (f"{served}/file", b"one\n"),
-        (f"{served}/all.tar.gz", b"two\n"),
-        (f"{served}/r.git#main:sub", b"three\n"),
+    for url, expected in (
+        (f"{server_url}/file", b"one\n"),
+        (f"{server_url}/all.tar.gz", b"two\n"),
+        (f"{server_url}/r.git#main:sub", b"three\n"),
     ):
-        image, lines = client.images.build(path=address)
+        image, lines = client.images.build(path=url)
         assert expected == client.containers.run(image, "cat /x", remove=True)
         assert any(line.get("stream", "").startswith("Step 1/2 : FROM") for line in lines)

@@ -1,4 +1,4 @@
-"""What counts for the cache of a build, and what is kept of unchanged files."""
+"""Content hashes of build sources, and the hash cache for unchanged files."""
 
 from __future__ import annotations
 
@@ -21,23 +21,23 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 
 @pytest.fixture
-def tree(tmp_path: Path) -> FileOpsHarness:
-    """Lend a context with some files."""
-    made = FileOpsHarness(tmp_path)
-    write_files(made.context, {"a": "a", "d/b": "b", "d/e/c": "c", "link": "->a", "d/gone": "g"})
-    return made
+def fileops(tmp_path: Path) -> FileOpsHarness:
+    """Return a harness with files in its context."""
+    harness = FileOpsHarness(tmp_path)
+    write_files(harness.context, {"a": "a", "d/b": "b", "d/e/c": "c", "link": "->a", "d/gone": "g"})
+    return harness
 
 
-def replace(path: Path, content: str) -> None:
-    """Write a file as clients' folders get theirs: a new one takes the place of the old."""
+def replace_file(path: Path, content: str) -> None:
+    """Replace a file by renaming a new one over it, as the context transfer does."""
     new = path.with_name(f"{path.name}.new")
     new.write_text(content)
     new.replace(path)
 
 
 CHANGES: dict[str, Callable[[Path], object]] = {
-    "content": lambda root: replace(root / "d/e/c", "other"),
-    "content of the same size": lambda root: replace(root / "d/b", "x"),
+    "content": lambda root: replace_file(root / "d/e/c", "other"),
+    "content of the same size": lambda root: replace_file(root / "d/b", "x"),
     "name": lambda root: (root / "d/b").rename(root / "d/bb"),
     "new file": lambda root: (root / "d/e/new").write_text(""),
     "new empty directory": lambda root: (root / "d/new").mkdir(),
@@ -50,113 +50,115 @@ CHANGES: dict[str, Callable[[Path], object]] = {
 
 
 @pytest.mark.parametrize("change", CHANGES)
-async def test_change_gives_another_digest(tree: FileOpsHarness, change: str) -> None:
-    before = await tree.digest()
+async def test_change_alters_the_digest(fileops: FileOpsHarness, change: str) -> None:
+    before = await fileops.digest()
 
-    CHANGES[change](tree.context)
+    CHANGES[change](fileops.context)
 
-    assert before != await tree.digest()
+    assert before != await fileops.digest()
 
 
-async def test_times_do_not_count(tree: FileOpsHarness) -> None:
-    before = await tree.digest()
+async def test_mtime_does_not_affect_the_digest(fileops: FileOpsHarness) -> None:
+    before = await fileops.digest()
 
-    for path in (tree.context / "a", tree.context / "d", tree.context):
+    for path in (fileops.context / "a", fileops.context / "d", fileops.context):
         os.utime(path, (1, 2))
 
-    assert before == await tree.digest()
+    assert before == await fileops.digest()
 
 
-async def test_files_beside_the_wanted_ones_do_not_count(tree: FileOpsHarness) -> None:
-    before = [await tree.digest("d/e"), await tree.digest("/", exclude=["a"])]
+async def test_unselected_files_do_not_affect_the_digest(fileops: FileOpsHarness) -> None:
+    before = [await fileops.digest("d/e"), await fileops.digest("/", exclude=["a"])]
 
-    replace(tree.context / "a", "other")
+    replace_file(fileops.context / "a", "other")
 
-    assert before == [await tree.digest("d/e"), await tree.digest("/", exclude=["a"])]
-
-
-async def test_selection_by_patterns_counts_what_it_takes(tree: FileOpsHarness) -> None:
-    by_parents = await tree.digest("**/c", keeps_parents=True)
-    by_wildcard = await tree.digest("d/*")
-
-    replace(tree.context / "d/b", "other")
-
-    assert by_parents == await tree.digest("**/c", keeps_parents=True)
-    assert by_wildcard != await tree.digest("d/*")
+    assert before == [await fileops.digest("d/e"), await fileops.digest("/", exclude=["a"])]
 
 
-async def test_missing_path_is_named(tree: FileOpsHarness) -> None:
+async def test_digest_covers_exactly_the_files_that_patterns_match(fileops: FileOpsHarness) -> None:
+    by_parents = await fileops.digest("**/c", keeps_parents=True)
+    by_wildcard = await fileops.digest("d/*")
+
+    replace_file(fileops.context / "d/b", "other")
+
+    assert by_parents == await fileops.digest("**/c", keeps_parents=True)
+    assert by_wildcard != await fileops.digest("d/*")
+
+
+async def test_missing_path_is_reported(fileops: FileOpsHarness) -> None:
     with pytest.raises(NoSuchSource, match=r'^"/d/nope": not found$'):
-        await tree.digest("d/nope")
+        await fileops.digest("d/nope")
 
 
-async def test_known_files_give_the_digest_that_reading_gives(tree: FileOpsHarness) -> None:
-    """After each change: by a process that knows the files, and by one that reads them all."""
+async def test_cached_digest_equals_a_fresh_digest_after_each_change(
+    fileops: FileOpsHarness,
+) -> None:
     for change in CHANGES.values():
-        await tree.digest()
-        change(tree.context)
-        known = await tree.digest()
+        await fileops.digest()
+        change(fileops.context)
+        cached_digest = await fileops.digest()
 
-        anew = FileOps(tree.root / f"memory-{known[-8:]}")
+        uncached = FileOps(fileops.root / f"memory-{cached_digest[-8:]}")
         part = CopyPart(source=StepFiles("s"), paths=("/",))
-        assert known == await anew.digest(FileTree(tree.context), part)
+        assert cached_digest == await uncached.digest(FileTree(fileops.context), part)
 
 
-async def test_unchanged_directories_are_not_read_again(tree: FileOpsHarness) -> None:
-    """Only the changed directory's entries are looked at: a budget of a few is enough."""
+async def test_unchanged_directories_are_not_hashed_again(fileops: FileOpsHarness) -> None:
+    """Only the changed directory's entries are read, so a small budget is enough."""
     for number in range(2100):
-        (tree.context / "d/e" / f"{number}").write_text(f"{number}")
-    wait_for_the_next_tick(tree.context / "d/e")
-    await tree.digest()
-    replace(tree.context / "d/b", "other")
-    [known] = (tree.root / "memory").iterdir()
-    root = os.open(tree.context, os.O_RDONLY)
+        (fileops.context / "d/e" / f"{number}").write_text(f"{number}")
+    wait_for_the_next_tick(fileops.context / "d/e")
+    await fileops.digest()
+    replace_file(fileops.context / "d/b", "other")
+    [cache_file] = (fileops.root / "memory").iterdir()
+    root = os.open(fileops.context, os.O_RDONLY)
 
     rules = ["/"], [], False, False
     with pytest.raises(HashBudgetExceeded):
         jobs.digest(root, "", *rules, budget=10)
-    found = jobs.digest(root, str(known), *rules, budget=10)
+    digest = jobs.digest(root, str(cache_file), *rules, budget=10)
 
     os.close(root)
-    assert found == await tree.digest()
+    assert digest == await fileops.digest()
 
 
-async def test_damaged_memory_is_forgotten(tree: FileOpsHarness) -> None:
-    before = await tree.digest()
-    [known] = (tree.root / "memory").iterdir()
-    known.write_bytes(known.read_bytes()[:-3])
+async def test_corrupt_hash_cache_is_ignored(fileops: FileOpsHarness) -> None:
+    before = await fileops.digest()
+    [cache_file] = (fileops.root / "memory").iterdir()
+    cache_file.write_bytes(cache_file.read_bytes()[:-3])
 
-    assert before == await tree.digest()
-
-
-async def test_memory_of_a_deleted_folder_is_deleted_at_the_start(tree: FileOpsHarness) -> None:
-    await tree.digest()
-    tree.context.rename(tree.root / "elsewhere")
-
-    FileOps(tree.root / "memory")
-
-    assert [] == list((tree.root / "memory").iterdir())
+    assert before == await fileops.digest()
 
 
-async def test_owners_count_where_they_are_asked_for(tree: FileOpsHarness) -> None:
+async def test_hash_cache_of_a_deleted_directory_is_removed_at_startup(
+    fileops: FileOpsHarness,
+) -> None:
+    await fileops.digest()
+    fileops.context.rename(fileops.root / "elsewhere")
+
+    FileOps(fileops.root / "memory")
+
+    assert [] == list((fileops.root / "memory").iterdir())
+
+
+async def test_owners_affect_the_digest_only_on_request(fileops: FileOpsHarness) -> None:
     part = CopyPart(source=StepFiles("s"), paths=("/",))
 
     async def digests() -> list[str]:
         both = [False, True]
         return [
-            await tree.files.digest(FileTree(tree.context), part, with_owners=each) for each in both
+            await fileops.files.digest(FileTree(fileops.context), part, with_owners=with_owners)
+            for with_owners in both
         ]
 
     before = await digests()
-    os.chown(tree.context / "a", 7, 8)
+    os.chown(fileops.context / "a", 7, 8)
 
-    assert [True, False] == [
-        one == other for one, other in zip(before, await digests(), strict=True)
-    ]
+    assert [True, False] == [old == new for old, new in zip(before, await digests(), strict=True)]
 
 
 def wait_for_the_next_tick(path: Path) -> None:
-    """Wait until the kernel's clock shows another time than at a directory's last change."""
+    """Wait until the kernel's coarse clock has moved past the directory's ctime."""
     probe = path.parent.parent.parent / "probe"
     changed = path.stat().st_ctime_ns
     while probe.stat().st_ctime_ns < changed + 30_000_000 if probe.exists() else True:
@@ -164,17 +166,17 @@ def wait_for_the_next_tick(path: Path) -> None:
 
 
 @pytest.mark.parametrize("size", [(1 << 20) + 1, (24 << 20) + 1])
-async def test_large_file_counts_to_its_end_in_little_memory(
-    tree: FileOpsHarness, size: int
+async def test_large_file_is_hashed_fully_in_bounded_memory(
+    fileops: FileOpsHarness, size: int
 ) -> None:
-    """The daemon digests a few large files itself, in as many threads as there are processors."""
-    replace(tree.context / "large", "a" * size)
-    before = await tree.digest()
-    replace(tree.context / "large", "a" * (size - 1) + "b")
+    """The daemon hashes a few large files in its own process, with one thread per CPU."""
+    replace_file(fileops.context / "large", "a" * size)
+    before = await fileops.digest()
+    replace_file(fileops.context / "large", "a" * (size - 1) + "b")
 
     tracemalloc.start()
     try:
-        after = await tree.digest()
+        after = await fileops.digest()
         _, peak_bytes = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()

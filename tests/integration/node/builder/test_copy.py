@@ -1,4 +1,4 @@
-"""COPY as the Dockerfile reference says it, on real files, layers and mounts."""
+"""COPY as the Dockerfile reference specifies it, on real files, layers and mounts."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from engine.core.runtime.id_maps import IdMap, IdMaps
 from engine.core.runtime.users import NoSuchUser
 from tests.integration.node.builder.fileops_harness import (
     FileOpsHarness,
-    listing,
     mode_and_owner,
+    read_files,
     write_files,
 )
 
@@ -33,15 +33,15 @@ SOURCES = {
 
 
 @pytest.fixture
-def tree(tmp_path: Path) -> FileOpsHarness:
-    """Lend a context with some files, and a tree that has accounts."""
-    made = FileOpsHarness(tmp_path)
-    write_files(made.context, SOURCES)
-    return made
+def fileops(tmp_path: Path) -> FileOpsHarness:
+    """Return a harness with files in its context and users in its lower directory."""
+    harness = FileOpsHarness(tmp_path)
+    write_files(harness.context, SOURCES)
+    return harness
 
 
 @pytest.mark.parametrize(
-    ("words", "expected"),
+    ("arguments", "expected"),
     [
         (("a.txt", "/new"), {"new": "a"}),
         (("a.txt", "/new/"), {"new": "/", "new/a.txt": "a"}),
@@ -57,105 +57,109 @@ def tree(tmp_path: Path) -> FileOpsHarness:
         (("../a.txt", "/new"), {"new": "a"}),
     ],
 )
-async def test_sources_go_where_the_reference_says(
-    tree: FileOpsHarness, words: tuple[str, ...], expected: dict[str, str]
+async def test_sources_and_destinations_follow_the_dockerfile_reference(
+    fileops: FileOpsHarness, arguments: tuple[str, ...], expected: dict[str, str]
 ) -> None:
-    await tree.copy(*words)
+    await fileops.copy(*arguments)
 
-    assert expected == listing(tree.upper)
-
-
-async def test_existing_directory_takes_a_file_and_keeps_its_looks(tree: FileOpsHarness) -> None:
-    write_files(tree.below, {"tmp/old": "old"})
-    (tree.below / "tmp").chmod(0o1777)
-    os.utime(tree.below / "tmp", (5, 6))
-
-    await tree.copy("a.txt", "/tmp")
-
-    assert ("1777", 0, 0) == mode_and_owner(tree.upper / "tmp")
-    assert 6 == (tree.upper / "tmp").stat().st_mtime
-    with tree.merged() as root:
-        assert {"old": "old", "a.txt": "a"} == listing(root / "tmp")
+    assert expected == read_files(fileops.upper)
 
 
-async def test_existing_directory_gets_the_time_of_the_one_copied_into_it(
-    tree: FileOpsHarness,
+async def test_copy_into_an_existing_directory_keeps_its_mode_and_mtime(
+    fileops: FileOpsHarness,
 ) -> None:
-    write_files(tree.below, {"d/old": "old"})
-    os.utime(tree.below / "d", (5, 6))
-    os.utime(tree.context / "dir", (7, 8))
+    write_files(fileops.lower, {"tmp/old": "old"})
+    (fileops.lower / "tmp").chmod(0o1777)
+    os.utime(fileops.lower / "tmp", (5, 6))
 
-    await tree.copy("dir", "/d")
+    await fileops.copy("a.txt", "/tmp")
 
-    assert 8 == (tree.upper / "d").stat().st_mtime
+    assert ("1777", 0, 0) == mode_and_owner(fileops.upper / "tmp")
+    assert 6 == (fileops.upper / "tmp").stat().st_mtime
+    with fileops.merged() as root:
+        assert {"old": "old", "a.txt": "a"} == read_files(root / "tmp")
+
+
+async def test_existing_directory_gets_the_mtime_of_the_copied_directory(
+    fileops: FileOpsHarness,
+) -> None:
+    write_files(fileops.lower, {"d/old": "old"})
+    os.utime(fileops.lower / "d", (5, 6))
+    os.utime(fileops.context / "dir", (7, 8))
+
+    await fileops.copy("dir", "/d")
+
+    assert 8 == (fileops.upper / "d").stat().st_mtime
 
 
 @pytest.mark.parametrize(("chown", "group"), [("", 33), ("5", 5)])
-async def test_new_directories_take_the_group_that_one_above_passes_on(
-    tree: FileOpsHarness, chown: str, group: int
+async def test_new_directories_inherit_the_group_of_a_setgid_parent(
+    fileops: FileOpsHarness, chown: str, group: int
 ) -> None:
-    write_files(tree.below, {"shared": None})
-    os.chown(tree.below / "shared", 0, 33)
-    (tree.below / "shared").chmod(0o2770)
+    write_files(fileops.lower, {"shared": None})
+    os.chown(fileops.lower / "shared", 0, 33)
+    (fileops.lower / "shared").chmod(0o2770)
 
-    await tree.copy("dir", "/shared/new/deep", owner=chown)
+    await fileops.copy("dir", "/shared/new/deep", owner=chown)
 
     for path in ("shared/new", "shared/new/deep"):
-        assert ("2755", int(chown or 0), group) == mode_and_owner(tree.upper / path)
+        assert ("2755", int(chown or 0), group) == mode_and_owner(fileops.upper / path)
 
 
-async def test_directories_are_merged_and_files_replaced(tree: FileOpsHarness) -> None:
-    write_files(tree.below, {"d/x": "old", "d/deep/z": "z", "d/deep/y": "old"})
+async def test_directories_are_merged_and_files_replaced(fileops: FileOpsHarness) -> None:
+    write_files(fileops.lower, {"d/x": "old", "d/deep/z": "z", "d/deep/y": "old"})
 
-    await tree.copy("dir", "/d")
+    await fileops.copy("dir", "/d")
 
-    with tree.merged() as root:
-        assert {"x": "x", "deep": "/", "deep/y": "y", "deep/z": "z", "empty": "/"} == listing(
+    with fileops.merged() as root:
+        assert {"x": "x", "deep": "/", "deep/y": "y", "deep/z": "z", "empty": "/"} == read_files(
             root / "d"
         )
 
 
-async def test_link_in_the_destination_is_followed_inside_the_tree(tree: FileOpsHarness) -> None:
-    write_files(tree.below, {"usr/lib/old": "old", "lib": "->/usr/lib", "up": "->../../../usr"})
+async def test_symlink_in_the_destination_is_resolved_inside_the_rootfs(
+    fileops: FileOpsHarness,
+) -> None:
+    write_files(fileops.lower, {"usr/lib/old": "old", "lib": "->/usr/lib", "up": "->../../../usr"})
 
-    await tree.copy("a.txt", "/lib/")
-    await tree.copy("b.txt", "/up/new/b")
+    await fileops.copy("a.txt", "/lib/")
+    await fileops.copy("b.txt", "/up/new/b")
 
-    assert {"a.txt": "a"} == listing(tree.upper / "usr/lib")
-    assert "b" == (tree.upper / "usr/new/b").read_text()
-    assert not (tree.upper / "lib").exists()
-
-
-async def test_linked_copy_follows_no_link_of_the_tree(tree: FileOpsHarness) -> None:
-    write_files(tree.below, {"usr/lib/old": "old", "lib": "->/usr/lib"})
-
-    await tree.copy("a.txt", "/lib/", is_link=True)
-
-    assert {"lib": "/", "lib/a.txt": "a"} == listing(tree.upper)
+    assert {"a.txt": "a"} == read_files(fileops.upper / "usr/lib")
+    assert "b" == (fileops.upper / "usr/new/b").read_text()
+    assert not (fileops.upper / "lib").exists()
 
 
-async def test_link_of_a_source_leads_into_its_own_tree(tree: FileOpsHarness) -> None:
-    write_files(tree.context, {"etc/passwd": "mine"})
+async def test_copy_link_does_not_follow_symlinks_of_lower_layers(fileops: FileOpsHarness) -> None:
+    write_files(fileops.lower, {"usr/lib/old": "old", "lib": "->/usr/lib"})
 
-    await tree.copy("out", "/copied")
+    await fileops.copy("a.txt", "/lib/", is_link=True)
 
-    assert "mine" == (tree.upper / "copied").read_text()
+    assert {"lib": "/", "lib/a.txt": "a"} == read_files(fileops.upper)
 
 
-async def test_links_in_a_copied_directory_stay_links(tree: FileOpsHarness) -> None:
-    await tree.copy(".", "/all")
+async def test_source_symlink_is_resolved_inside_the_context(fileops: FileOpsHarness) -> None:
+    write_files(fileops.context, {"etc/passwd": "mine"})
 
-    assert "->/etc/passwd" == listing(tree.upper / "all")["out"]
+    await fileops.copy("out", "/copied")
+
+    assert "mine" == (fileops.upper / "copied").read_text()
+
+
+async def test_symlinks_in_a_copied_directory_are_preserved(fileops: FileOpsHarness) -> None:
+    await fileops.copy(".", "/all")
+
+    assert "->/etc/passwd" == read_files(fileops.upper / "all")["out"]
 
 
 @pytest.mark.parametrize("shared", [True, False])
-async def test_missing_source_is_named(tree: FileOpsHarness, shared: bool) -> None:
+async def test_missing_source_is_reported(fileops: FileOpsHarness, shared: bool) -> None:
     with pytest.raises(NoSuchSource, match=r'^"/nope": not found$'):
-        await tree.copy("nope", "/", shared=shared)
+        await fileops.copy("nope", "/", shared=shared)
 
 
 @pytest.mark.parametrize(
-    ("words", "message"),
+    ("arguments", "message"),
     [
         (("dir", "/etc/passwd"), "cannot copy to non-directory: /etc/passwd"),
         (("a.txt", "/etc/passwd/"), "cannot copy to non-directory: /etc/passwd"),
@@ -165,112 +169,114 @@ async def test_missing_source_is_named(tree: FileOpsHarness, shared: bool) -> No
     ],
 )
 async def test_file_and_directory_do_not_replace_one_another(
-    tree: FileOpsHarness, words: tuple[str, ...], message: str
+    fileops: FileOpsHarness, arguments: tuple[str, ...], message: str
 ) -> None:
-    write_files(tree.below, {"has/x/y": "y"})
+    write_files(fileops.lower, {"has/x/y": "y"})
 
     with pytest.raises(InvalidArgument, match=message.replace("[", r"\[")):
-        await tree.copy(*words)
+        await fileops.copy(*arguments)
 
 
 @pytest.mark.parametrize(
     ("spec", "owner"), [("web", (33, 44)), ("web:staff", (33, 50)), ("7", (7, 7)), ("7:8", (7, 8))]
 )
-async def test_owner_is_that_of_everything_new(
-    tree: FileOpsHarness, spec: str, owner: tuple[int, int]
+async def test_chown_applies_to_all_new_files_and_directories(
+    fileops: FileOpsHarness, spec: str, owner: tuple[int, int]
 ) -> None:
-    await tree.copy("dir", "/new/place", owner=spec)
+    await fileops.copy("dir", "/new/place", owner=spec)
 
     for name in ("new", "new/place", "new/place/x", "new/place/deep/y"):
-        assert owner == mode_and_owner(tree.upper / name)[1:]
-    assert (0, 0) == mode_and_owner(tree.context / "dir/x")[1:]
+        assert owner == mode_and_owner(fileops.upper / name)[1:]
+    assert (0, 0) == mode_and_owner(fileops.context / "dir/x")[1:]
 
 
-async def test_unknown_owner_is_refused(tree: FileOpsHarness) -> None:
+async def test_unknown_owner_is_refused(fileops: FileOpsHarness) -> None:
     with pytest.raises(NoSuchUser):
-        await tree.copy("a.txt", "/new", owner="nobody")
+        await fileops.copy("a.txt", "/new", owner="nobody")
     with pytest.raises(NamedOwnerWithLink):
-        await tree.copy("a.txt", "/new", owner="web", is_link=True)
+        await fileops.copy("a.txt", "/new", owner="web", is_link=True)
 
 
-async def test_mode_is_that_of_files_and_inner_directories(tree: FileOpsHarness) -> None:
-    await tree.copy("dir", "/octal", mode="700")
-    await tree.copy("dir", "/letters", mode="u=rwX,go=")
+async def test_chmod_applies_to_files_and_subdirectories(fileops: FileOpsHarness) -> None:
+    await fileops.copy("dir", "/octal", mode="700")
+    await fileops.copy("dir", "/letters", mode="u=rwX,go=")
 
-    found = [mode_and_owner(tree.upper / name)[0] for name in ("octal", "octal/x", "octal/deep")]
-    assert ["755", "700", "700"] == found
-    assert "600" == mode_and_owner(tree.upper / "letters/x")[0]
-    assert "700" == mode_and_owner(tree.upper / "letters/deep")[0]
+    modes = [mode_and_owner(fileops.upper / name)[0] for name in ("octal", "octal/x", "octal/deep")]
+    assert ["755", "700", "700"] == modes
+    assert "600" == mode_and_owner(fileops.upper / "letters/x")[0]
+    assert "700" == mode_and_owner(fileops.upper / "letters/deep")[0]
 
 
-async def test_special_bits_times_and_attributes_are_kept(tree: FileOpsHarness) -> None:
-    program = tree.context / "program"
-    program.write_bytes(b"#!")
-    program.chmod(0o4755)
+async def test_setuid_bit_mtime_and_xattrs_are_preserved(fileops: FileOpsHarness) -> None:
+    binary = fileops.context / "program"
+    binary.write_bytes(b"#!")
+    binary.chmod(0o4755)
     capability = bytes.fromhex("0100000200040000000000000000000000000000")
-    os.setxattr(program, "security.capability", capability)
-    os.setxattr(program, "user.note", b"kept")
-    os.utime(program, ns=(1_000_000_001, 2_000_000_002))
+    os.setxattr(binary, "security.capability", capability)
+    os.setxattr(binary, "user.note", b"kept")
+    os.utime(binary, ns=(1_000_000_001, 2_000_000_002))
 
     for name, shared in (("linked", True), ("copied", False)):
-        await tree.copy("program", f"/{name}", shared=shared)
+        await fileops.copy("program", f"/{name}", shared=shared)
 
-        copy = tree.upper / name
+        copy = fileops.upper / name
         assert ("4755", 0, 0) == mode_and_owner(copy)
         assert 2_000_000_002 == copy.stat().st_mtime_ns
         assert capability == os.getxattr(copy, "security.capability")
         assert b"kept" == os.getxattr(copy, "user.note")
 
 
-async def test_files_are_shared_only_where_nobody_changes_them(tree: FileOpsHarness) -> None:
-    await tree.copy("a.txt", "/linked")
-    await tree.copy("a.txt", "/copied", shared=False)
-    await tree.copy("a.txt", "/owned", owner="7")
+async def test_files_are_hard_linked_only_if_immutable_and_unmodified(
+    fileops: FileOpsHarness,
+) -> None:
+    await fileops.copy("a.txt", "/linked")
+    await fileops.copy("a.txt", "/copied", shared=False)
+    await fileops.copy("a.txt", "/owned", owner="7")
 
-    inodes = [(tree.upper / name).stat().st_ino for name in ("linked", "copied", "owned")]
+    inodes = [(fileops.upper / name).stat().st_ino for name in ("linked", "copied", "owned")]
     assert [True, False, False] == [
-        inode == (tree.context / "a.txt").stat().st_ino for inode in inodes
+        inode == (fileops.context / "a.txt").stat().st_ino for inode in inodes
     ]
 
 
 @pytest.mark.parametrize("shared", [True, False])
-async def test_hard_links_stay_together(tree: FileOpsHarness, shared: bool) -> None:
-    os.link(tree.context / "dir/x", tree.context / "dir/deep/same")
+async def test_hard_links_are_preserved(fileops: FileOpsHarness, shared: bool) -> None:
+    os.link(fileops.context / "dir/x", fileops.context / "dir/deep/same")
 
-    await tree.copy("dir", "/d", shared=shared)
+    await fileops.copy("dir", "/d", shared=shared)
 
-    one, other = tree.upper / "d/x", tree.upper / "d/deep/same"
-    assert one.stat().st_ino == other.stat().st_ino
+    first, other = fileops.upper / "d/x", fileops.upper / "d/deep/same"
+    assert first.stat().st_ino == other.stat().st_ino
 
 
-async def test_holes_are_not_filled(tree: FileOpsHarness) -> None:
-    with (tree.context / "sparse").open("wb") as file:
+async def test_sparse_files_stay_sparse(fileops: FileOpsHarness) -> None:
+    with (fileops.context / "sparse").open("wb") as file:
         file.write(b"head")
         file.truncate(64 << 20)
 
-    await tree.copy("sparse", "/sparse", shared=False)
+    await fileops.copy("sparse", "/sparse", shared=False)
 
-    found = (tree.upper / "sparse").stat()
-    assert 64 << 20 == found.st_size
-    assert found.st_blocks * 512 < 1 << 20
-
-
-async def test_pipes_are_copied_and_sockets_left_out(tree: FileOpsHarness) -> None:
-    os.mkfifo(tree.context / "other/pipe")
-    with socket.socket(socket.AF_UNIX) as one:
-        one.bind(str(tree.context / "other/socket"))
-
-        await tree.copy("other", "/d", shared=False)
-
-    assert stat.S_ISFIFO((tree.upper / "d/pipe").lstat().st_mode)
-    assert not (tree.upper / "d/socket").exists()
+    status = (fileops.upper / "sparse").stat()
+    assert 64 << 20 == status.st_size
+    assert status.st_blocks * 512 < 1 << 20
 
 
-async def test_device_that_would_hide_a_file_is_refused(tree: FileOpsHarness) -> None:
-    os.mknod(tree.context / "other/hidden", stat.S_IFCHR | 0o600, os.makedev(0, 0))
+async def test_fifos_are_copied_and_sockets_skipped(fileops: FileOpsHarness) -> None:
+    os.mkfifo(fileops.context / "other/pipe")
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(str(fileops.context / "other/socket"))
+
+        await fileops.copy("other", "/d", shared=False)
+
+    assert stat.S_ISFIFO((fileops.upper / "d/pipe").lstat().st_mode)
+    assert not (fileops.upper / "d/socket").exists()
+
+
+async def test_whiteout_device_is_refused(fileops: FileOpsHarness) -> None:
+    os.mknod(fileops.context / "other/hidden", stat.S_IFCHR | 0o600, os.makedev(0, 0))
 
     with pytest.raises(InvalidArgument, match="device 0:0"):
-        await tree.copy("other", "/d")
+        await fileops.copy("other", "/d")
 
 
 @pytest.mark.parametrize(
@@ -282,22 +288,22 @@ async def test_device_that_would_hide_a_file_is_refused(tree: FileOpsHarness) ->
         (("**/y", "empty"), {"x", "deep"}),
     ],
 )
-async def test_excluded_files_are_left_out(
-    tree: FileOpsHarness, exclude: tuple[str, ...], expected: set[str]
+async def test_exclude_skips_matching_files(
+    fileops: FileOpsHarness, exclude: tuple[str, ...], expected: set[str]
 ) -> None:
-    await tree.copy("dir", "/d", exclude=exclude)
+    await fileops.copy("dir", "/d", exclude=exclude)
 
-    assert expected == set(listing(tree.upper / "d"))
+    assert expected == set(read_files(fileops.upper / "d"))
 
 
-async def test_exclude_also_thins_out_what_wildcards_match(tree: FileOpsHarness) -> None:
-    await tree.copy("*.*", "/d/", exclude=("*.txt",))
+async def test_exclude_also_filters_wildcard_matches(fileops: FileOpsHarness) -> None:
+    await fileops.copy("*.*", "/d/", exclude=("*.txt",))
 
-    assert {"c.md": "c"} == listing(tree.upper / "d")
+    assert {"c.md": "c"} == read_files(fileops.upper / "d")
 
 
 @pytest.mark.parametrize(
-    ("words", "expected"),
+    ("arguments", "expected"),
     [
         (("./dir/x", "a.txt", "/d/"), {"dir", "dir/x", "a.txt"}),
         (("dir/./deep/y", "/d"), {"deep", "deep/y"}),
@@ -306,51 +312,51 @@ async def test_exclude_also_thins_out_what_wildcards_match(tree: FileOpsHarness)
         (("dir/deep", "/d/"), {"dir", "dir/deep", "dir/deep/y"}),
     ],
 )
-async def test_parents_are_kept_behind_the_pivot(
-    tree: FileOpsHarness, words: tuple[str, ...], expected: set[str]
+async def test_parents_flag_keeps_directories_after_the_pivot(
+    fileops: FileOpsHarness, arguments: tuple[str, ...], expected: set[str]
 ) -> None:
-    await tree.copy(*words, keeps_parents=True)
+    await fileops.copy(*arguments, keeps_parents=True)
 
-    assert expected == set(listing(tree.upper / "d"))
+    assert expected == set(read_files(fileops.upper / "d"))
 
 
-async def test_missing_path_with_parents_is_named(tree: FileOpsHarness) -> None:
+async def test_missing_source_with_parents_flag_is_reported(fileops: FileOpsHarness) -> None:
     with pytest.raises(NoSuchSource, match="/dir/nope"):
-        await tree.copy("dir/./nope", "/d/", keeps_parents=True)
+        await fileops.copy("dir/./nope", "/d/", keeps_parents=True)
 
 
-async def test_owners_are_numbers_of_the_user_namespace(tree: FileOpsHarness) -> None:
+async def test_owners_are_mapped_into_the_user_namespace(fileops: FileOpsHarness) -> None:
     ids = IdMap(((0, 100_000, 65_536),))
-    tree.ids = IdMaps(ids, ids)
-    os.chown(tree.context / "dir/x", 100_007, 100_008)  # as files of another stage are
+    fileops.ids = IdMaps(ids, ids)
+    os.chown(fileops.context / "dir/x", 100_007, 100_008)  # like the files of another stage
 
-    await tree.copy("dir", "/new")
-    await tree.copy("a.txt", "/owned", owner="web")
+    await fileops.copy("dir", "/new")
+    await fileops.copy("a.txt", "/owned", owner="web")
 
-    assert (100_000, 100_000) == mode_and_owner(tree.upper / "new/deep/y")[1:]
-    assert (100_007, 100_008) == mode_and_owner(tree.upper / "new/x")[1:]
-    assert (100_033, 100_044) == mode_and_owner(tree.upper / "owned")[1:]
+    assert (100_000, 100_000) == mode_and_owner(fileops.upper / "new/deep/y")[1:]
+    assert (100_007, 100_008) == mode_and_owner(fileops.upper / "new/x")[1:]
+    assert (100_033, 100_044) == mode_and_owner(fileops.upper / "owned")[1:]
 
 
-async def test_many_files_are_copied_by_a_process(tree: FileOpsHarness) -> None:
+async def test_large_copy_runs_in_a_child_process(fileops: FileOpsHarness) -> None:
     for number in range(2100):
-        (tree.context / "other" / f"{number}").write_text(f"{number}")
-    (tree.context / "other/x").chmod(0o640)
+        (fileops.context / "other" / f"{number}").write_text(f"{number}")
+    (fileops.context / "other/x").chmod(0o640)
 
-    await tree.copy("other", "/d", exclude=("3*",), owner="web")
+    await fileops.copy("other", "/d", exclude=("3*",), owner="web")
 
     assert {f"{n}" for n in range(2100) if f"{n}"[0] != "3"} | {"x"} == set(
-        listing(tree.upper / "d")
+        read_files(fileops.upper / "d")
     )
-    assert ("640", 33, 44) == mode_and_owner(tree.upper / "d/x")
+    assert ("640", 33, 44) == mode_and_owner(fileops.upper / "d/x")
     with pytest.raises(InvalidArgument, match="cannot copy to non-directory: /etc/passwd"):
-        await tree.copy("other", "/etc/passwd")
-    assert ["upper"] == os.listdir(tree.root / "step")
+        await fileops.copy("other", "/etc/passwd")
+    assert ["upper"] == os.listdir(fileops.root / "step")
 
 
 @pytest.fixture
 def xfs(tmp_path: Path) -> Iterator[Path]:
-    """Lend an empty XFS."""
+    """Mount an empty XFS file system."""
     if shutil.which("mkfs.xfs") is None:
         pytest.skip("needs xfsprogs")
     disk, root = tmp_path / "disk", tmp_path / "root"
@@ -365,15 +371,15 @@ def xfs(tmp_path: Path) -> Iterator[Path]:
         subprocess.run(["umount", str(root)], check=True)
 
 
-async def test_large_copy_shares_blocks_where_the_file_system_can(xfs: Path) -> None:
-    """With another owner it cannot be a hard link; it still takes no space."""
-    tree = FileOpsHarness(xfs)
-    (tree.context / "large").write_bytes(os.urandom(64 << 20))
+async def test_large_file_is_reflinked_where_supported(xfs: Path) -> None:
+    """A different owner rules out a hard link, but the copy still takes no space."""
+    fileops = FileOpsHarness(xfs)
+    (fileops.context / "large").write_bytes(os.urandom(64 << 20))
     os.sync()
     before = shutil.disk_usage(xfs).used
 
-    await tree.copy("large", "/large", owner="7")
+    await fileops.copy("large", "/large", owner="7")
     os.sync()
 
-    assert (tree.context / "large").read_bytes() == (tree.upper / "large").read_bytes()
+    assert (fileops.context / "large").read_bytes() == (fileops.upper / "large").read_bytes()
     assert shutil.disk_usage(xfs).used < before + (8 << 20)

@@ -1,4 +1,4 @@
-"""Images made of Dockerfiles, from the client's files to the image store."""
+"""Dockerfile builds from the client's files to the image store, without a daemon."""
 
 from __future__ import annotations
 
@@ -40,21 +40,21 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def shared_harness() -> AsyncIterator[BuildHarness]:
-    """Lend one builder to all these tests."""
+    """Share one builder among the tests of this module."""
     async with running_builder() as harness:
         yield harness
 
 
 @pytest_asyncio.fixture(loop_scope="module")
 async def harness(shared_harness: BuildHarness, tmp_path: Path) -> AsyncIterator[BuildHarness]:
-    """Lend the builder; a test that leaves anything behind fails."""
+    """Yield the shared builder, and fail the test if it leaks resources."""
     shared_harness.client.folders["context"] = tmp_path
     yield shared_harness
-    left = {name: found for name, found in shared_harness.leftovers().items() if found}
-    assert {} == left
+    leaks = {name: resources for name, resources in shared_harness.leftovers().items() if resources}
+    assert {} == leaks
 
 
-async def test_an_image_is_made_tagged_and_told(harness: BuildHarness, tmp_path: Path) -> None:
+async def test_image_is_built_configured_and_tagged(harness: BuildHarness, tmp_path: Path) -> None:
     (tmp_path / "f").write_text("f")
 
     image = await harness.build(
@@ -85,13 +85,13 @@ async def test_an_unchanged_build_gives_the_same_image(
     again = await harness.build(DOCKERFILE, "same:2")
 
     assert first.id == again.id
-    assert all(harness.cached())
+    assert all(harness.cache_hits())
 
 
-async def test_an_image_is_the_same_after_it_was_removed_and_the_daemon_started_again(
+async def test_rebuild_after_image_removal_and_restart_gives_the_same_image(
     harness: BuildHarness, tmp_path: Path
 ) -> None:
-    """Its tars are packed anew then, and must have the same bytes."""
+    """The layer tars are written again, and must have the same bytes."""
     (tmp_path / "f").write_text("again")
     first = await harness.build(DOCKERFILE)
     await remove(harness.env.images, first.id)
@@ -100,10 +100,10 @@ async def test_an_image_is_the_same_after_it_was_removed_and_the_daemon_started_
     again = await harness.build(DOCKERFILE)
 
     assert first.id == again.id
-    assert all(harness.cached())
+    assert all(harness.cache_hits())
 
 
-async def test_a_base_image_that_was_removed_and_loaded_again_keeps_the_cache(
+async def test_cache_survives_removal_and_reload_of_the_base_image(
     harness: BuildHarness,
 ) -> None:
     dockerfile = "FROM busybox\nRUN date +%N > /base-time"
@@ -113,20 +113,20 @@ async def test_a_base_image_that_was_removed_and_loaded_again_keeps_the_cache(
 
     await harness.build(dockerfile)
 
-    assert [True] == harness.cached()
+    assert [True] == harness.cache_hits()
 
 
 async def test_a_base_image_may_be_removed_between_build_and_export(harness: BuildHarness) -> None:
-    """Its layers are those of the new image then; without an export nothing is left of it."""
+    """The new image takes over the base layers; without an export they are deleted."""
     images = harness.env.images
-    asked = [Export(kind="moby", attributes={"name": "stands:1"})]
-    for exports in (asked, []):
+    exporters = [Export(kind="moby", attributes={"name": "stands:1"})]
+    for exports in (exporters, []):
         layer = make_layer([ImageFile("once", bytes([len(exports)]))])
         archive = docker_archive([ImageSpec(["removed:1"], [layer], {})])
         async for _ in load(images, stream_chunks(archive)):
             pass
         base = images.store.resolve("removed:1")
-        async with harness.built("FROM removed:1\nENV alone=1") as built:
+        async with harness.build_result("FROM removed:1\nENV alone=1") as built:
             await remove(images, "removed:1")
             await export(harness.env, built, exports, harness.client, harness.journal)
         await harness.env.live.drain("base:", 10)
@@ -135,7 +135,7 @@ async def test_a_base_image_may_be_removed_between_build_and_export(harness: Bui
         assert bool(exports) == images.snapshotter.has_layer(base.chain_ids[0])
 
 
-async def test_an_image_stands_on_one_that_was_built(harness: BuildHarness) -> None:
+async def test_built_image_can_be_a_base_image(harness: BuildHarness) -> None:
     first = await harness.build("FROM busybox\nRUN echo a > /a", "below:1")
 
     image = await harness.build("FROM below:1\nRUN cat /a\nRUN echo b > /b")
@@ -144,8 +144,8 @@ async def test_an_image_stands_on_one_that_was_built(harness: BuildHarness) -> N
     assert "a\n" == harness.output()
 
 
-async def test_equal_layers_of_other_builds_are_one(harness: BuildHarness) -> None:
-    """The second is made anew, and its tar says that it is there already."""
+async def test_identical_layers_of_different_builds_are_deduplicated(harness: BuildHarness) -> None:
+    """The second build runs the step again, and its diff id matches an existing layer."""
     dockerfile = "FROM busybox\nRUN touch -t 202001010000 /one"
     first = await harness.build(dockerfile)
 
@@ -153,12 +153,14 @@ async def test_equal_layers_of_other_builds_are_one(harness: BuildHarness) -> No
 
     assert first.chain_ids == again.chain_ids
     layers = [
-        each.disk_name for each in harness.env.cache.all() if each.disk_name == first.chain_ids[-1]
+        record.disk_name
+        for record in harness.env.cache.all()
+        if record.disk_name == first.chain_ids[-1]
     ]
     assert 2 == len(layers)
 
 
-async def test_a_linked_copy_is_a_layer_of_images_with_other_bases(
+async def test_copy_link_layer_is_reused_on_a_different_base(
     harness: BuildHarness, tmp_path: Path
 ) -> None:
     (tmp_path / "f").write_text("linked")
@@ -170,7 +172,7 @@ async def test_a_linked_copy_is_a_layer_of_images_with_other_bases(
     assert "linked" == harness.output()
 
 
-async def test_times_are_those_of_the_sources(harness: BuildHarness) -> None:
+async def test_source_date_epoch_sets_the_creation_time(harness: BuildHarness) -> None:
     image = await harness.build(
         "FROM busybox\nRUN true", build_args={"SOURCE_DATE_EPOCH": "1700000000"}
     )
@@ -178,8 +180,8 @@ async def test_times_are_those_of_the_sources(harness: BuildHarness) -> None:
     assert image.created.startswith("2023-11-14T22:13:20")
 
 
-async def test_results_go_to_the_clients_disk(harness: BuildHarness) -> None:
-    async with harness.built("FROM scratch\nCOPY --from=busybox /etc/passwd /etc/") as built:
+async def test_tar_and_local_exporters_send_files_to_the_client(harness: BuildHarness) -> None:
+    async with harness.build_result("FROM scratch\nCOPY --from=busybox /etc/passwd /etc/") as built:
         exports = [Export(kind="tar", index=0), Export(kind="local", index=1)]
         response = await export(harness.env, built, exports, harness.client, harness.journal)
 
@@ -188,7 +190,7 @@ async def test_results_go_to_the_clients_disk(harness: BuildHarness) -> None:
     assert (["etc"], {}) == (harness.client.sent[1], response)
 
 
-async def test_an_error_shows_its_place_in_the_dockerfile(harness: BuildHarness) -> None:
+async def test_error_carries_its_dockerfile_location(harness: BuildHarness) -> None:
     with pytest.raises(DockerfileError, match='"/nope": not found') as caught:
         await harness.build("FROM busybox\nCOPY nope /")
 
@@ -197,7 +199,7 @@ async def test_an_error_shows_its_place_in_the_dockerfile(harness: BuildHarness)
     assert (LineRange(2, 2),) == error.lines
 
 
-async def test_a_base_image_that_cannot_be_had_shows_the_line_that_names_it(
+async def test_unavailable_base_image_error_points_at_its_line(
     harness: BuildHarness,
 ) -> None:
     contexts = {"base": f"oci-layout://folder@sha256:{'0' * 64}"}
@@ -208,10 +210,10 @@ async def test_a_base_image_that_cannot_be_had_shows_the_line_that_names_it(
     assert (LineRange(2, 2),) == caught.value.lines
 
 
-async def test_layers_of_a_clients_folder_stay_for_later_builds(
+async def test_oci_layout_layers_stay_cached_for_later_builds(
     harness: BuildHarness, tmp_path: Path
 ) -> None:
-    """The build cache has them, in the form that was sent, also when no image does."""
+    """The build cache keeps the blobs as they were sent, even if no image uses them."""
     store = harness.client.stores["oci:folder"] = LayoutStore(tmp_path)
     layers = make_layer([ImageFile("f", b"f")]), busybox_layer()
     contexts = {"base": f"oci-layout://folder:latest@{store.add_image(*layers)}"}
@@ -230,34 +232,34 @@ async def test_layers_of_a_clients_folder_stay_for_later_builds(
     assert not any(map(harness.env.images.blobs.has, again.layer_digests))
 
 
-async def test_prune_empties_the_cache_and_leaves_images_whole(harness: BuildHarness) -> None:
+async def test_prune_empties_the_cache_and_keeps_images_intact(harness: BuildHarness) -> None:
     image = await harness.build("FROM busybox\nRUN echo kept > /kept", "kept:1")
     await harness.build("FROM busybox\nRUN --mount=type=cache,target=/c echo c > /c/f", "gone:1")
     await remove(harness.env.images, "gone:1")
 
-    gone = await prune(harness.env, PruneRule(all=True))
+    pruned = await prune(harness.env, PruneRule(all=True))
 
-    assert reclaimed_bytes(gone) > 0
+    assert reclaimed_bytes(pruned) > 0
     assert [] == await usage(harness.env)
     assert "kept\n" == (harness.layer(tuple(image.chain_ids)) / "kept").read_text()
     images = harness.env.images
     assert images.store.chains_in_use() == images.snapshotter.layers()
 
 
-async def test_findings_of_the_checks_are_shown_and_may_fail_the_build(
+async def test_lint_warnings_are_reported_and_can_fail_the_build(
     harness: BuildHarness,
 ) -> None:
     await harness.build("FROM busybox\nCMD echo hi")
-    found = [each.short for each in harness.journal.events if isinstance(each, VertexWarning)]
+    warnings = [event.short for event in harness.journal.events if isinstance(event, VertexWarning)]
 
     with pytest.raises(DockerfileError, match="lint violation found for rules: JSONArgs"):
         await harness.build("# check=error=true\nFROM busybox\nCMD echo hi")
 
-    assert [True] == [each.startswith("JSONArgsRecommended: ") for each in found]
+    assert [True] == [warning.startswith("JSONArgsRecommended: ") for warning in warnings]
 
 
 @pytest.mark.parametrize(
-    ("question", "expected"),
+    ("subrequest", "expected"),
     [
         ("frontend.lint", b'"ruleName":"JSONArgsRecommended"'),
         ("frontend.targets", b'"name":"last"'),
@@ -265,19 +267,19 @@ async def test_findings_of_the_checks_are_shown_and_may_fail_the_build(
         ("frontend.subrequests.describe", b'"name":"frontend.outline"'),
     ],
 )
-async def test_questions_are_answered_without_a_build(
-    harness: BuildHarness, question: str, expected: bytes
+async def test_subrequests_are_answered_without_a_build(
+    harness: BuildHarness, subrequest: str, expected: bytes
 ) -> None:
     request = harness.request("FROM busybox AS last\nARG V=1\nRUN echo $V\nCMD echo hi")
 
-    found = await run_subrequest(harness.env, request, harness.client, harness.journal, question)
+    files = await run_subrequest(harness.env, request, harness.client, harness.journal, subrequest)
 
-    assert expected in found["result.json"]
-    assert (b"1" if "lint" in question else b"0") == found["result.statuscode"]
-    assert [] == harness.cached()
+    assert expected in files["result.json"]
+    assert (b"1" if "lint" in subrequest else b"0") == files["result.statuscode"]
+    assert [] == harness.cache_hits()
 
 
-async def test_here_documents_are_scripts_files_and_input(harness: BuildHarness) -> None:
+async def test_heredocs_work_as_scripts_files_and_stdin(harness: BuildHarness) -> None:
     await harness.build(
         "FROM busybox\nENV A=b\nRUN <<EOF\necho $A\necho two\nEOF\n"
         "RUN <<EOF\n#!/bin/cat\nthree\nEOF\nRUN sed s/o/ou/ <<EOF\nfor\nEOF\n"
@@ -286,7 +288,7 @@ async def test_here_documents_are_scripts_files_and_input(harness: BuildHarness)
     assert "b\ntwo\n#!/bin/cat\nthree\nfour\n" == harness.output()
 
 
-async def test_a_working_directory_takes_the_group_that_one_above_passes_on(
+async def test_workdir_inherits_the_group_of_a_setgid_parent(
     harness: BuildHarness,
 ) -> None:
     await harness.build(
@@ -297,29 +299,29 @@ async def test_a_working_directory_takes_the_group_that_one_above_passes_on(
     assert "2755 0:33\n2755 33:33\n" == harness.output()
 
 
-async def test_a_here_document_is_copied(harness: BuildHarness) -> None:
+async def test_copy_accepts_a_heredoc(harness: BuildHarness) -> None:
     await harness.build("FROM busybox\nENV A=b\nCOPY <<EOF /x\n$A\nEOF\nRUN cat /x")
 
     assert "b\n" == harness.output()
 
 
-async def test_disk_usage_tells_of_the_cache(harness: BuildHarness) -> None:
+async def test_disk_usage_includes_cache_mounts(harness: BuildHarness) -> None:
     image = await harness.build("FROM busybox\nRUN --mount=type=cache,target=/c echo 1234 > /c/f")
     await remove(harness.env.images, image.id)
 
-    found = await harness.engine.system.usages["build-cache"]((1, 51))
+    report = await harness.engine.system.usages["build-cache"]((1, 51))
 
-    shown = {each.Type: each for each in found.items}
+    records = {item.Type: item for item in report.items}
     assert (5, "cached mount /c") == (
-        shown["exec.cachemount"].Size, shown["exec.cachemount"].Description,
+        records["exec.cachemount"].Size, records["exec.cachemount"].Description,
     )  # fmt: skip
-    assert found.size == found.reclaimable >= 5
+    assert report.size == report.reclaimable >= 5
 
 
-async def test_a_copy_between_stages_sees_the_uppermost_layer_and_shares_its_files(
+async def test_copy_from_stage_sees_the_merged_view_and_hard_links_files(
     harness: BuildHarness,
 ) -> None:
-    """Replaced, deleted and made anew: what the layers below have must not come back."""
+    """Replaced, deleted and recreated paths must not reappear from lower layers."""
     await harness.build(
         "FROM busybox AS one\n"
         "RUN mkdir /d /d/k && echo old > /d/f && echo old > /d/gone && echo old > /d/k/gone\n"
@@ -332,45 +334,47 @@ async def test_a_copy_between_stages_sees_the_uppermost_layer_and_shares_its_fil
     assert "/d/f:new\n/d/k/x:new\n" == harness.output()
 
 
-async def test_layer_stays_readable_while_an_export_finds_it_to_be_a_double(
+async def test_layer_stays_readable_while_an_export_deduplicates_it(
     harness: BuildHarness,
 ) -> None:
-    """Deleted under a COPY --from of another build, it would give that build an empty folder."""
+    """Deleting it during another build's COPY --from would give that build no files."""
     dockerfile = "FROM busybox\nRUN echo same >/twin && touch -d @1000000000 /twin # {}\n"
     first = await harness.build(dockerfile.format(1))
     async with (
-        harness.built(dockerfile.format(2)) as built,
+        harness.build_result(dockerfile.format(2)) as built,
         view_layers(harness.env, built.images[0].layers) as view,
     ):
         second = await harness.build(dockerfile.format(2))
 
         assert first.chain_ids == second.chain_ids
-        assert ["same\n"] * 2 == [(it / "twin").read_text() for it in (view.root, view.layers[0])]
+        assert ["same\n"] * 2 == [
+            (directory / "twin").read_text() for directory in (view.root, view.layers[0])
+        ]
 
 
-async def test_images_that_share_a_new_linked_layer_are_exported_at_once(
+async def test_images_that_share_a_new_linked_layer_export_concurrently(
     harness: BuildHarness,
 ) -> None:
     dockerfile = "FROM busybox\nRUN touch /{}\nCOPY --link <<E /shared\nby both\nE\n"
     async with (
-        harness.built(dockerfile.format("a")) as a,
-        harness.built(dockerfile.format("b")) as b,
+        harness.build_result(dockerfile.format("a")) as a,
+        harness.build_result(dockerfile.format("b")) as b,
     ):
-        asked = [Export(kind="moby")]
+        exporters = [Export(kind="moby")]
 
-        said = await asyncio.gather(
+        responses = await asyncio.gather(
             *(
-                export(harness.env, each, asked, harness.client, harness.journal)
-                for each in (a, b, a, b)
+                export(harness.env, result, exporters, harness.client, harness.journal)
+                for result in (a, b, a, b)
             )
         )
 
-    assert 2 == len({each["containerimage.digest"] for each in said})
+    assert 2 == len({response["containerimage.digest"] for response in responses})
 
 
-async def test_a_command_on_scratch_leaves_the_runtimes_directories(harness: BuildHarness) -> None:
-    """BuildKit's trees have them, and a root file system that is exported to boot needs them."""
+async def test_run_on_scratch_leaves_dev_proc_and_sys(harness: BuildHarness) -> None:
+    """BuildKit's results have them, and a root file system needs them to boot."""
     dockerfile = 'FROM scratch\nCOPY --from=busybox /bin/busybox /true\nRUN ["/true"]\n'
 
-    async with harness.built(dockerfile) as built:
+    async with harness.build_result(dockerfile) as built:
         assert ["dev", "proc", "sys"] == harness.files(built.images[0].layers)

@@ -1,4 +1,4 @@
-"""What may go wrong during a build: killed daemons, full disks, commands without an end."""
+"""Faults during a build: killed daemons, cancellation, timeouts and full disks."""
 
 from __future__ import annotations
 
@@ -28,30 +28,30 @@ from tests.integration.node.network_harness import run
 from tests.integration.node.node import TIMEOUT_SCALE
 
 
-def left_by(harness: BuildHarness) -> dict[str, list[str]]:
-    """Return what a build left that it must not leave."""
-    return {name: found for name, found in harness.leftovers().items() if found}
+def find_leaks(harness: BuildHarness) -> dict[str, list[str]]:
+    """Return the resources that a build leaked, by kind."""
+    return {name: resources for name, resources in harness.leftovers().items() if resources}
 
 
-async def until_nothing_is_left(harness: BuildHarness) -> None:
-    """Return when all is gone: the kernel takes the links of a closed namespace away by itself."""
+async def wait_for_cleanup(harness: BuildHarness) -> None:
+    """Wait for cleanup. The kernel deletes the links of a closed namespace asynchronously."""
     try:
         async with asyncio.timeout(10 * TIMEOUT_SCALE):
-            while left_by(harness):  # noqa: ASYNC110 - nobody tells of it
+            while find_leaks(harness):  # noqa: ASYNC110 - there is no event to wait for
                 await asyncio.sleep(0.01)
     except TimeoutError:
-        assert {} == left_by(harness)
+        assert {} == find_leaks(harness)
 
 
 @pytest.fixture
 def root() -> Iterator[Path]:
-    """Lend a directory for daemons that follow one another."""
-    with tempfile.TemporaryDirectory(prefix="skep-build-") as folder:
-        yield Path(folder)
+    """Yield a root directory for successive daemons."""
+    with tempfile.TemporaryDirectory(prefix="skep-build-") as directory:
+        yield Path(directory)
 
 
-async def killed(root: Path, after_s: float) -> dict[str, str]:
-    """Kill a builder so long after its start; return the images that it acknowledged, by number."""
+async def build_and_kill(root: Path, after_s: float) -> dict[str, str]:
+    """Kill a builder `after_s` after its first image; return the acknowledged ids by number."""
     process = await asyncio.create_subprocess_exec(
         sys.executable,
         "-m",
@@ -68,36 +68,34 @@ async def killed(root: Path, after_s: float) -> dict[str, str]:
     process.kill()
     lines += (await process.stdout.read()).splitlines()
     await process.wait()
-    said = [line.decode().split() for line in lines if line.startswith(b"image ")]
-    return {number: image_id for _, number, image_id in said}
+    acknowledgements = [line.decode().split() for line in lines if line.startswith(b"image ")]
+    return {number: image_id for _, number, image_id in acknowledgements}
 
 
 @pytest.mark.parametrize("moment_s", [0.0, 0.05, 0.1, 0.15, 0.2, 0.25, 0.3])
-async def test_a_killed_builder_loses_no_image_and_leaves_nothing(
-    root: Path, moment_s: float
-) -> None:
+async def test_killed_builder_loses_no_image_and_leaks_nothing(root: Path, moment_s: float) -> None:
     harness = await start_builder(settings_in(root))
     await harness.load_busybox()
     await harness.stop()
 
-    images = await killed(root, moment_s)
+    images = await build_and_kill(root, moment_s)
 
     harness = await start_builder(settings_in(root))
     try:
-        assert {} == left_by(harness)
+        assert {} == find_leaks(harness)
         harness.client.secrets["s"] = b"secret"
         harness.client.folders["context"] = root
         for number, image_id in images.items():
             again = await harness.build(DOCKERFILE.format(f"{root.name}-{number}"))
-            assert (image_id, True) == (again.id, all(harness.cached()))
+            assert (image_id, True) == (again.id, all(harness.cache_hits()))
         store = harness.env.images
         assert store.snapshotter.layers() <= store.store.chains_in_use() | store.store.held()
     finally:
         await harness.destroy()
 
 
-async def test_an_unrecorded_layer_goes_with_the_interrupted_step_above_it(root: Path) -> None:
-    """A step begins before the record of the previous step is on disk."""
+async def test_unrecorded_layer_is_removed_with_the_interrupted_step_above_it(root: Path) -> None:
+    """A step starts before the cache record of the previous step is on disk."""
     layer = f"sha256:{'a' * 64}"
     harness = await start_builder(settings_in(root))
     await harness.env.snapshotter.create_snapshot("first", [])
@@ -107,28 +105,28 @@ async def test_an_unrecorded_layer_goes_with_the_interrupted_step_above_it(root:
 
     harness = await start_builder(settings_in(root))
     try:
-        assert ({}, set()) == (left_by(harness), harness.env.images.snapshotter.layers())
+        assert ({}, set()) == (find_leaks(harness), harness.env.images.snapshotter.layers())
     finally:
         await harness.destroy()
 
 
-async def test_a_daemon_that_stops_ends_its_builds(root: Path) -> None:
+async def test_daemon_shutdown_cancels_running_builds(root: Path) -> None:
     harness = await start_builder(settings_in(root))
     await harness.load_busybox()
-    building = asyncio.create_task(harness.solve(harness.chain().run("echo up; sleep 1000")))
+    build_task = asyncio.create_task(harness.solve(harness.new_stage().run("echo up; sleep 1000")))
     async with asyncio.timeout(60):
-        while "up" not in harness.output():  # noqa: ASYNC110 - it is not ours to be told by
+        while "up" not in harness.output():  # noqa: ASYNC110 - there is no event to wait for
             await asyncio.sleep(0.01)
 
     await harness.destroy()
 
     with pytest.raises(asyncio.CancelledError):
-        await building
-    assert {} == left_by(harness)
+        await build_task
+    assert {} == find_leaks(harness)
 
 
-async def test_a_build_that_is_cancelled_at_any_moment_leaves_nothing(tmp_path: Path) -> None:
-    """Moments are turns of the loop, closer together at the beginning."""
+async def test_build_cancelled_at_any_point_leaks_nothing(tmp_path: Path) -> None:
+    """The points are event loop iterations, spaced more closely at the start."""
     async with running_builder() as harness:
         harness.client.folders["context"] = tmp_path
         harness.client.secrets["s"] = b"secret"
@@ -136,39 +134,39 @@ async def test_a_build_that_is_cancelled_at_any_moment_leaves_nothing(tmp_path: 
         for number in range(40):
             mounts = "--mount=type=secret,id=s --mount=type=cache,target=/c"
             lines = f"COPY f /{number}\nRUN {mounts} echo {number}; sleep 0.01"
-            building = asyncio.create_task(harness.build(f"FROM busybox\n{lines}"))
+            build_task = asyncio.create_task(harness.build(f"FROM busybox\n{lines}"))
             for _ in range(8 * number**2):
                 await asyncio.sleep(0)
 
-            await cancel(building)
+            await cancel(build_task)
 
-            await until_nothing_is_left(harness)
+            await wait_for_cleanup(harness)
         assert (await harness.build(f"FROM busybox\nRUN {mounts} echo all is well")).id
 
 
-async def test_a_command_that_runs_too_long_is_ended() -> None:
+async def test_step_timeout_kills_the_command() -> None:
     async with running_builder(builder=BuilderSettings(step_timeout_s=1)) as harness:
         with pytest.raises(DockerfileError, match="ran longer than 1 seconds"):
-            await harness.solve(harness.chain().run("sleep 1000"))
+            await harness.solve(harness.new_stage().run("sleep 1000"))
 
-        assert {} == left_by(harness)
+        assert {} == find_leaks(harness)
 
 
-async def test_a_build_that_runs_too_long_is_ended() -> None:
+async def test_build_timeout_fails_the_build() -> None:
     async with running_builder(builder=BuilderSettings(build_timeout_s=1)) as harness:
         with pytest.raises(Expired, match="the build ran longer than 1 seconds"):
             await harness.solve(
-                harness.chain("a").run("sleep 1000"), harness.chain("b").run("sleep 1001")
+                harness.new_stage("a").run("sleep 1000"), harness.new_stage("b").run("sleep 1001")
             )
 
-        await until_nothing_is_left(harness)
+        await wait_for_cleanup(harness)
 
 
 @asynccontextmanager
 async def small_disk_builder() -> AsyncIterator[BuildHarness]:
-    """Lend a builder whose data root has 32 MiB."""
-    with tempfile.TemporaryDirectory(prefix="skep-build-") as folder:
-        root = Path(folder)
+    """Yield a builder whose data root has 32 MiB."""
+    with tempfile.TemporaryDirectory(prefix="skep-build-") as directory:
+        root = Path(directory)
         (root / "data").mkdir()
         assert run("mount", "-t", "tmpfs", "-o", "size=32m", "small", root / "data").returncode == 0
         harness = await start_builder(settings_in(root))
@@ -180,7 +178,7 @@ async def small_disk_builder() -> AsyncIterator[BuildHarness]:
             run("umount", root / "data")
 
 
-async def test_a_full_disk_fails_the_build_and_leaves_nothing(tmp_path: Path) -> None:
+async def test_full_disk_fails_the_build_and_leaks_nothing(tmp_path: Path) -> None:
     async with small_disk_builder() as harness:
         harness.client.folders["context"] = tmp_path
         (tmp_path / "big").write_bytes(bytes(40 << 20))
@@ -193,16 +191,16 @@ async def test_a_full_disk_fails_the_build_and_leaves_nothing(tmp_path: Path) ->
         with pytest.raises(Exception, match="no space left on device"):
             await harness.build(fill.format(14))  # its layer fits, the image's tar does not
 
-        left = left_by(harness)
-        left.pop("mounts")  # the small disk itself
-        assert {} == left
+        leaks = find_leaks(harness)
+        leaks.pop("mounts")  # the small disk itself
+        assert {} == leaks
         assert (await harness.build("FROM busybox\nRUN echo a > /a")).id
 
 
-async def test_files_belong_to_the_user_namespaces_own_users(tmp_path: Path) -> None:
-    """On disk they have the host's numbers, in the image those of the namespace."""
-    one = IdMap(((0, 400_000, 65_536),))
-    async with running_builder(userns_remap="x", id_maps=IdMaps(one, one)) as harness:
+async def test_userns_remap_maps_file_owners(tmp_path: Path) -> None:
+    """Files have host ids on disk and container ids in the image."""
+    id_map = IdMap(((0, 400_000, 65_536),))
+    async with running_builder(userns_remap="x", id_maps=IdMaps(id_map, id_map)) as harness:
         harness.client.folders["context"] = tmp_path
         (tmp_path / "f").write_text("f")
         lines = (
@@ -214,4 +212,4 @@ async def test_files_belong_to_the_user_namespaces_own_users(tmp_path: Path) -> 
         assert "/f 0:0\n/g 33:33\n/h 7:8\n33\n" == harness.output()
         layer = harness.env.snapshotter.layer_path(image.chain_ids[3])
         assert 400_007 == (layer / "h").stat().st_uid
-        assert {} == left_by(harness)
+        assert {} == find_leaks(harness)

@@ -1,4 +1,4 @@
-"""From a Dockerfile to an image: names, ids, where results go."""
+"""Build outputs: image ids, tags, metadata files and exporters."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.integration.node.builder.conftest import Project
 pytestmark = needs_plugins
 
 
-def test_builder_runs(every_client: Project) -> None:
+def test_buildx_ls_shows_a_running_builder(every_client: Project) -> None:
     printed = every_client.docker("buildx", "ls")
 
     assert "running" in printed.out
@@ -26,7 +26,7 @@ def test_quiet_build_prints_the_id(every_client: Project) -> None:
     assert "texttext" == every_client.run(built.out.strip(), "cat /g")
 
 
-def test_all_names_lead_to_the_image(every_client: Project) -> None:
+def test_all_tags_refer_to_the_same_image(every_client: Project) -> None:
     every_client.write("FROM busybox\nRUN true\n")
 
     every_client.build("-t", "named:1", "-t", "other")
@@ -36,18 +36,18 @@ def test_all_names_lead_to_the_image(every_client: Project) -> None:
     assert 0 == ids.code
 
 
-def test_id_and_facts_are_written_to_files(every_client: Project) -> None:
+def test_iidfile_and_metadata_file_are_written(every_client: Project) -> None:
     every_client.write("FROM busybox\nRUN true\n")
 
     every_client.build("-t", "facts", "--iidfile", "id", "--metadata-file", "facts.json")
 
-    found = every_client.docker("image", "inspect", "-f", "{{.Id}}", "facts").out.strip()
-    facts = json.loads((every_client.folder / "facts.json").read_text())
-    assert found == (every_client.folder / "id").read_text()
-    assert "containerimage.digest" in facts
+    image_id = every_client.docker("image", "inspect", "-f", "{{.Id}}", "facts").out.strip()
+    metadata = json.loads((every_client.directory / "facts.json").read_text())
+    assert image_id == (every_client.directory / "id").read_text()
+    assert "containerimage.digest" in metadata
 
 
-def test_files_go_to_a_folder_and_into_a_tar(every_client: Project) -> None:
+def test_local_and_tar_exporters_write_the_files(every_client: Project) -> None:
     every_client.write(
         "FROM busybox AS made\nRUN mkdir /d && echo text >/d/f && ln -s d/f /l && chmod 4750 /d/f\n"
         "FROM scratch\nCOPY --from=made /d /d\nCOPY --from=made /l /l\n"
@@ -56,14 +56,14 @@ def test_files_go_to_a_folder_and_into_a_tar(every_client: Project) -> None:
     every_client.build("-o", "out")
     every_client.build("-o", "type=tar,dest=out.tar")
 
-    out = every_client.folder / "out"
+    out = every_client.directory / "out"
     assert "text\n" == (out / "d/f").read_text() == (out / "l").read_text()
     assert 0o4750 == (out / "d/f").stat().st_mode & 0o7777
-    with tarfile.open(every_client.folder / "out.tar") as archive:
+    with tarfile.open(every_client.directory / "out.tar") as archive:
         assert {"d", "d/f", "l"} == {name.strip("./") for name in archive.getnames()} - {""}
 
 
-def test_build_without_a_result_leaves_no_image(project: Project) -> None:
+def test_cacheonly_build_creates_no_image(project: Project) -> None:
     project.write("FROM busybox\nRUN echo nothing\n")
     before = project.docker("image", "ls", "-aq").out
 
@@ -72,7 +72,7 @@ def test_build_without_a_result_leaves_no_image(project: Project) -> None:
     assert before == project.docker("image", "ls", "-aq").out
 
 
-def test_archive_can_be_loaded(every_client: Project) -> None:
+def test_docker_exporter_archive_can_be_loaded(every_client: Project) -> None:
     every_client.write("FROM busybox\nRUN echo packed >/f\n")
 
     every_client.build("-o", "type=docker,dest=image.tar,name=packed:1")
@@ -89,18 +89,18 @@ def test_archive_of_a_build_on_a_compressed_base_has_only_gzip_layers(project: P
 
     project.build("-o", "type=docker,dest=image.tar")
 
-    with tarfile.open(project.folder / "image.tar") as archive:
+    with tarfile.open(project.directory / "image.tar") as archive:
         layers = json.load(archive.extractfile("manifest.json"))[0]["Layers"]
         assert [archive.extractfile(name).read(2) for name in layers] == [b"\x1f\x8b"] * 2
 
 
-def test_one_build_has_several_results(every_client: Project) -> None:
+def test_one_build_runs_several_exporters(every_client: Project) -> None:
     every_client.write("FROM busybox\nRUN echo seen >/f\n")
 
     every_client.build(
         "-o", "type=tar,dest=all.tar", "-o", "type=local,dest=out", "-o", "type=image,name=several"
     )
 
-    assert (every_client.folder / "all.tar").exists()
-    assert "seen\n" == (every_client.folder / "out/f").read_text()
+    assert (every_client.directory / "all.tar").exists()
+    assert "seen\n" == (every_client.directory / "out/f").read_text()
     assert "seen\n" == every_client.run("several", "cat /f")

@@ -1,4 +1,4 @@
-"""What clients lend to single steps: secrets, keys, caches."""
+"""`RUN --mount` of secrets, SSH agents and caches, through the docker CLI."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.integration.node.node import wait_until
 pytestmark = needs_plugins
 
 
-def test_secret_is_there_for_its_step_alone(every_client: Project) -> None:
+def test_secret_mount_is_visible_only_to_its_step(every_client: Project) -> None:
     every_client.write(
         "FROM busybox\nRUN --mount=type=secret,id=s cat /run/secrets/s\n", secret="hidden-text"
     )
@@ -29,8 +29,8 @@ def test_secret_is_there_for_its_step_alone(every_client: Project) -> None:
 
 
 def test_ssh_agent_is_forwarded(every_client: Project, agent: dict[str, str]) -> None:
-    program = _copy_program("ssh-add", every_client.folder / "tools")
-    every_client.write(f"FROM busybox\nCOPY tools /\nRUN --mount=type=ssh {program} -l\n")
+    binary = _copy_binary("ssh-add", every_client.directory / "tools")
+    every_client.write(f"FROM busybox\nCOPY tools /\nRUN --mount=type=ssh {binary} -l\n")
     every_client.environment = agent
 
     printed = every_client.build("--no-cache", "--ssh", "default")
@@ -38,7 +38,7 @@ def test_ssh_agent_is_forwarded(every_client: Project, agent: dict[str, str]) ->
     assert "a-key-of-the-client" in printed.err
 
 
-def test_missing_ssh_agent_is_named(project: Project) -> None:
+def test_missing_ssh_agent_is_reported(project: Project) -> None:
     project.write("FROM busybox\nRUN --mount=type=ssh,required=true true\n")
 
     printed = project.docker("build", ".")
@@ -46,7 +46,7 @@ def test_missing_ssh_agent_is_named(project: Project) -> None:
     assert "unset ssh forward key default" in printed.err
 
 
-def test_cache_mount_stays_from_build_to_build(project: Project) -> None:
+def test_cache_mount_persists_across_builds(project: Project) -> None:
     project.write(
         "FROM busybox\nARG V\nRUN --mount=type=cache,target=/c,id=stays ls /c; touch /c/kept-$V\n"
     )
@@ -59,15 +59,15 @@ def test_cache_mount_stays_from_build_to_build(project: Project) -> None:
 
 @pytest.fixture
 def agent(tmp_path: Path) -> Iterator[dict[str, str]]:
-    """Lend the environment of an ssh agent that has a key."""
+    """Start an ssh-agent with one key, and yield its environment variables."""
     if shutil.which("ssh-agent") is None:
         pytest.skip("needs ssh-agent")
-    place = tmp_path / "agent"
-    process = subprocess.Popen(["ssh-agent", "-D", "-a", place], stdout=subprocess.DEVNULL)
+    socket_path = tmp_path / "agent"
+    process = subprocess.Popen(["ssh-agent", "-D", "-a", socket_path], stdout=subprocess.DEVNULL)
     try:
-        wait_until(place.exists, "the agent's socket")
+        wait_until(socket_path.exists, "the agent's socket")
         key = tmp_path / "key"
-        make = [
+        keygen = [
             "ssh-keygen",
             "-q",
             "-t",
@@ -79,8 +79,8 @@ def agent(tmp_path: Path) -> Iterator[dict[str, str]]:
             "-f",
             key,
         ]
-        subprocess.run(make, check=True)
-        environment = {"SSH_AUTH_SOCK": str(place)}
+        subprocess.run(keygen, check=True)
+        environment = {"SSH_AUTH_SOCK": str(socket_path)}
         subprocess.run(["ssh-add", "-q", key], env=os.environ | environment, check=True)
         yield environment
     finally:
@@ -88,14 +88,14 @@ def agent(tmp_path: Path) -> Iterator[dict[str, str]]:
         process.wait()
 
 
-def _copy_program(name: str, root: Path) -> str:
-    """Copy a program of the host with the libraries that it needs; return its path."""
-    program = shutil.which(name)
-    assert program is not None
-    libraries = subprocess.run(["ldd", program], capture_output=True, text=True, check=True).stdout
+def _copy_binary(name: str, root: Path) -> str:
+    """Copy a host binary and its shared libraries into `root`, and return its path."""
+    binary = shutil.which(name)
+    assert binary is not None
+    libraries = subprocess.run(["ldd", binary], capture_output=True, text=True, check=True).stdout
     paths = [word for line in libraries.splitlines() for word in line.split() if word[0] == "/"]
-    for path in (program, *paths):
-        place = root / path.lstrip("/")
-        place.parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(path, place)
-    return program
+    for path in (binary, *paths):
+        copy = root / path.lstrip("/")
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(path, copy)
+    return binary

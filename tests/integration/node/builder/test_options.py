@@ -32,7 +32,9 @@ def registry() -> Iterator[RegistryServer]:
         yield server
 
 
-def pushed(registry: RegistryServer, name: str, reference: str = "latest") -> dict[str, Any]:
+def fetch_manifest(
+    registry: RegistryServer, name: str, reference: str = "latest"
+) -> dict[str, Any]:
     """Return a manifest or an index of the registry."""
     url = f"http://{registry.host}/v2/{name}/manifests/{reference}"
     request = urllib.request.Request(url, headers={"Accept": ", ".join(ACCEPTED_MANIFESTS)})
@@ -40,14 +42,14 @@ def pushed(registry: RegistryServer, name: str, reference: str = "latest") -> di
         return json.load(response)
 
 
-def test_push_takes_any_boolean_and_warns_of_ignored_options(
+def test_push_accepts_any_boolean_and_warns_of_ignored_options(
     project: Project, registry: RegistryServer
 ) -> None:
     project.write(DOCKERFILE)
 
     printed = project.build("-o", f"type=image,name={registry.host}/one,push=1,compression=zstd")
 
-    assert pushed(registry, "one")["schemaVersion"] == 2
+    assert fetch_manifest(registry, "one")["schemaVersion"] == 2
     assert "option compression=zstd of the" in printed.err
 
 
@@ -74,9 +76,9 @@ def test_pushed_manifest_has_its_annotations(
         "--push", "-t", f"{registry.host}/{name}", "--annotation=k=v", f"--provenance={provenance}"
     )
 
-    manifest = pushed(registry, name)
+    manifest = fetch_manifest(registry, name)
     if provenance == "true":
-        manifest = pushed(registry, name, manifest["manifests"][0]["digest"])
+        manifest = fetch_manifest(registry, name, manifest["manifests"][0]["digest"])
     assert manifest["annotations"] == {"k": "v"}
 
 
@@ -89,12 +91,16 @@ def test_stored_image_keeps_annotations_for_a_later_push(
 
     assert project.docker("push", name).code == 0
 
-    index = pushed(registry, "later")
+    index = fetch_manifest(registry, "later")
     assert index["annotations"] == {"top": "1"}
-    assert pushed(registry, "later", index["manifests"][0]["digest"])["annotations"] == {"k": "v"}
+    assert fetch_manifest(registry, "later", index["manifests"][0]["digest"])["annotations"] == {
+        "k": "v"
+    }
 
 
-def test_archive_has_annotations_and_the_epoch(project: Project, tmp_path: Path) -> None:
+def test_oci_archive_has_annotations_and_source_date_epoch(
+    project: Project, tmp_path: Path
+) -> None:
     project.write(DOCKERFILE)
 
     project.build("--annotation=k=v", "-o", "type=oci,dest=../a.tar,source-date-epoch=60")
@@ -117,17 +123,17 @@ def test_cache_is_exported_without_an_output(project: Project, tmp_path: Path) -
     assert len(json.loads((tmp_path / "cache/index.json").read_text())["manifests"]) == 1
 
 
-def test_named_context_has_its_own_ignore_file(every_client: Project) -> None:
+def test_named_context_has_its_own_dockerignore(every_client: Project) -> None:
     files = {"more__.dockerignore": "secret.env", "more__secret.env": "x", "more__f": ""}
     every_client.write("FROM scratch\nCOPY --from=more . /\n", **files)
 
     every_client.build("--build-context", "more=more", "-o", "out")
 
-    copied = sorted(path.name for path in (every_client.folder / "out").iterdir())
+    copied = sorted(path.name for path in (every_client.directory / "out").iterdir())
     assert copied == [".dockerignore", "f"]
 
 
-def test_linked_copy_with_chmod_leaves_parent_directories_to_root(project: Project) -> None:
+def test_copy_link_with_chown_leaves_parent_directories_owned_by_root(project: Project) -> None:
     project.write("FROM busybox\nCOPY --link --chown=1000:1000 --chmod=755 Dockerfile /etc/tool\n")
 
     project.build("-t", "linked")
@@ -141,14 +147,14 @@ def test_git_context_keeps_its_git_directory_on_request(project: Project, tmp_pa
         server.commit("r", {"Dockerfile": "FROM scratch\nCOPY . /\n"})
 
         project.build(
-            "--build-arg=BUILDKIT_CONTEXT_KEEP_GIT_DIR=1", "-o", "out", where=f"{server.url}/r"
+            "--build-arg=BUILDKIT_CONTEXT_KEEP_GIT_DIR=1", "-o", "out", context=f"{server.url}/r"
         )
 
-    assert (project.folder / "out/.git/HEAD").is_file()
+    assert (project.directory / "out/.git/HEAD").is_file()
 
 
 class EchoAuthorization(BaseHTTPRequestHandler):
-    """Answers with the request's Authorization header."""
+    """Responds with the request's Authorization header."""
 
     def do_GET(self) -> None:
         self.send_response(200)
@@ -165,7 +171,7 @@ def test_add_sends_the_secret_for_its_host(project: Project, kind: str, sent: st
         project.build("--secret", f"id=HTTP_AUTH_{kind}_127.0.0.1,src=s", "-o", "out")
         server.shutdown()
 
-    assert (project.folder / "out/f").read_text() == sent
+    assert (project.directory / "out/f").read_text() == sent
 
 
 def test_compose_build_gets_no_warning(every_client: Project) -> None:

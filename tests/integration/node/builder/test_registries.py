@@ -1,4 +1,4 @@
-"""Images of registries that want a login: only the client has it."""
+"""Builds that use private registries, whose credentials only the client has."""
 
 from __future__ import annotations
 
@@ -25,40 +25,44 @@ pytestmark = [
 
 @pytest.fixture
 def registry(tmp_path: Path) -> Iterator[RegistryServer]:
-    """Lend a registry that opens to ann alone."""
+    """Run a registry that admits only the user ann."""
     with run_registry(htpasswd_auth(tmp_path, "ann", "secret")) as registry:
         yield registry
 
 
 @pytest.fixture
-def customer(every_client: Project, registry: RegistryServer, tmp_path: Path) -> Project:
-    """Lend a project whose client has ann's login."""
-    return _with_login(every_client, registry, tmp_path)
+def logged_in(every_client: Project, registry: RegistryServer, tmp_path: Path) -> Project:
+    """Return a project whose client has ann's credentials."""
+    return _with_credentials(every_client, registry, tmp_path)
 
 
-def _with_login(project: Project, registry: RegistryServer, root: Path) -> Project:
+def _with_credentials(project: Project, registry: RegistryServer, root: Path) -> Project:
     config = root / "config"
     config.mkdir()
     (config / "cli-plugins").symlink_to(project.config / "cli-plugins")
-    login = base64.b64encode(b"ann:secret").decode()
-    (config / "config.json").write_text(json.dumps({"auths": {registry.host: {"auth": login}}}))
+    credentials = base64.b64encode(b"ann:secret").decode()
+    (config / "config.json").write_text(
+        json.dumps({"auths": {registry.host: {"auth": credentials}}})
+    )
     project.config = config
     return project
 
 
-def test_result_is_pushed_and_is_a_base_then(customer: Project, registry: RegistryServer) -> None:
+def test_pushed_result_can_be_used_as_a_base_image(
+    logged_in: Project, registry: RegistryServer
+) -> None:
     name = f"{registry.host}/team/base:1"
-    customer.write("FROM busybox\nRUN echo pushed >/f\n")
-    customer.build("-t", name, "--push")
-    customer.docker("image", "rm", name)
+    logged_in.write("FROM busybox\nRUN echo pushed >/f\n")
+    logged_in.build("-t", name, "--push")
+    logged_in.docker("image", "rm", name)
 
-    customer.write(f"FROM {name}\nRUN cat /f\n")
-    printed = customer.build("--no-cache")
+    logged_in.write(f"FROM {name}\nRUN cat /f\n")
+    printed = logged_in.build("--no-cache")
 
     assert any(line.endswith(" pushed") for line in printed.err.splitlines())
 
 
-def test_without_a_login_the_base_is_refused(
+def test_base_image_pull_fails_without_credentials(
     every_client: Project, registry: RegistryServer
 ) -> None:
     every_client.write(f"FROM {registry.host}/team/base:1\n")
@@ -69,18 +73,18 @@ def test_without_a_login_the_base_is_refused(
     assert f"FROM {registry.host}/team/base:1" in printed.err
 
 
-def test_client_gets_the_tokens_and_keeps_its_password(
+def test_client_fetches_tokens_without_sharing_its_password(
     every_client: Project, tmp_path: Path
 ) -> None:
     with run_token_registry(tmp_path, "ann", "secret") as (registry, tokens):
-        customer = _with_login(every_client, registry, tmp_path)
+        logged_in = _with_credentials(every_client, registry, tmp_path)
         name = f"{registry.host}/team/base:1"
-        customer.write("FROM busybox\nRUN echo pushed >/f\n")
-        pushed = customer.build("-t", name, "--push")
-        customer.docker("image", "rm", name)
-        customer.write(f"FROM {name}\nRUN cat /f\n")
+        logged_in.write("FROM busybox\nRUN echo pushed >/f\n")
+        pushed = logged_in.build("-t", name, "--push")
+        logged_in.docker("image", "rm", name)
+        logged_in.write(f"FROM {name}\nRUN cat /f\n")
 
-        pulled = customer.build("--no-cache")
+        pulled = logged_in.build("--no-cache")
 
         assert {("ann", "secret")} == set(tokens.users)
         for printed in (pushed, pulled):

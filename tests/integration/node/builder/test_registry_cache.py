@@ -1,4 +1,4 @@
-"""Caches of builds that go through a registry to another machine."""
+"""Cache export to a registry, and import on a builder with an empty cache."""
 
 from __future__ import annotations
 
@@ -37,94 +37,104 @@ COPY --from=made /time /time
 
 @pytest.fixture(scope="module")
 def registry() -> Iterator[RegistryServer]:
-    """Lend a registry."""
+    """Yield a registry."""
     with run_registry() as server:
         yield server
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def harness(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[BuildHarness]:
-    """Lend one builder to all these tests."""
-    async with running_builder() as made:
-        context = made.client.folders["context"] = tmp_path_factory.mktemp("context")
+    """Share one builder among the tests of this module."""
+    async with running_builder() as harness:
+        context = harness.client.folders["context"] = tmp_path_factory.mktemp("context")
         (Path(context) / "f").write_text("f")
-        yield made
+        yield harness
 
 
-async def built(
+async def build_with_cache(
     harness: BuildHarness,
     name: str,
     cache_from: tuple[CacheEntry, ...] = (),
     cache_to: tuple[CacheEntry, ...] = (),
 ) -> str:
-    """Build and export with caches; return the image's id."""
+    """Build with cache imports and exports, and return the image id."""
     request = replace(harness.request(DOCKERFILE), cache_from=cache_from, cache_to=cache_to)
-    found = await build(harness.env, request, harness.client, harness.journal)
+    result = await build(harness.env, request, harness.client, harness.journal)
     try:
-        asked = Export(kind="moby", attributes={"name": name})
-        said = await export(harness.env, found, [asked], harness.client, harness.journal)
+        exporter = Export(kind="moby", attributes={"name": name})
+        response = await export(harness.env, result, [exporter], harness.client, harness.journal)
     finally:
-        release(harness.env, found)
-    return said["containerimage.digest"]
+        release(harness.env, result)
+    return response["containerimage.digest"]
 
 
-async def forget(harness: BuildHarness, name: str) -> None:
-    """Be a machine that never built this."""
+async def clear_local_state(harness: BuildHarness, name: str) -> None:
+    """Remove the image and prune the cache, to simulate another machine."""
     await remove(harness.env.images, name)
     await prune(harness.env, PruneRule(all=True))
 
 
-def steps(harness: BuildHarness) -> dict[str, bool]:
+def cache_hits_by_step(harness: BuildHarness) -> dict[str, bool]:
     """Return the steps of the last build, and whether each was cached."""
-    ended = [
-        each for each in harness.journal.events if isinstance(each, Vertex) and each.completed_ns
+    vertexes = [
+        event
+        for event in harness.journal.events
+        if isinstance(event, Vertex) and event.completed_ns
     ]
-    return {each.name: each.is_cached for each in ended if each.name.startswith("[")}
+    return {vertex.name: vertex.is_cached for vertex in vertexes if vertex.name.startswith("[")}
 
 
-def errors(harness: BuildHarness) -> list[str]:
-    """Return what clients saw fail."""
+def vertex_errors(harness: BuildHarness) -> list[str]:
+    """Return the vertex errors in the last build's progress."""
     return [
-        each.error for each in harness.journal.events if isinstance(each, Vertex) and each.error
+        event.error for event in harness.journal.events if isinstance(event, Vertex) and event.error
     ]
 
 
-async def test_cache_of_all_stages_comes_back_from_the_registry(
+async def test_registry_cache_in_max_mode_covers_all_stages(
     harness: BuildHarness, registry: RegistryServer
 ) -> None:
     entry = CacheEntry(kind="registry", attributes={"ref": f"{registry.host}/cache", "mode": "max"})
-    first = await built(harness, "one", cache_to=(entry,))
-    await forget(harness, "one")
+    first = await build_with_cache(harness, "one", cache_to=(entry,))
+    await clear_local_state(harness, "one")
 
-    again = await built(harness, "one", cache_from=(entry,))
+    again = await build_with_cache(harness, "one", cache_from=(entry,))
 
     assert first == again
-    made = {name: each for name, each in steps(harness).items() if "RUN" in name or "COPY" in name}
-    assert [True] * 4 == list(made.values())
-    await forget(harness, "one")
-    assert first != await built(harness, "one")
-    await forget(harness, "one")
+    cache_hits = {
+        name: is_cached
+        for name, is_cached in cache_hits_by_step(harness).items()
+        if "RUN" in name or "COPY" in name
+    }
+    assert [True] * 4 == list(cache_hits.values())
+    await clear_local_state(harness, "one")
+    assert first != await build_with_cache(harness, "one")
+    await clear_local_state(harness, "one")
 
 
-async def test_image_carries_the_cache_of_its_layers(
+async def test_inline_cache_covers_only_the_final_stage(
     harness: BuildHarness, registry: RegistryServer
 ) -> None:
     name = f"{registry.host}/image:1"
-    await built(harness, name, cache_to=(CacheEntry(kind="inline"),))
+    await build_with_cache(harness, name, cache_to=(CacheEntry(kind="inline"),))
     await push(harness.env.images, name, "", None, None)
-    await forget(harness, name)
+    await clear_local_state(harness, name)
 
-    await built(harness, "one", (CacheEntry(kind="registry", attributes={"ref": name}),))
+    await build_with_cache(harness, "one", (CacheEntry(kind="registry", attributes={"ref": name}),))
 
-    own = {
-        name: is_cached for name, is_cached in steps(harness).items() if name.startswith("[stage-1")
+    final_stage = {
+        name: is_cached
+        for name, is_cached in cache_hits_by_step(harness).items()
+        if name.startswith("[stage-1")
     }
-    assert [True, True, False] == [each for name, each in own.items() if "FROM" not in name]
-    assert [] == errors(harness)
-    await forget(harness, "one")
+    assert [True, True, False] == [
+        is_cached for name, is_cached in final_stage.items() if "FROM" not in name
+    ]
+    assert [] == vertex_errors(harness)
+    await clear_local_state(harness, "one")
 
 
-async def test_missing_cache_is_told_and_the_build_goes_on(
+async def test_missing_cache_is_reported_and_the_build_continues(
     harness: BuildHarness, registry: RegistryServer
 ) -> None:
     entries = (
@@ -132,20 +142,20 @@ async def test_missing_cache_is_told_and_the_build_goes_on(
         CacheEntry(kind="local", attributes={"src": "x"}),
     )
 
-    assert await built(harness, "one", entries)
+    assert await build_with_cache(harness, "one", entries)
 
-    assert 2 == len(errors(harness))
-    await forget(harness, "one")
+    assert 2 == len(vertex_errors(harness))
+    await clear_local_state(harness, "one")
 
 
-async def test_cache_that_cannot_be_exported_fails_the_build_unless_told_otherwise(
+async def test_failed_cache_export_fails_the_build_unless_ignore_error_is_set(
     harness: BuildHarness,
 ) -> None:
     entry = CacheEntry(kind="gha")
     with pytest.raises(Unsupported, match="cache export of type 'gha' is not supported"):
-        await built(harness, "one", cache_to=(entry,))
+        await build_with_cache(harness, "one", cache_to=(entry,))
 
-    assert await built(
+    assert await build_with_cache(
         harness, "one", cache_to=(replace(entry, attributes={"ignore-error": "true"}),)
     )
-    await forget(harness, "one")
+    await clear_local_state(harness, "one")

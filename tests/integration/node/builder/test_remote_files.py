@@ -1,4 +1,4 @@
-"""Build files and Dockerfiles that the client has from elsewhere, by way of the daemon."""
+"""Remote bake files and Dockerfiles, which the client fetches through the daemon."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ target "below" {
 DOCKERFILE = "FROM busybox\nCOPY f /f\n"
 
 
-def test_repository_has_the_build_file_and_the_contexts(
+def test_bake_reads_its_file_and_contexts_from_a_git_repository(
     every_client: Project, tmp_path: Path
 ) -> None:
     with run_git_daemon(tmp_path) as port:
@@ -41,7 +41,7 @@ def test_repository_has_the_build_file_and_the_contexts(
     assert "below" == every_client.run("below", "cat /f")
 
 
-def test_dockerfile_is_behind_an_address(every_client: Project, tmp_path: Path) -> None:
+def test_dockerfile_is_fetched_from_a_url(every_client: Project, tmp_path: Path) -> None:
     every_client.write("FROM nothing", f="here")
     (tmp_path / "other.file").write_text(DOCKERFILE)
     handler = partial(SimpleHTTPRequestHandler, directory=str(tmp_path))

@@ -1,4 +1,4 @@
-"""Builds that read files and whole contexts from servers."""
+"""Builds that fetch files and contexts over HTTP and git."""
 
 from __future__ import annotations
 
@@ -30,31 +30,31 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def harness(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[BuildHarness]:
-    """Lend one builder to all these tests."""
-    async with running_builder() as made:
-        made.client.folders["context"] = tmp_path_factory.mktemp("context")
-        yield made
+    """Share one builder among the tests of this module."""
+    async with running_builder() as harness:
+        harness.client.folders["context"] = tmp_path_factory.mktemp("context")
+        yield harness
 
 
 @pytest_asyncio.fixture(loop_scope="module")
 async def site() -> AsyncIterator[FileServer]:
-    """Lend a web server."""
-    async with serve_file() as made:
-        yield made
+    """Yield a web server."""
+    async with serve_file() as site:
+        yield site
 
 
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[GitServer]:
-    """Lend a git server with one repository, `repo.git`."""
+    """Yield a git server with one repository, `repo.git`."""
     with run_git_daemon(tmp_path) as port:
-        made = GitServer(tmp_path, port)
-        made.commit(
+        server = GitServer(tmp_path, port)
+        server.commit(
             "repo.git", {"Dockerfile": "FROM busybox\nCOPY docs /d\nRUN ls /d", "docs/b": "b"}
         )
-        yield made
+        yield server
 
 
-async def test_downloaded_file_is_added_again_only_when_it_changed(
+async def test_add_url_is_cached_until_the_file_changes(
     harness: BuildHarness, site: FileServer
 ) -> None:
     dockerfile = f"FROM busybox\nADD {site.url('/a.bin')} /d/\nRUN stat -c '%a %s %n' /d/*"
@@ -62,7 +62,7 @@ async def test_downloaded_file_is_added_again_only_when_it_changed(
     assert f"600 {len(CONTENT)} /d/a.bin\n" == harness.output()
 
     await harness.build(dockerfile)
-    assert all(harness.cached())
+    assert all(harness.cache_hits())
     assert 1 == site.sent
 
     site.content, site.etag = b"new", '"2"'
@@ -70,7 +70,7 @@ async def test_downloaded_file_is_added_again_only_when_it_changed(
     assert "600 3 /d/a.bin\n" == harness.output()
 
 
-async def test_repository_is_added_without_its_history(
+async def test_add_git_repository_omits_the_git_directory(
     harness: BuildHarness, server: GitServer
 ) -> None:
     await harness.build(f"FROM busybox\nADD {server.url}/repo.git#main /src\nRUN ls -A /src")
@@ -78,55 +78,55 @@ async def test_repository_is_added_without_its_history(
     assert "Dockerfile\ndocs\n" == harness.output()
 
 
-async def test_failed_download_names_its_line(harness: BuildHarness, site: FileServer) -> None:
+async def test_failed_download_reports_its_dockerfile_line(
+    harness: BuildHarness, site: FileServer
+) -> None:
     with pytest.raises(DockerfileError, match="404 Not Found") as failure:
         await harness.build(f"FROM busybox\nADD {site.url('/missing')} /")
 
-    assert [2] == [each.first for each in failure.value.lines]
+    assert [2] == [lines.first for lines in failure.value.lines]
 
 
-async def output_of(harness: BuildHarness, context: str) -> str:
-    """Return what the commands of a remote context's Dockerfile print."""
+async def build_remote_context(harness: BuildHarness, context: str) -> str:
+    """Build a remote context, and return the output of its RUN steps."""
     request = replace(harness.request(""), context=context, dockerfile_dir="context")
     release(harness.env, await build(harness.env, request, harness.client, harness.journal))
     return harness.output()
 
 
-async def test_repository_is_a_context(harness: BuildHarness, server: GitServer) -> None:
-    assert "b\n" == await output_of(harness, f"{server.url}/repo.git")
+async def test_git_repository_as_context(harness: BuildHarness, server: GitServer) -> None:
+    assert "b\n" == await build_remote_context(harness, f"{server.url}/repo.git")
 
 
-async def test_archive_behind_an_address_is_a_context(
-    harness: BuildHarness, site: FileServer
-) -> None:
+async def test_tar_url_as_context(harness: BuildHarness, site: FileServer) -> None:
     dockerfile = b"FROM busybox\nCOPY f /f\nRUN cat /f"
     files = make_tar((entry("Dockerfile"), dockerfile), (entry("f"), b"from the archive"))
     site.content = gzip.compress(files)
 
-    assert "from the archive" == await output_of(harness, site.url("/context"))
+    assert "from the archive" == await build_remote_context(harness, site.url("/context"))
 
 
-async def test_dockerfile_alone_is_a_context(harness: BuildHarness, site: FileServer) -> None:
+async def test_dockerfile_url_as_context(harness: BuildHarness, site: FileServer) -> None:
     site.content = b"FROM busybox\nRUN echo alone"
 
-    assert "alone\n" == await output_of(harness, site.url("/some/Dockerfile"))
+    assert "alone\n" == await build_remote_context(harness, site.url("/some/Dockerfile"))
 
 
-async def test_provenance_has_the_digests_of_what_came(
+async def test_provenance_lists_the_digests_of_remote_sources(
     harness: BuildHarness, server: GitServer, site: FileServer
 ) -> None:
-    address, file = f"{server.url}/made.git", site.url("/a.bin")
+    url, file = f"{server.url}/made.git", site.url("/a.bin")
     commit = server.commit("made.git", {"Dockerfile": f"FROM scratch\nADD {file} /\nCOPY . /\n"})
-    request = replace(harness.request(""), context=address, dockerfile_dir="context")
+    request = replace(harness.request(""), context=url, dockerfile_dir="context")
     built = await build(harness.env, request, harness.client, harness.journal)
     release(harness.env, built)
 
     [image] = built.images
     assert image.capture is not None
-    told = build_provenance(image.capture, image.target, ProvenanceOptions(), 0)
+    provenance = build_provenance(image.capture, image.target, ProvenanceOptions(), 0)
 
     content = {"sha256": hashlib.sha256(CONTENT).hexdigest()}
-    repository = {"uri": address, "digest": {"sha1": commit}}
-    assert [repository, {"uri": file, "digest": content}] == told["materials"]
-    assert {**repository, "entryPoint": "Dockerfile"} == told["invocation"]["configSource"]
-    assert told["metadata"]["completeness"]["materials"]
+    repository = {"uri": url, "digest": {"sha1": commit}}
+    assert [repository, {"uri": file, "digest": content}] == provenance["materials"]
+    assert {**repository, "entryPoint": "Dockerfile"} == provenance["invocation"]["configSource"]
+    assert provenance["metadata"]["completeness"]["materials"]

@@ -1,4 +1,4 @@
-"""The files, owners, modes and attributes that a build takes from a tar, as dockerd 26.1 does."""
+"""Files, owners, modes and xattrs of tar contexts, compared with dockerd 26.1."""
 
 from __future__ import annotations
 
@@ -45,19 +45,19 @@ def context_tar(uid: int) -> bytes:
 
 
 def post_build(project: Project, query: str, body: bytes) -> list[dict[str, Any]]:
-    """Return the lines that `POST /build` answers."""
+    """Return the JSON lines of the response to `POST /build`."""
     command = ["curl", "-s", "--unix-socket", str(project.node.socket), "--data-binary", "@-"]
-    done = subprocess.run(
+    result = subprocess.run(
         [*command, "-H", "Content-Type: application/x-tar", f"http://node/build?{query}"],
         input=body, capture_output=True, check=True,
     )  # fmt: skip
-    return [json.loads(line) for line in done.stdout.splitlines()]
+    return [json.loads(line) for line in result.stdout.splitlines()]
 
 
 def last_layer(project: Project, image: str) -> dict[str, tarfile.TarInfo]:
     """Return the entries of an image's last layer."""
     assert project.docker("save", "-o", "../saved.tar", image).code == 0
-    with tarfile.open(project.folder.parent / "saved.tar") as saved:
+    with tarfile.open(project.directory.parent / "saved.tar") as saved:
         path = json.load(saved.extractfile("manifest.json"))[0]["Layers"][-1]
         with tarfile.open(fileobj=saved.extractfile(path)) as layer:
             return {entry.name: entry for entry in layer}
@@ -74,7 +74,7 @@ def site(tmp_path: Path) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("way", ["classic", "classic-url", "post", "post-url", "stdin", "url"])
-def test_tar_context_gives_the_files_and_owners_that_dockerd_takes(
+def test_tar_context_yields_the_same_files_and_owners_as_dockerd(
     project: Project, site: str, tmp_path: Path, way: str
 ) -> None:
     is_classic, tag = way.startswith("classic"), f"tar-{way}"
@@ -87,9 +87,9 @@ def test_tar_context_gives_the_files_and_owners_that_dockerd_takes(
         elif way.endswith("-url"):
             post_build(project, f"{query}&remote={url}", b"")
         elif way == "stdin":
-            project.build("-t", tag, where="-", stdin=content.decode())
+            project.build("-t", tag, context="-", stdin=content.decode())
         else:
-            project.build("-t", tag, where=url)
+            project.build("-t", tag, context=url)
 
     layer = last_layer(project, tag)
 
@@ -111,7 +111,7 @@ def test_classic_stream_has_cache_lines_stage_ids_and_warnings(project: Project)
         "FROM busybox AS one\nENV A=classic\nRUN echo $A >/a\n"
         "FROM busybox\nCOPY --from=one /a /b\nLABEL x=y\n"
     )
-    context = subprocess.check_output(["tar", "-C", str(project.folder), "-c", "."])
+    context = subprocess.check_output(["tar", "-C", str(project.directory), "-c", "."])
     query = "buildargs=%7B%22BUILDKIT_UNHEARD%22:%221%22%7D"
 
     first, second = (post_build(project, query, context) for _ in range(2))

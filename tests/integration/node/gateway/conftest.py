@@ -18,7 +18,7 @@ def namespace(tmp_path: Path) -> Iterator[Path]:
 
 @pytest.fixture
 async def harness(namespace: Path, tmp_path: Path) -> AsyncIterator[GatewayHarness]:
-    """Lend a bed with the tasks a, b, c and new. Its path is too long for a socket's."""
+    """Yield a harness with tasks a, b, c and new, at a path too long for a socket address."""
     harness = GatewayHarness(tmp_path / ("long" * 30), namespace)
     try:
         await harness.proxy.start(str(namespace))

@@ -1,4 +1,4 @@
-"""A gRPC task or client, as a process: the library's threads would not follow into a namespace.
+"""A gRPC server or client. It is a process because gRPC's threads would not enter a namespace.
 
 Usage: grpc_peer.py serve ADDRESS | call ADDRESS REQUEST...
 A request is the number of messages to stream, and the status to end with: `3,INTERNAL`.

@@ -52,7 +52,7 @@ async def until(condition: Callable[[], Any]) -> None:
 
 
 class SkippingClock(SystemClock):
-    """The machine's clock, which a test can put forward."""
+    """The system clock, which a test can advance."""
 
     skipped_s = 0.0
 
@@ -61,7 +61,7 @@ class SkippingClock(SystemClock):
 
 
 class GatewayHarness:
-    """The proxy, a client that keeps one connection, and tasks that answer with their names.
+    """The proxy, a keep-alive client, and tasks that respond with their names.
 
     Paths of tasks: /status/N, /headers, /peer, /cookie, /upload, /hold (until `release`), /drop,
     /events, /socket.
@@ -86,7 +86,7 @@ class GatewayHarness:
     async def start_tasks(self, *tasks: str) -> None:
         for task in tasks:
             server = web.Server(
-                lambda request, task=task: self._answer(task, request),
+                lambda request, task=task: self._handle(task, request),
                 max_field_size=60_000,
                 max_headers=1000,
                 access_log=None,
@@ -116,24 +116,24 @@ class GatewayHarness:
 
     async def get(self, path: str = "/", key: str = "web", **headers: str) -> str:
         """Return the name of the task that answers, or the status if that is not 200."""
-        async with self.client.get(self.url(path, key), headers=headers) as answer:
-            text = await answer.text()
-            return text if answer.status == 200 else str(answer.status)
+        async with self.client.get(self.url(path, key), headers=headers) as response:
+            text = await response.text()
+            return text if response.status == 200 else str(response.status)
 
-    async def answers(self, count: int, path: str = "/", **headers: str) -> Counter[str]:
+    async def count_responses(self, count: int, path: str = "/", **headers: str) -> Counter[str]:
         return Counter([await self.get(path, **headers) for _ in range(count)])
 
     async def counts(self) -> dict[tuple[str, Side, bool], RequestCount]:
         report = await self.proxy.report()
         return {(row.period, row.side, row.is_chosen): row.count for row in report.counts}
 
-    async def until_drained(self) -> None:
+    async def wait_until_drained(self) -> None:
         async def is_drained() -> bool:
             return not await self.proxy.draining()
 
         await until(is_drained)
 
-    async def until_idle(self, streams: int = 0) -> None:
+    async def wait_until_idle(self, streams: int = 0) -> None:
         """Wait until no counted request is in progress, except for so many open streams."""
 
         async def is_idle() -> bool:
@@ -154,20 +154,20 @@ class GatewayHarness:
         for runner in self._runners:
             await runner.cleanup()
 
-    async def _answer(self, task: str, request: web.BaseRequest) -> web.StreamResponse:
-        answer = web.Response(text=task)
+    async def _handle(self, task: str, request: web.BaseRequest) -> web.StreamResponse:
+        response = web.Response(text=task)
         match request.path.split("/")[1:]:
             case ["status", status]:
-                answer.set_status(int(status))
+                response.set_status(int(status))
             case ["headers"]:
                 headers = request.headers
-                answer.text = json.dumps({name.lower(): headers.getall(name) for name in headers})
+                response.text = json.dumps({name.lower(): headers.getall(name) for name in headers})
             case ["peer"]:
-                answer.text = str(request.transport.get_extra_info("peername"))
+                response.text = str(request.transport.get_extra_info("peername"))
             case ["cookie"]:
-                answer.set_cookie("session", "1")
+                response.set_cookie("session", "1")
             case ["upload"]:
-                answer.text = str(sum([len(chunk) async for chunk in request.content.iter_any()]))
+                response.text = str(sum([len(chunk) async for chunk in request.content.iter_any()]))
             case ["hold"]:
                 self.held += 1
                 await self.release.wait()
@@ -175,7 +175,7 @@ class GatewayHarness:
                 request.transport.close()
             case ["events" | "socket"]:
                 return await self._stream(task, request)
-        return answer
+        return response
 
     async def _stream(self, task: str, request: web.BaseRequest) -> web.StreamResponse:
         if request.path == "/socket":
@@ -201,23 +201,23 @@ def new_client() -> ClientSession:
 @asynccontextmanager
 async def steady_load(harness: GatewayHarness, clients: int = 4) -> AsyncIterator[Counter[str]]:
     """Send requests throughout a block, and count their bodies; a failed connection raises."""
-    answers: Counter[str] = Counter()
-    is_over, url = False, harness.url()
+    responses: Counter[str] = Counter()
+    is_stopped, url = False, harness.url()
 
     async def send() -> None:
-        while not is_over:
-            async with harness.client.get(url) as answer:
-                text = await answer.text()
-            answers[text] += 1
+        while not is_stopped:
+            async with harness.client.get(url) as response:
+                text = await response.text()
+            responses[text] += 1
 
     async with asyncio.TaskGroup() as group:
         for _ in range(clients):
             group.create_task(send())
-        await until(answers.total)
-        yield answers
-        total = answers.total()
-        await until(lambda: answers.total() > total + 2 * clients)
-        is_over = True
+        await until(responses.total)
+        yield responses
+        total = responses.total()
+        await until(lambda: responses.total() > total + 2 * clients)
+        is_stopped = True
 
 
 async def raw_request(host: str, path: str = "/", *lines: str) -> tuple[int, str]:
@@ -225,6 +225,8 @@ async def raw_request(host: str, path: str = "/", *lines: str) -> tuple[int, str
     reader, writer = await asyncio.open_connection(GATEWAY, 80)
     head = [f"GET {path} HTTP/1.1", f"Host: {host}", "Connection: close", *lines, "", ""]
     writer.write("\r\n".join(head).encode())
-    answer, _, body = (await reader.read()).decode().partition("\r\n\r\n")
+    response_head, _, body = (await reader.read()).decode().partition("\r\n\r\n")
     writer.close()
-    return int(answer.split()[1]), answer.partition("location: ")[2].split("\r")[0] or body
+    return int(response_head.split()[1]), response_head.partition("location: ")[2].split("\r")[
+        0
+    ] or body

@@ -1,4 +1,4 @@
-"""A client with one HTTP/2 connection, and a server that speaks nothing else."""
+"""A single-connection HTTP/2 client, and an HTTP/2-only server."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ class Http2Client:
         self._events: deque[events.Event] = deque()
         self.connection.initiate_connection()
 
-    def begin(self, path: str, headers: dict[str, str] | None = None) -> int:
-        """Queue the head of a request, and return its stream."""
+    def start_request(self, path: str, headers: dict[str, str] | None = None) -> int:
+        """Queue the headers of a request, and return its stream id."""
         stream = self.connection.get_next_available_stream_id()
         head = {":method": "GET", ":scheme": "http", ":authority": "shop.test", ":path": path}
         head |= headers or {}
@@ -48,7 +48,7 @@ class Http2Client:
         self.writer.write(self.connection.data_to_send())
 
     async def get(self, path: str = "/", headers: dict[str, str] | None = None) -> str:
-        self.begin(path, headers)
+        self.start_request(path, headers)
         return (await self.wait_for(events.DataReceived)).data.decode()
 
     async def wait_for(self, kind: type[events.Event]) -> Any:

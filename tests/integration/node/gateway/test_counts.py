@@ -1,4 +1,4 @@
-"""The counts of requests during a rollout."""
+"""Request counters during a rollout."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def canary(share: int, task: str = "new") -> Split:
 
 
 async def totals(harness: GatewayHarness) -> dict[tuple[str, Side], tuple[int, int, int]]:
-    """Return requests, errors and timed answers."""
+    """Return the numbers of requests, errors and latency samples, by period and side."""
     counts = await harness.counts()
     return {key[:2]: (n.requests, n.errors, sum(n.latencies)) for key, n in counts.items()}
 
@@ -44,7 +44,7 @@ async def test_counts_are_kept_by_period_and_side_until_the_rollout_ends(
     assert await harness.counts() == {}
 
 
-async def test_dropped_requests_are_errors_on_new_and_kept_connections(
+async def test_dropped_requests_are_errors_on_new_and_reused_connections(
     harness: GatewayHarness,
 ) -> None:
     await harness.serve("a", "new", split=canary(100))
@@ -55,7 +55,7 @@ async def test_dropped_requests_are_errors_on_new_and_kept_connections(
         await harness.get("/drop")
 
     async with harness.client.get(harness.url("/events")):
-        await harness.until_idle(streams=1)
+        await harness.wait_until_idle(streams=1)
         assert await totals(harness) == {("p100", Side.CANARY): (4, 2, 2)}
 
 
@@ -80,24 +80,24 @@ async def test_requests_in_progress_and_client_aborts_are_not_errors(
     reset = struct.pack("ii", 1, 0)
     writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, reset)
     writer.transport.abort()
-    await harness.until_idle()
+    await harness.wait_until_idle()
 
     assert await totals(harness) == {("p100", Side.CANARY): (1, 0, 1)}
     assert [count.abandoned for count in (await harness.counts()).values()] == [1]
 
 
-async def test_request_whose_client_gives_up_is_abandoned_but_a_cut_stream_is_not(
+async def test_client_abort_counts_as_abandoned_but_a_closed_stream_does_not(
     harness: GatewayHarness,
 ) -> None:
     await harness.serve("a", "new", split=canary(100))
     async with harness.client.get(harness.url("/events")):
-        await harness.until_idle(streams=1)
+        await harness.wait_until_idle(streams=1)
     _, writer = await asyncio.open_connection(GATEWAY, harness.proxy.port_of("web"))
     writer.write(b"GET /hold HTTP/1.1\r\nHost: web\r\n\r\n")
     await until(lambda: harness.held)
 
     writer.close()
-    await harness.until_idle()
+    await harness.wait_until_idle()
 
     (count,) = (await harness.counts()).values()
     assert (count.requests, count.errors, count.abandoned) == (1, 0, 1)

@@ -21,7 +21,9 @@ SHOP = (HostRule(name="shop.test"),)
 CHALLENGE = "/.well-known/acme-challenge/"
 
 
-async def test_exact_name_wins_and_then_the_longest_prefix(harness: GatewayHarness) -> None:
+async def test_exact_host_name_wins_and_then_the_longest_path_prefix(
+    harness: GatewayHarness,
+) -> None:
     await harness.serve("a", service="shop", hosts=SHOP)
     await harness.serve("b", service="api", hosts=(HostRule(name="shop.test", path="/api"),))
     await harness.serve("c", service="any", hosts=(HostRule(name="*.test", path="/api/v2"),))
@@ -57,7 +59,7 @@ async def test_dot_segments_cannot_leave_a_prefix(harness: GatewayHarness) -> No
     assert await raw_request("shop.test", "/api/..x/y../.z") == (200, "a")
 
 
-async def test_preview_host_leads_to_the_new_side_while_it_has_tasks(
+async def test_preview_host_routes_to_the_canary_while_it_has_tasks(
     harness: GatewayHarness,
 ) -> None:
     hosts = (*SHOP, HostRule(name="next.test", is_preview=True))
@@ -82,11 +84,11 @@ async def test_name_with_a_certificate_is_served_by_https_only(harness: GatewayH
         headers={"Host": "w.shop.test"},
         ssl=without_verification(),
         server_hostname="w.shop.test",
-    ) as answer:
-        assert json.loads(await answer.text())["x-forwarded-proto"] == ["https"]
+    ) as response:
+        assert json.loads(await response.text())["x-forwarded-proto"] == ["https"]
 
 
-async def test_trusted_proxy_that_ended_tls_is_not_redirected(harness: GatewayHarness) -> None:
+async def test_trusted_proxy_that_terminated_tls_is_not_redirected(harness: GatewayHarness) -> None:
     settings = {"hosts": SHOP, "certificates": (new_certificate("shop.test"),)}
     await harness.serve("a", **settings)
     assert (await raw_request("shop.test", "/", "X-Forwarded-Proto: https"))[0] == 308
@@ -96,7 +98,7 @@ async def test_trusted_proxy_that_ended_tls_is_not_redirected(harness: GatewayHa
     assert (await raw_request("shop.test"))[0] == 308
 
 
-async def test_challenge_is_answered_without_tasks_and_without_a_redirect(
+async def test_acme_challenge_is_answered_without_tasks_or_a_redirect(
     harness: GatewayHarness,
 ) -> None:
     hosts = (HostRule(name="shop.test", path="/api"),)
@@ -109,7 +111,7 @@ async def test_challenge_is_answered_without_tasks_and_without_a_redirect(
     assert await raw_request("other.test", f"{CHALLENGE}token") == (200, "b")
 
 
-async def test_certificate_is_replaced_and_lives_as_long_as_any_route_has_it(
+async def test_certificate_is_replaced_and_kept_while_any_route_uses_it(
     harness: GatewayHarness,
 ) -> None:
     old, renewed = new_certificate("shop.test"), new_certificate("shop.test", is_large=True)
@@ -129,7 +131,9 @@ async def test_certificate_is_replaced_and_lives_as_long_as_any_route_has_it(
     assert (await harness.proxy.report()).instance == instance
 
 
-async def test_broken_certificates_are_named_and_harm_nothing(harness: GatewayHarness) -> None:
+async def test_invalid_certificates_are_reported_and_do_not_affect_others(
+    harness: GatewayHarness,
+) -> None:
     good, other = new_certificate("good.test"), new_certificate("other.test")
     marker = b"-----BEGIN CERTIFICATE"
     wrong_key = other.pem.partition(marker)[0] + marker + good.pem.partition(marker)[2]

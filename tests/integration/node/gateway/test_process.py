@@ -1,4 +1,4 @@
-"""The proxy's processes: adoption, deaths and reloads."""
+"""The proxy's processes: adoption, crashes and reloads."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def worker_pid(harness: GatewayHarness) -> int:
     return pid
 
 
-async def until_replaced(harness: GatewayHarness, pid: int) -> None:
+async def wait_until_replaced(harness: GatewayHarness, pid: int) -> None:
     async def is_replaced() -> bool:
         with contextlib.suppress(OSError, ClientError):
             return await harness.api.workers() - {pid} != set() and bool(await harness.get())
@@ -81,7 +81,7 @@ async def test_new_daemon_adopts_the_proxy_without_a_lost_request(harness: Gatew
     assert sum(row.count.requests for row in report.counts) == answers.total()
 
 
-async def test_killed_worker_and_master_return_without_a_daemon(harness: GatewayHarness) -> None:
+async def test_killed_worker_and_master_restart_without_a_daemon(harness: GatewayHarness) -> None:
     certificate = new_certificate("shop.test")
     await harness.serve("a", "new", split=HALF, certificates=(certificate,))
     await harness.proxy.detach()
@@ -89,9 +89,9 @@ async def test_killed_worker_and_master_return_without_a_daemon(harness: Gateway
     for is_master in (False, True):
         pid = await worker_pid(harness)
         os.kill(pidfd.parent(pid) if is_master else pid, signal.SIGKILL)
-        await until_replaced(harness, pid)
+        await wait_until_replaced(harness, pid)
 
-        assert (await harness.answers(40))["new"] == pytest.approx(20, abs=2)
+        assert (await harness.count_responses(40))["new"] == pytest.approx(20, abs=2)
         assert await served_certificate("shop.test") in certificate.pem
 
 
@@ -102,18 +102,18 @@ async def test_daemon_restarts_the_killed_process_group_with_new_counts(
     pid, instance = await worker_pid(harness), (await harness.proxy.report()).instance
 
     os.killpg(os.getpgid(pid), signal.SIGKILL)
-    await until_replaced(harness, pid)
+    await wait_until_replaced(harness, pid)
     await harness.serve("b")
 
     assert await harness.get() == "b"
     assert (await harness.proxy.report()).instance not in ("", instance)
 
 
-async def test_change_that_a_killed_daemon_left_half_done_is_repaired(
+async def test_partial_change_of_a_killed_daemon_is_repaired(
     harness: GatewayHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     class Killed(BaseException):
-        """Stands for the end of the daemon."""
+        """Simulates a daemon crash."""
 
     run = RuntimeApi.run
 
@@ -135,7 +135,7 @@ async def test_change_that_a_killed_daemon_left_half_done_is_repaired(
         await harness.restart_daemon()
         await harness.serve(task, **settings)
 
-        assert await harness.answers(3) == {task: 3}
+        assert await harness.count_responses(3) == {task: 3}
         assert (await raw_request(name))[0] == 308
         assert await served_certificate(name) in settings["certificates"][0].pem
 
@@ -159,7 +159,7 @@ async def test_growing_pool_fails_no_request_and_keeps_websockets(harness: Gatew
         assert (answers.keys(), await harness.get(key="last")) == ({"a"}, "c")
         assert await harness.get(key="idle") == "c"
         assert (await harness.proxy.draining(), len(await harness.api.workers())) == ({"b"}, 2)
-    await harness.until_drained()
+    await harness.wait_until_drained()
 
 
 async def test_https_connection_from_before_a_reload_follows_later_changes(
@@ -171,8 +171,8 @@ async def test_https_connection_from_before_a_reload_follows_later_changes(
             headers={"Host": "shop.test"},
             ssl=tls,
             server_hostname="shop.test",
-        ) as answer:
-            return await answer.text()
+        ) as response:
+            return await response.text()
 
     tls = without_verification()
     settings = {
@@ -199,7 +199,7 @@ async def test_hundred_changes_need_no_reload(harness: GatewayHarness) -> None:
     assert await harness.api.workers() == {pid}
 
 
-async def test_stop_ends_the_proxy_of_an_earlier_daemon(harness: GatewayHarness) -> None:
+async def test_stop_terminates_the_proxy_of_an_earlier_daemon(harness: GatewayHarness) -> None:
     pid = await worker_pid(harness)
     await harness.proxy.detach()
 
@@ -209,7 +209,7 @@ async def test_stop_ends_the_proxy_of_an_earlier_daemon(harness: GatewayHarness)
     await until(lambda: pidfd.start_time(pid) is None)
 
 
-async def test_failed_start_gives_haproxys_reason_and_leaves_no_process(
+async def test_failed_start_reports_the_haproxy_error_and_leaves_no_process(
     harness: GatewayHarness,
 ) -> None:
     await harness.proxy.stop()

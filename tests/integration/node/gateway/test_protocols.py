@@ -61,7 +61,9 @@ async def test_share_is_exact_on_http2_in_front_of_http1_tasks(harness: GatewayH
     assert answers["new"] == pytest.approx(200, abs=3)
 
 
-async def test_cookie_in_its_own_http2_field_chooses_the_new_side(harness: GatewayHarness) -> None:
+async def test_cookie_in_a_separate_http2_header_selects_the_canary(
+    harness: GatewayHarness,
+) -> None:
     matches = (RequestField(name="try", value="1", is_cookie=True),)
     await harness.serve(
         "a", "new", split=Split(period="p", share=0, canaries=("new",), matches=matches)
@@ -75,12 +77,12 @@ async def test_cancelled_http2_request_is_not_an_error(harness: GatewayHarness) 
     await harness.serve("new", split=Split(period="p", share=100, canaries=("new",)))
 
     async with http2_client(harness.proxy.port_of("web")) as client:
-        stream = client.begin("/hold")
+        stream = client.start_request("/hold")
         client.flush()
         await until(lambda: harness.held)
         client.connection.reset_stream(stream)
         client.flush()
-        await harness.until_idle()
+        await harness.wait_until_idle()
 
     assert [*(await harness.counts()).values()] == [RequestCount(abandoned=1)]
 
@@ -93,14 +95,14 @@ async def test_websocket_opens_over_http2_by_alpn(harness: GatewayHarness) -> No
 
     async with http2_client(443) as client:
         await client.wait_for(events.RemoteSettingsChanged)
-        stream = client.begin("/socket", upgrade)
+        stream = client.start_request("/socket", upgrade)
         await client.wait_for(events.ResponseReceived)
         client.connection.send_data(stream, b"\x81\x82\0\0\0\0hi")
 
         assert (await client.wait_for(events.DataReceived)).data == b"\x81\x05a: hi"
 
 
-async def test_grpc_streams_pass_and_statuses_that_blame_the_server_are_errors(
+async def test_grpc_streams_pass_and_server_fault_statuses_count_as_errors(
     harness: GatewayHarness, grpc_task: str
 ) -> None:
     good = ["0,OK", "50,OK", "0,NOT_FOUND", "2,CANCELLED"]
@@ -116,10 +118,10 @@ async def test_grpc_streams_pass_and_statuses_that_blame_the_server_are_errors(
         assert (count.requests, count.errors) == (8, 4)
 
 
-async def test_task_that_speaks_only_http2_is_served_beside_others(harness: GatewayHarness) -> None:
+async def test_http2_only_task_is_served_alongside_http1_tasks(harness: GatewayHarness) -> None:
     async def is_served() -> bool:
         with suppress(ClientError):
-            return await harness.answers(4) == {"a": 2, "http2": 2}
+            return await harness.count_responses(4) == {"a": 2, "http2": 2}
         return False
 
     async with await asyncio.start_server(serve_http2, harness.address_of("h2"), TASK_PORT):
@@ -129,7 +131,7 @@ async def test_task_that_speaks_only_http2_is_served_beside_others(harness: Gate
         assert await harness.get(key="declared") == "http2"
         await until(is_served)
         await harness.serve("a")
-        await harness.until_drained()
+        await harness.wait_until_drained()
         await harness.proxy.stop()
 
 
@@ -143,11 +145,11 @@ async def test_grpc_web_and_h2c_upgrades_reach_tasks_as_plain_http1(
     assert "upgrade" not in json.loads(await harness.get("/headers", **upgrade))
 
 
-async def test_events_arrive_before_their_stream_ends(harness: GatewayHarness) -> None:
+async def test_server_sent_events_are_not_buffered(harness: GatewayHarness) -> None:
     await harness.serve("a")
 
-    async with harness.client.get(harness.url("/events")) as answer:
-        assert await answer.content.readline() == b"data: first\n"
+    async with harness.client.get(harness.url("/events")) as response:
+        assert await response.content.readline() == b"data: first\n"
 
 
 async def test_large_headers_and_uploads_pass(harness: GatewayHarness) -> None:
@@ -158,5 +160,5 @@ async def test_large_headers_and_uploads_pass(harness: GatewayHarness) -> None:
     headers = {f"X-{n}": "x" for n in range(400)} | {"Cookie": "a=b; " * 3500 + "user=1"}
 
     assert await harness.get(**headers) == "new"
-    async with harness.client.post(harness.url("/upload"), data=bytes(1_000_000)) as answer:
-        assert await answer.text() == "1000000"
+    async with harness.client.post(harness.url("/upload"), data=bytes(1_000_000)) as response:
+        assert await response.text() == "1000000"

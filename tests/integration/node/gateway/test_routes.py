@@ -25,11 +25,13 @@ FORGED = {
 
 
 async def forwarding_headers(harness: GatewayHarness) -> dict[str, list[str]]:
-    seen = json.loads(await harness.get("/headers", Host="web", **FORGED))
-    return {name: seen[name] for name in map(str.lower, FORGED) if name in seen}
+    headers = json.loads(await harness.get("/headers", Host="web", **FORGED))
+    return {name: headers[name] for name in map(str.lower, FORGED) if name in headers}
 
 
-async def test_forwarding_headers_of_a_client_are_not_believed(harness: GatewayHarness) -> None:
+async def test_forwarding_headers_of_an_untrusted_client_are_replaced(
+    harness: GatewayHarness,
+) -> None:
     await harness.serve("a", trusted_proxies=("127.0.0.2/31", "::/0"))
 
     assert await forwarding_headers(harness) == {
@@ -53,7 +55,7 @@ async def test_forwarding_headers_of_containers_and_trusted_proxies_are_extended
         assert await forwarding_headers(harness) == expected
 
 
-async def test_clients_of_host_names_are_never_inside(harness: GatewayHarness) -> None:
+async def test_requests_by_host_name_are_never_trusted_as_internal(harness: GatewayHarness) -> None:
     await harness.serve("a", is_inside=True, hosts=(HostRule(name="shop.test"),))
 
     _, body = await raw_request("shop.test", "/headers", "X-Forwarded-For: 9.9.9.9")
@@ -66,17 +68,21 @@ async def test_port_accepts_only_at_the_addresses_of_its_route(harness: GatewayH
 
     with pytest.raises(ClientError):
         await harness.get()
-    async with harness.client.get(f"http://[::1]:{harness.proxy.port_of('web')}/headers") as answer:
-        assert json.loads(await answer.text())["forwarded"][0].startswith('for="[::1]";')
+    async with harness.client.get(
+        f"http://[::1]:{harness.proxy.port_of('web')}/headers"
+    ) as response:
+        assert json.loads(await response.text())["forwarded"][0].startswith('for="[::1]";')
 
 
 async def test_connections_to_tasks_are_reused(harness: GatewayHarness) -> None:
     await harness.serve("a")
 
-    assert len(await harness.answers(40, "/peer")) < 20
+    assert len(await harness.count_responses(40, "/peer")) < 20
 
 
-async def test_bad_route_is_named_and_leaves_the_others_working(harness: GatewayHarness) -> None:
+async def test_invalid_route_is_reported_and_leaves_the_others_working(
+    harness: GatewayHarness,
+) -> None:
     hosts = (HostRule(name="x 1\nshutdown frontend routes; help"),)
     bad = harness.route("a", service="bad", hosts=hosts)
 
@@ -102,17 +108,17 @@ async def test_task_drains_until_its_last_request_ends(harness: GatewayHarness) 
 
     harness.release.set()
     assert await held == "new"
-    await harness.until_drained()
+    await harness.wait_until_drained()
 
 
-async def test_servers_of_tasks_that_have_left_are_deleted_once_unused(
+async def test_servers_of_removed_tasks_are_deleted_once_idle(
     harness: GatewayHarness,
 ) -> None:
     async def servers() -> set[str]:
         harness.clock.skipped_s += 60
         await harness.serve("c", acme_thumbprint=str(int(harness.clock.skipped_s)))
-        (answer,) = await harness.api.run(["show servers state 0.stable"])
-        return set(re.findall(r" (\w+):127", answer))
+        (response,) = await harness.api.run(["show servers state 0.stable"])
+        return set(re.findall(r" (\w+):127", response))
 
     async def until_only(*tasks: str) -> None:
         while await servers() != set(tasks):
@@ -133,7 +139,7 @@ async def test_servers_of_tasks_that_have_left_are_deleted_once_unused(
     assert answers.keys() == {"a", "b", "c"}
 
 
-async def test_removed_route_finishes_its_requests_and_closes_kept_connections(
+async def test_removed_route_finishes_its_requests_and_closes_keepalive_connections(
     harness: GatewayHarness,
 ) -> None:
     await harness.serve("a")

@@ -1,4 +1,4 @@
-"""The division of requests between the sides of a rollout."""
+"""The traffic split between the stable and canary sides of a rollout."""
 
 from __future__ import annotations
 
@@ -12,48 +12,48 @@ from tests.integration.node.gateway.harness import GatewayHarness, steady_load
 OWN_COOKIE = RequestField(name="skep-rollout", is_cookie=True)
 
 
-async def split(harness: GatewayHarness, share: int, **settings: Any) -> None:
+async def apply_split(harness: GatewayHarness, share: int, **settings: Any) -> None:
     await harness.serve(
         "a", "b", "c", "new", split=Split(period="p", share=share, canaries=("new",), **settings)
     )
 
 
-async def test_tasks_take_turns_on_one_connection(harness: GatewayHarness) -> None:
+async def test_requests_on_one_connection_are_balanced_round_robin(harness: GatewayHarness) -> None:
     await harness.serve("a", "b", "c")
 
-    assert await harness.answers(30) == {"a": 10, "b": 10, "c": 10}
+    assert await harness.count_responses(30) == {"a": 10, "b": 10, "c": 10}
 
 
 async def test_share_is_exact_on_one_connection(harness: GatewayHarness) -> None:
     for share in (5, 50):
-        await split(harness, share)
+        await apply_split(harness, share)
 
-        assert (await harness.answers(600))["new"] == pytest.approx(6 * share, abs=3)
+        assert (await harness.count_responses(600))["new"] == pytest.approx(6 * share, abs=3)
     for share in (0, 100):
-        await split(harness, share)
+        await apply_split(harness, share)
 
-        assert (await harness.answers(100))["new"] == share
+        assert (await harness.count_responses(100))["new"] == share
 
 
 async def test_side_without_tasks_gets_no_requests_unless_share_is_zero(
     harness: GatewayHarness,
 ) -> None:
     await harness.serve("a", split=Split(period="p", share=100, canaries=("gone",)))
-    assert await harness.answers(10) == {"a": 10}
+    assert await harness.count_responses(10) == {"a": 10}
 
     await harness.serve("new", split=Split(period="p", share=1, canaries=("new",)))
-    assert await harness.answers(10) == {"new": 10}
+    assert await harness.count_responses(10) == {"new": 10}
 
     await harness.serve("new", split=Split(period="p", share=0, canaries=("new",)))
-    assert await harness.answers(10) == {"503": 10}
+    assert await harness.count_responses(10) == {"503": 10}
 
 
-async def test_header_and_cookie_choose_the_new_side_until_an_abort(
+async def test_header_and_cookie_select_the_canary_until_an_abort(
     harness: GatewayHarness,
 ) -> None:
     value = "a b|c;%[src]\"'\\ #$x, <<"
     matches = (RequestField(name="X.Beta", value=value), RequestField(name="Try", is_cookie=True))
-    await split(harness, 0, matches=matches)
+    await apply_split(harness, 0, matches=matches)
     chosen = [{"x.beta": value}, {"Cookie": "Try="}, {"Cookie": "a=1; Try=x; b=2"}]
     others = [
         {},
@@ -75,7 +75,7 @@ async def test_sticky_users_stay_as_the_share_grows_and_return_at_zero(
     harness: GatewayHarness,
 ) -> None:
     async def canary_users(share: int, salt: str = "one") -> set[int]:
-        await split(harness, share, sticky=RequestField(name="User"), salt=salt)
+        await apply_split(harness, share, sticky=RequestField(name="User"), salt=salt)
         return {user for user in range(200) if await harness.get(User=f"u{user}") == "new"}
 
     few, many = await canary_users(10), await canary_users(50)
@@ -86,20 +86,22 @@ async def test_sticky_users_stay_as_the_share_grows_and_return_at_zero(
     assert await canary_users(0) == set()
 
 
-async def test_own_cookie_keeps_the_share_and_the_side(harness: GatewayHarness) -> None:
-    await split(harness, 20, sticky=OWN_COOKIE, sets_sticky_cookie=True)
+async def test_proxy_set_sticky_cookie_keeps_the_share_and_the_side(
+    harness: GatewayHarness,
+) -> None:
+    await apply_split(harness, 20, sticky=OWN_COOKIE, sets_sticky_cookie=True)
     is_canary = {}
     for _ in range(200):
-        async with harness.client.get(harness.url("/cookie")) as answer:
-            assert answer.cookies["session"].value == "1"
-            is_canary[answer.cookies["skep-rollout"].value] = await answer.text() == "new"
+        async with harness.client.get(harness.url("/cookie")) as response:
+            assert response.cookies["session"].value == "1"
+            is_canary[response.cookies["skep-rollout"].value] = await response.text() == "new"
 
     assert sum(is_canary.values()) == pytest.approx(40, abs=3)
     for value, expected in is_canary.items():
         async with harness.client.get(
             harness.url(), headers={"Cookie": f"skep-rollout={value}"}
-        ) as answer:
-            assert (await answer.text() == "new", answer.cookies) == (expected, {})
+        ) as response:
+            assert (await response.text() == "new", response.cookies) == (expected, {})
 
 
 async def test_no_request_fails_in_canaries_aborts_promotions_and_updates(
@@ -120,15 +122,15 @@ async def test_no_request_fails_in_canaries_aborts_promotions_and_updates(
             await harness.serve("a")
 
     assert answers.keys() <= {"a", "b", "c", "new"}
-    assert await harness.answers(10) == {"a": 10}
+    assert await harness.count_responses(10) == {"a": 10}
 
 
-async def test_dead_task_fails_no_request_and_returns_when_it_listens(
+async def test_dead_task_fails_no_request_and_gets_traffic_once_it_listens(
     harness: GatewayHarness,
 ) -> None:
     await harness.serve("a", "late")
-    assert await harness.answers(50) == {"a": 50}
+    assert await harness.count_responses(50) == {"a": 50}
 
     await harness.start_tasks("late")
-    while (answer := await harness.get()) != "late":
-        assert answer == "a"
+    while (response := await harness.get()) != "late":
+        assert response == "a"

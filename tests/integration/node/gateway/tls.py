@@ -1,4 +1,4 @@
-"""Self-signed certificates, and a client that shows which one it is served."""
+"""Self-signed certificates, and a client that fetches the served certificate."""
 
 from __future__ import annotations
 
