@@ -42,6 +42,8 @@ def routes_of(*packages: ModuleType) -> list[tuple[str, str]]:
     for package in packages:
         for module in pkgutil.iter_modules(package.__path__):
             name = f"{package.__name__}.{module.name}"
+            if name == "agent.routes.manager_proxy":
+                continue  # its catch-all routes only forward to `manager.routes`
             router = getattr(importlib.import_module(name), "router", None)
             for route in router.routes if router is not None else ():
                 pairs += [(method, shape(route.path)) for method in route.methods]
