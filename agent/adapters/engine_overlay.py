@@ -19,8 +19,8 @@ from engine.overlay.gateway import prepare_routes
 from engine.overlay.ingress import close_ingress
 from engine.overlay.networks import drop_overlay, put_overlay
 from engine.overlay.record import overlay_record
-from engine.overlay.unweighted import reset_unweighted
 from engine.overlay.update import apply_update
+from engine.overlay.zero_weight import reset_unweighted
 
 _DRIVER = "overlay"
 

@@ -23,7 +23,7 @@ from api.http.query import Form, Query
 from api.types.networks import Network, NetworkCreateRequest
 from api.versions import version_of
 from engine.containers.in_use import networks_in_use
-from engine.overlay.examine import examine
+from engine.overlay.doctor import examine
 from engine.routes.envs import Containers
 
 router = APIRouter()

@@ -38,7 +38,7 @@ from engine.overlay.namespace import (
     open_namespace,
     sweep_namespaces,
 )
-from engine.overlay.tunnel_guard import tunnel_ports
+from engine.overlay.tunnel_filter import tunnel_ports
 from engine.ports.network import LinkSpec
 
 log = structlog.get_logger(__name__)

@@ -29,7 +29,7 @@ from engine.networks.record import EndpointRecord, SandboxRecord
 from engine.networks.sandbox import HOST, INGRESS_SANDBOX, OWN_SANDBOXES
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import Flow
-from engine.overlay.unweighted import record_weights
+from engine.overlay.zero_weight import record_weights
 from engine.ports.flows import FlowKind
 
 log = structlog.get_logger(__name__)

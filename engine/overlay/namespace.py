@@ -14,9 +14,9 @@ from engine.overlay.encryption import (
     unguard_network,
 )
 from engine.overlay.env import OverlayEnv
-from engine.overlay.source_guard import guard_sources
+from engine.overlay.source_filter import guard_sources
 from engine.overlay.state import NetworkState
-from engine.overlay.tunnel_guard import guard_tunnels, sweep_guard, unguard_tunnels
+from engine.overlay.tunnel_filter import guard_tunnels, sweep_guard, unguard_tunnels
 from engine.ports.overlay import OverlayNamespaceSpec
 
 log = structlog.get_logger(__name__)

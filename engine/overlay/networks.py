@@ -31,7 +31,7 @@ from engine.overlay.namespace import (
     update_namespace,
 )
 from engine.overlay.state import NetworkState
-from engine.overlay.tunnel_guard import guard_tunnels, tunnel_ports
+from engine.overlay.tunnel_filter import guard_tunnels, tunnel_ports
 
 
 async def put_overlay(env: OverlayEnv, record: NetworkRecord) -> None:

@@ -13,8 +13,8 @@ from engine.core.overlay.balance import BalancerTable
 from engine.core.overlay.discovery import targets_by_address
 from engine.core.overlay.mesh import MeshTable, Port
 from engine.core.overlay.overlay import PeerTable, VxlanTunnel
-from engine.core.overlay.source_guard import SourceGuard
-from engine.core.overlay.tunnel_guard import TunnelGuard
+from engine.core.overlay.source_filter import SourceGuard
+from engine.core.overlay.tunnel_filter import TunnelGuard
 from engine.networks.sandbox import OWN_SANDBOXES
 from engine.overlay.encryption_state import EncryptionState
 from engine.ports.attachments import Attachments, NoAttachments

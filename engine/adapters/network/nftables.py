@@ -35,7 +35,7 @@ from engine.core.networks.foreign_firewall import (
 )
 from engine.core.networks.nft_batch import delete_table_text
 from engine.core.networks.port_isolation import isolation_removal_text, isolation_text
-from engine.core.networks.router_guard import allow_routing_text, block_routing_text
+from engine.core.networks.routing_filter import allow_routing_text, block_routing_text
 from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)

@@ -13,7 +13,7 @@ from engine.core.networks.firewall import (
     table_text,
 )
 from engine.core.networks.port_isolation import isolation_table, isolation_text
-from engine.core.networks.router_guard import block_routing_text, parse_router_tables
+from engine.core.networks.routing_filter import block_routing_text, parse_router_tables
 
 
 class TableContent:

@@ -10,7 +10,7 @@ import pytest
 
 from api.types.overlay import OverlayService
 from engine.core.networks.link_names import mac_of
-from engine.overlay.examine import examine
+from engine.overlay.doctor import examine
 from engine.overlay.networks import set_services
 from tests.integration.cluster.lan import run
 from tests.integration.node.overlay_harness import (

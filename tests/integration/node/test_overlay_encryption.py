@@ -16,8 +16,8 @@ import pytest
 from api.types.overlay import OverlayKey
 from engine.core.networks.link_names import mac_of
 from engine.core.overlay.overlay import EncryptionUnavailable, default_mtu
+from engine.overlay.doctor import examine
 from engine.overlay.encryption import set_keys
-from engine.overlay.examine import examine
 from tests.integration.node.frame_kinds import unexpected_frames
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (

@@ -11,7 +11,7 @@ import pytest
 
 from api.node_networks import NODE_NETWORKS
 from engine.core.networks.link_names import mac_of
-from engine.overlay.examine import examine
+from engine.overlay.doctor import examine
 from engine.overlay.networks import drop_overlay
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (

@@ -14,7 +14,7 @@ import pytest
 from api.types.cluster_networks import PortConfig
 from api.types.overlay import OverlayService
 from engine.networks.sandbox import HOST, INGRESS_SANDBOX
-from engine.overlay.examine import examine
+from engine.overlay.doctor import examine
 from engine.overlay.flows import age_flows
 from engine.overlay.ingress import (
     SANDBOX_TABLE,

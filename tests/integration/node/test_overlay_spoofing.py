@@ -17,8 +17,8 @@ from ipaddress import ip_address
 import pytest
 
 from engine.core.networks.link_names import mac_of
-from engine.core.overlay.source_guard import link_local_of
-from engine.overlay.examine import examine
+from engine.core.overlay.source_filter import link_local_of
+from engine.overlay.doctor import examine
 from engine.overlay.networks import put_overlay
 from tests.integration.cluster.lan import run
 from tests.integration.node.node import wait_until

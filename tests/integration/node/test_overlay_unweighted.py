@@ -12,7 +12,7 @@ import pytest
 from api.types.cluster_networks import PortConfig
 from api.types.overlay import OverlayService
 from engine.overlay.ingress import set_published
-from engine.overlay.unweighted import GRACE_CALLS, reset_unweighted
+from engine.overlay.zero_weight import GRACE_CALLS, reset_unweighted
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,

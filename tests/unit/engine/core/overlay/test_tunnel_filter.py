@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.core.overlay.tunnel_guard import TunnelGuard
+from engine.core.overlay.tunnel_filter import TunnelGuard
 
 
 def test_new_peer_adds_one_set_element_per_vni() -> None:

@@ -6,7 +6,7 @@ import structlog
 
 from api.errors import SkepError
 from engine.core.networks.nft_batch import BRIDGE
-from engine.core.overlay.source_guard import TABLE, PermittedSource, SourceGuard
+from engine.core.overlay.source_filter import TABLE, PermittedSource, SourceGuard
 from engine.networks.record import NetworkRecord
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import NetworkState

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.core.overlay.source_guard import PermittedSource, SourceGuard, link_local_of
+from engine.core.overlay.source_filter import PermittedSource, SourceGuard, link_local_of
 
 MAC = "02:42:0a:00:07:02"
 A = PermittedSource(MAC, ("10.0.7.2", "fd07::2"))

@@ -6,7 +6,7 @@ import pytest
 
 from api.types.overlay import OverlayService, TargetsChange
 from engine.overlay.networks import set_services, set_targets
-from engine.overlay.unweighted import GRACE_CALLS, reset_unweighted
+from engine.overlay.zero_weight import GRACE_CALLS, reset_unweighted
 from tests.unit.engine.overlay.test_flows import BOX, env
 
 __all__ = ["env"]

@@ -13,13 +13,13 @@ from engine.core.overlay.overlay import TablesChange, difference
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.networks.resolver import needs_resolver
 from engine.networks.sandbox import GATEWAY_SANDBOX
+from engine.overlay.doctor_ingress import examine_ingress, slot_lines
 from engine.overlay.encryption import desired_encryption, encryption_change, is_encrypted
 from engine.overlay.env import OverlayEnv
-from engine.overlay.ingress_examine import examine_ingress, slot_lines
 from engine.overlay.namespace import network_state, overlay_networks
-from engine.overlay.source_guard import examine_sources
+from engine.overlay.source_filter import examine_sources
 from engine.overlay.state import NetworkState
-from engine.overlay.tunnel_guard import examine_guard
+from engine.overlay.tunnel_filter import examine_guard
 
 
 async def examine(env: OverlayEnv) -> list[str]:

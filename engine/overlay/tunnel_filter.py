@@ -8,7 +8,7 @@ import structlog
 
 from api.errors import SkepError
 from engine.core.overlay.difference_lines import difference_lines
-from engine.core.overlay.tunnel_guard import TunnelGuard
+from engine.core.overlay.tunnel_filter import TunnelGuard
 from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import HOST
 from engine.overlay.env import OverlayEnv
