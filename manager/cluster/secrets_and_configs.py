@@ -20,11 +20,11 @@ from manager.cluster.object_filters import NameFilters
 from manager.cluster.refs import resolve
 from manager.core.content_names import VERSION_OF
 from manager.core.content_references import content_ids
-from manager.core.needed_specs import needed_task_specs
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.secret_labels import label_users
+from manager.core.specs_in_use import needed_task_specs
 from manager.core.store.tables import Table
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.acme_settings import check_acme_ca

@@ -9,7 +9,7 @@ import pytest
 from manager.core.raft import members
 from manager.core.raft.errors import ChangeRefused
 from manager.core.raft.members import Configuration
-from manager.core.raft.membership import ProgressTracker
+from manager.core.raft.tracker import ProgressTracker
 from tests.sim.describe import describe_members, describe_progress, parse_changes
 from tests.sim.traces import Command, read_commands
 

@@ -7,8 +7,8 @@ from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.core.allocator.vips import is_on_ingress
-from manager.core.needed_specs import needed_specs
 from manager.core.objects.task import Task
+from manager.core.specs_in_use import needed_specs
 from manager.core.store.tables import NETWORKS
 from manager.core.store.transaction import Transaction
 

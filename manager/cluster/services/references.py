@@ -15,11 +15,11 @@ from manager.cluster.refs import resolve
 from manager.core.cluster_network import find_network
 from manager.core.content_names import name_in_references
 from manager.core.ingress_labels import health_ports
-from manager.core.needed_specs import needed_specs
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.secret_labels import check_named_secrets
+from manager.core.specs_in_use import needed_specs
 from manager.core.store.tables import NETWORKS
 from manager.core.store.transaction import Transaction
 from manager.core.validate.networks import NODE_LOCAL_DRIVERS

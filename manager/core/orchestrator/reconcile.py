@@ -12,7 +12,7 @@ from manager.core.orchestrator.replicated import remove_slot, scale
 from manager.core.orchestrator.restart import restart_tasks, start_waiting
 from manager.core.orchestrator.roll_out import roll_out
 from manager.core.orchestrator.roll_out_global import restore_global, roll_out_global
-from manager.core.orchestrator.rotation import rotate_sides, rotate_waiting_tasks
+from manager.core.orchestrator.secret_rotation import rotate_sides, rotate_waiting_tasks
 from manager.core.orchestrator.updater import update
 from manager.core.orchestrator.view import NewId, ServiceView
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from manager.core.raft import candidate, follower, leader, members, proposing, reads, terms
-from manager.core.raft.check import check_message, check_start
 from manager.core.raft.config import MemberConfig
 from manager.core.raft.follower import become_follower
 from manager.core.raft.log import RaftLog
@@ -25,6 +24,7 @@ from manager.core.raft.state import RaftState
 from manager.core.raft.status import MemberStatus, RaftRole
 from manager.core.raft.storage import Storage
 from manager.core.raft.terms import check_term
+from manager.core.raft.validation import check_message, check_start
 
 
 class Raft:

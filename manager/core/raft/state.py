@@ -5,11 +5,11 @@ from __future__ import annotations
 from manager.core.raft.config import MemberConfig
 from manager.core.raft.log import RaftLog
 from manager.core.raft.members import Configuration
-from manager.core.raft.membership import ProgressTracker
 from manager.core.raft.messages import NONE, Entry, HardState, Message
 from manager.core.raft.read_queue import ReadQueue
 from manager.core.raft.ready import ReadState
 from manager.core.raft.status import RaftRole, SoftState
+from manager.core.raft.tracker import ProgressTracker
 
 
 class RaftState:

@@ -9,7 +9,7 @@ from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.rollout.changes import active_rollout, split_sides
-from manager.core.rollout.shares import side_weights
+from manager.core.rollout.weights import side_weights
 from manager.core.store.query import View
 
 _SEPARATOR: Final = "+"

@@ -10,9 +10,9 @@ from api.types.services import ServiceSpec
 from manager.core.allocator.node_local import NODE_LOCAL
 from manager.core.allocator.vips import attachments_of, is_on_ingress
 from manager.core.ingress_labels import health_ports
-from manager.core.needed_specs import needed_specs
 from manager.core.objects.service import Service
 from manager.core.rollout.changes import active_rollout, stable_service
+from manager.core.specs_in_use import needed_specs
 from manager.core.store.transaction import Transaction
 from manager.gateway.core import split
 from manager.gateway.core.certificate_label import parse_certificate_label

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator
 
 from api.errors import InvalidArgument
 from api.types.services import ServiceSpec
-from manager.core.needed_specs import needed_specs
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
+from manager.core.specs_in_use import needed_specs
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_label import CERTIFICATE, certificate_source
 from manager.gateway.core.certificate_secrets import (

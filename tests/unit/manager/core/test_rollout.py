@@ -23,7 +23,7 @@ from manager.core.rollout.machine import (
     desired_canaries,
 )
 from manager.core.rollout.policy import FULL, policy_of, validate_labels
-from manager.core.rollout.shares import side_weights
+from manager.core.rollout.weights import side_weights
 
 S = RolloutState
 SECOND = 10**9
