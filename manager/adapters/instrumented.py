@@ -6,9 +6,9 @@ import time
 from collections.abc import Callable
 
 from manager.core.raft.messages import EntryId
-from manager.ports.log import RaftStorage, StoredSnapshot, WriteBatch
 from manager.ports.outcomes import OutcomeUnknown
 from manager.ports.proposer import Proposer
+from manager.ports.raft_storage import RaftStorage, StoredSnapshot, WriteBatch
 
 Observe = Callable[[float], None]
 

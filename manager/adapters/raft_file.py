@@ -20,7 +20,7 @@ from sqlalchemy.pool import NullPool
 from manager.adapters.raft_mark import CommitMark
 from manager.adapters.raft_records import RecordCodec, SnapshotRecord, StateRecord
 from manager.core.raft.messages import Entry, EntryId
-from manager.ports.log import StoredSnapshot, WriteBatch
+from manager.ports.raft_storage import StoredSnapshot, WriteBatch
 
 _INSERT_ENTRY = "INSERT INTO log (position, term, kind, payload, checksum) VALUES (?, ?, ?, ?, ?)"
 _UPDATE_STATE = "UPDATE state SET payload = ?, checksum = ? WHERE id = 1"

@@ -20,7 +20,7 @@ from manager.adapters.raft_records import CorruptRecord, RecordCodec, StateRecor
 from manager.adapters.raft_tables import METADATA, STATE, NewerFileVersion, migrate, refuse_newer
 from manager.core.raft.messages import Entry, EntryId
 from manager.ports.cipher import DecryptionFailed
-from manager.ports.log import LogDamaged, LogFailed, StoredLog, StoredSnapshot
+from manager.ports.raft_storage import LogDamaged, LogFailed, StoredLog, StoredSnapshot
 from process.atomic_files import fsync_paths
 
 

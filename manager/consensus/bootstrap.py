@@ -28,7 +28,7 @@ from manager.core.raft.messages import (
     decode_change,
     encode_change,
 )
-from manager.ports.log import RaftStorage, StoredLog, StoredSnapshot, WriteBatch
+from manager.ports.raft_storage import RaftStorage, StoredLog, StoredSnapshot, WriteBatch
 
 log = structlog.get_logger(__name__)
 

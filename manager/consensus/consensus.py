@@ -26,8 +26,8 @@ from manager.core.raft.messages import HardState, Message, MessageKind, Snapshot
 from manager.core.raft.raft import Raft
 from manager.core.raft.ready import Ready
 from manager.core.raft.status import RaftRole
-from manager.ports.log import RaftStorage, StoredLog, StoredSnapshot
 from manager.ports.outcomes import NotDone, NotLeader
+from manager.ports.raft_storage import RaftStorage, StoredLog, StoredSnapshot
 from manager.ports.state_machine import StateMachine
 from manager.ports.transport import RaftTransport, SnapshotNotSent
 from process.clock import Clock

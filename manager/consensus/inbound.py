@@ -11,7 +11,7 @@ from manager.consensus.applier import Applier
 from manager.consensus.roster import Roster
 from manager.core.raft.messages import Message, MessageKind, SnapshotMeta
 from manager.core.raft.raft import Raft
-from manager.ports.log import RaftStorage, StoredSnapshot
+from manager.ports.raft_storage import RaftStorage, StoredSnapshot
 from manager.ports.transport import MemberRemoved, RaftTransport, WrongMember
 from process.clock import Clock
 

@@ -9,7 +9,7 @@ from manager.consensus.compression import compress, data_bytes, decompress_withi
 from manager.core.raft.errors import SnapshotUnavailable
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import Entry, Snapshot
-from manager.ports.log import StoredLog
+from manager.ports.raft_storage import StoredLog
 
 # This many of the newest entries stay uncompressed: a follower that keeps up reads them.
 _UNCOMPRESSED_TAIL: Final = 16

@@ -14,7 +14,7 @@ from manager.consensus.log_cache import LogCache
 from manager.consensus.roster import Roster, encode_roster
 from manager.consensus.settings import ConsensusSettings
 from manager.core.raft.messages import EntryId, SnapshotMeta
-from manager.ports.log import RaftStorage, StoredSnapshot
+from manager.ports.raft_storage import RaftStorage, StoredSnapshot
 
 log = structlog.get_logger(__name__)
 

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import Entry, HardState, Message, Snapshot, SnapshotMeta
-from manager.ports.log import RaftStorage, StoredSnapshot, WriteBatch
+from manager.ports.raft_storage import RaftStorage, StoredSnapshot, WriteBatch
 
 Deliver = Callable[[Message], None]
 

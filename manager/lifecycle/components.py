@@ -18,8 +18,8 @@ from manager.consensus.consensus import Consensus
 from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import WatchFilter
 from manager.leader.run_loops import Term, run_leader_loops
-from manager.ports.log import RaftStorage
 from manager.ports.proposer import Proposer
+from manager.ports.raft_storage import RaftStorage
 from manager.routes.local_call import serve_own
 from manager.server.listeners import GrpcServices, serve_grpc
 from manager.server.raft_status import RaftStatusView

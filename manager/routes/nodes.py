@@ -14,7 +14,7 @@ from manager.cluster.nodes.list import list_nodes
 from manager.cluster.nodes.remove import remove_node
 from manager.cluster.nodes.update import update_node
 from manager.routes.envs import Cluster
-from manager.routes.versions import version_argument
+from manager.routes.object_version import version_argument
 
 router = APIRouter()
 

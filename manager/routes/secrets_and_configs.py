@@ -27,7 +27,7 @@ from manager.cluster.secrets_and_configs import (
 )
 from manager.core.content_names import ROTATE
 from manager.routes.envs import Cluster
-from manager.routes.versions import version_argument
+from manager.routes.object_version import version_argument
 
 _TEMPLATING_SINCE = (1, 37)
 

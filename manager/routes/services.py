@@ -20,8 +20,8 @@ from manager.cluster.services.remove import remove_service
 from manager.cluster.services.revisions import list_revisions, return_to_revision
 from manager.cluster.services.update import AuthSource, roll_back_service, update_service
 from manager.routes.envs import Cluster
+from manager.routes.object_version import version_argument
 from manager.routes.service_versions import STATUS_SINCE, translate_spec
-from manager.routes.versions import version_argument
 
 router = APIRouter()
 

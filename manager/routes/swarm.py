@@ -15,7 +15,7 @@ from manager.cluster.swarm.leave import leave
 from manager.cluster.swarm.unlock_key import show_unlock_key
 from manager.cluster.swarm.update import Rotations, update_swarm
 from manager.routes.envs import Cluster, OwnApi
-from manager.routes.versions import version_argument
+from manager.routes.object_version import version_argument
 
 router = APIRouter()
 

@@ -13,7 +13,7 @@ from manager.cluster.ca.sign import roots_pem
 from manager.cluster.ca.status import certificate_status
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
-from manager.ports.leader_authority import LeaderCA
+from manager.ports.leader_ca import LeaderCA
 from manager.ports.leadership import Leadership
 from manager.rpc.auth import caller
 from pki.certificates import CertificateRole, Identity

@@ -20,7 +20,7 @@ from manager.consensus.bootstrap import (
     force_new_cluster,
 )
 from manager.consensus.roster import MemberAddress
-from manager.ports.log import StoredLog
+from manager.ports.raft_storage import StoredLog
 from pki.certificate_files import CertificateFiles
 from pki.certificates import Identity, identity_of, load_certificate
 from pki.channels import Credentials

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from manager.adapters.raft_log import SqliteRaftStorage, create_log, has_log, open_log
 from manager.core.raft.messages import SnapshotMeta
-from manager.ports.log import StoredSnapshot, WriteBatch
+from manager.ports.raft_storage import StoredSnapshot, WriteBatch
 from tests.consensus.log_model import LogModel, model_at, next_kind, next_model, pieces
 from tests.fakes.cipher import OneKeyCipher
 

@@ -31,7 +31,7 @@ from manager.consensus.bootstrap import bootstrap_cluster, force_new_cluster
 from manager.consensus.consensus import Consensus
 from manager.consensus.roster import MemberAddress
 from manager.consensus.settings import ConsensusSettings
-from manager.ports.log import StoredLog
+from manager.ports.raft_storage import StoredLog
 from manager.rpc.auth import AuthInterceptor
 from manager.rpc.membership import MembershipService
 from manager.rpc.raft import RaftService

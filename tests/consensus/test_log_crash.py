@@ -15,7 +15,7 @@ import pytest
 
 from manager.adapters.raft_log import open_log
 from manager.core.raft.messages import SnapshotMeta
-from manager.ports.log import StoredLog
+from manager.ports.raft_storage import StoredLog
 from tests.consensus.log_model import LogModel, model_at, next_model, pieces
 from tests.fakes.cipher import OneKeyCipher
 

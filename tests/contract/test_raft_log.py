@@ -22,7 +22,7 @@ from manager.core.raft.messages import (
     SnapshotMeta,
 )
 from manager.ports.cipher import DecryptionFailed
-from manager.ports.log import LogDamaged, LogFailed, StoredLog, StoredSnapshot, WriteBatch
+from manager.ports.raft_storage import LogDamaged, LogFailed, StoredLog, StoredSnapshot, WriteBatch
 from tests.fakes.cipher import OneKeyCipher
 
 RAFT_ID = 2**64 - 17

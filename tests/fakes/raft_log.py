@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from manager.core.raft.messages import Entry, EntryId, HardState
-from manager.ports.log import LogFailed, StoredLog, StoredSnapshot, WriteBatch
+from manager.ports.raft_storage import LogFailed, StoredLog, StoredSnapshot, WriteBatch
 
 
 class FakeLog:

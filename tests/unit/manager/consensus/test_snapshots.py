@@ -13,7 +13,7 @@ from manager.consensus.settings import ConsensusSettings
 from manager.consensus.snapshots import Snapshots
 from manager.core.raft.errors import SnapshotUnavailable
 from manager.core.raft.messages import Entry, SnapshotMeta
-from manager.ports.log import StoredSnapshot
+from manager.ports.raft_storage import StoredSnapshot
 from tests.fakes.raft_log import FakeLog
 
 SETTINGS = ConsensusSettings(

@@ -18,7 +18,7 @@ from manager.core.raft.messages import (
     Snapshot,
     SnapshotMeta,
 )
-from manager.ports.log import StoredSnapshot
+from manager.ports.raft_storage import StoredSnapshot
 from tests.fakes.raft_log import FakeLog
 
 

@@ -12,7 +12,7 @@ import pytest
 import manager.consensus.consensus as assembly
 from manager.consensus.writer import LogWriter, merge
 from manager.core.raft.messages import HardState, Message
-from manager.ports.log import WriteBatch
+from manager.ports.raft_storage import WriteBatch
 from tests.consensus.registers import Command
 from tests.fakes.raft_exchange import RaftNetwork, raft_network
 
