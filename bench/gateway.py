@@ -41,7 +41,7 @@ _REPLICAS = 3
 _TIMEOUT_S = 120
 _RATE = 200
 _NGINX = """
-daemon off; user root; pid {folder}/pid; error_log stderr;
+daemon off; user root; pid {directory}/pid; error_log stderr;
 events {{}}
 http {{
     access_log off; keepalive_requests 1000000;

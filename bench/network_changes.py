@@ -186,6 +186,7 @@ class _Run:
         for number in range(self._size):
             objects.append(("services", _service(number)))
             objects += [("tasks", _task(number, slot)) for slot in range(_TASKS_PER_SERVICE)]
+        await self._cluster.raise_schema()
         await self._cluster.store.batch(_create_change(*entry) for entry in objects)
 
 

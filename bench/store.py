@@ -33,6 +33,7 @@ from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.store.entry import Change
+from manager.core.store.migrate import SCHEMA
 from manager.core.store.tables import NODES, SERVICES, TASKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
@@ -75,8 +76,13 @@ class Cluster:
         self._task.cancel()
         self._stack.close()
 
+    async def raise_schema(self) -> None:
+        """Use the current schema: under an older one, every write is checked for newer fields."""
+        await self.store.update(lambda tx: tx.raise_schema(SCHEMA))
+
     async def fill(self, *, services: int, tasks: int, nodes: int, files: int) -> None:
         """Create the objects. Tasks are spread over the services; half of `files` are secrets."""
+        await self.raise_schema()
         await self._create("services", (_service(number) for number in range(services)))
         await self._create("nodes", (_node(number) for number in range(nodes)))
         owners = list(self.store.view().services)

@@ -215,7 +215,7 @@ async def test_removed_member_is_notified_and_rejected(tmp_path: Path) -> None:
             current = await removed.status()
             return current is not None and current["removed"]
 
-        await wait_until(is_notified, "the removed member to be told")
+        await wait_until(is_notified, "the removed member to be notified")
         with pytest.raises(MemberRemoved):
             await send_steps(leader, cluster.credentials(STRANGER), [StepRequest(greeting=hello)])
         await write([leader], "a", 1)

@@ -158,7 +158,7 @@ async def test_force_new_cluster_recovers_from_a_lost_quorum(tmp_path: Path) -> 
             status = await lost.status()
             return status is not None and status["removed"]
 
-        await wait_until(is_notified, "the other to be told")
+        await wait_until(is_notified, "the other to be notified")
         await write([survivor], "a", 1000)
 
 
