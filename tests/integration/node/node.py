@@ -67,7 +67,7 @@ class Node:
 
     @property
     def url(self) -> str:
-        """The socket as DOCKER_HOST has it."""
+        """The socket's URL, for DOCKER_HOST."""
         return f"unix://{self.socket}"
 
     @property

@@ -123,7 +123,7 @@ class SystemdMachine:
             os.kill(self._init_pid() or self._process.pid, signal.SIGKILL)
             self._process.wait()
         if self._cgroup.exists():
-            wait_until(self._is_empty, "the end of the machine's processes")
+            wait_until(self._is_empty, "the machine's processes to exit")
             self._remove_cgroup()
 
     def _is_empty(self) -> bool:

@@ -111,7 +111,7 @@ def test_implemented_operation_responds(daemon: Node, row: dict[str, str]) -> No
 
 @pytest.fixture(scope="module")
 def reference() -> SwaggerSpec:
-    """Yield the Engine API's reference."""
+    """Return the Engine API's reference."""
     if not SWAGGER.exists():
         pytest.skip("needs the Engine API's swagger.yaml in $SKEP_SWAGGER")
     loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)

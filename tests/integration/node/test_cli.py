@@ -253,7 +253,7 @@ def test_removing_all_containers_leaks_nothing(daemon: Node) -> None:
     daemon.remove_containers()
     clean: dict[str, list[str]] = {name: [] for name in daemon.leftovers()}
 
-    wait_until(lambda: daemon.leftovers() == clean, f"{daemon.leftovers()} to go")
+    wait_until(lambda: daemon.leftovers() == clean, f"{daemon.leftovers()} to be released")
 
 
 def test_ipc_host_shares_the_host_dev_shm(daemon: Node) -> None:

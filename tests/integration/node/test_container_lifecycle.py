@@ -190,7 +190,7 @@ def test_concurrent_runs_with_published_ports_succeed_and_leak_nothing(daemon: N
 
     assert [f"{number}\n" for number in range(16)] == output
     clean: dict[str, list[str]] = {name: [] for name in daemon.leftovers()}
-    wait_until(lambda: daemon.leftovers() == clean, f"{daemon.leftovers()} to go")
+    wait_until(lambda: daemon.leftovers() == clean, f"{daemon.leftovers()} to be released")
 
 
 def test_start_fails_cleanly_if_the_port_is_allocated(daemon: Node) -> None:
@@ -228,7 +228,7 @@ def test_stop_of_an_auto_remove_container_succeeds(daemon: Node) -> None:
 
     daemon.docker("stop", "-t", "0", ref)
 
-    wait_until(lambda: daemon.docker("ps", "-aq").stdout == "", "the container to go")
+    wait_until(lambda: daemon.docker("ps", "-aq").stdout == "", "the container to be removed")
 
 
 def test_container_list_json_has_the_reference_fields(daemon: Node) -> None:
@@ -252,7 +252,7 @@ def test_short_bind_syntax_creates_the_missing_source(daemon: Node, tmp_path: Pa
 
 
 def test_dockerenv_exists_but_is_not_part_of_the_diff(daemon: Node) -> None:
-    """/.dockerenv is empty, and is not recreated once the container has deleted it."""
+    """/.dockerenv is empty, is never committed, and is not recreated once it is deleted."""
     output = daemon.docker("run", "--rm", "busybox", "stat", "-c", "%a %u:%g %s", "/.dockerenv")
     daemon.docker("run", "--name", "marked", "busybox", "sh", "-c", "rm /.dockerenv; touch /new")
 

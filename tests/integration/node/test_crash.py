@@ -71,7 +71,7 @@ def test_published_port_and_restart_policy_survive(killable_daemon: Node) -> Non
     count = "{{.RestartCount}}"
     wait_until(
         lambda: int(killable_daemon.docker("inspect", "-f", count, "phoenix").stdout) > 0,
-        "the policy to go on",
+        "the restart policy to resume",
     )
 
 
@@ -125,7 +125,10 @@ def test_kill_during_concurrent_starts_leaves_no_broken_container(killable_daemo
 
     killable_daemon.remove_containers()
     clean: dict[str, list[str]] = {name: [] for name in killable_daemon.leftovers()}
-    wait_until(lambda: killable_daemon.leftovers() == clean, f"{killable_daemon.leftovers()} to go")
+    wait_until(
+        lambda: killable_daemon.leftovers() == clean,
+        f"{killable_daemon.leftovers()} to be released",
+    )
     assert killable_daemon.docker("run", "--rm", "busybox", "echo", "ok").stdout == "ok\n"
 
 

@@ -105,7 +105,7 @@ def test_reload_applies_the_configuration_and_emits_an_event(node: Node) -> None
     assert events.stdout is not None
     try:
         info = json.loads(node.docker("info", "--format", "{{json .}}").stdout)
-        wait_until(lambda: _count_event_listeners(node) > 0, "the listener of events")
+        wait_until(lambda: _count_event_listeners(node) > 0, "the event listener")
         (node.root / "daemon.json").write_text('{"labels": ["a=b"], "debug": true}')
         node.process.send_signal(signal.SIGHUP)
 

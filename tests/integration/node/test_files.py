@@ -236,7 +236,7 @@ def test_cp_to_a_read_only_rootfs_or_volume_is_refused(
     assert container.put_archive("/rw", tar_of(("x", b"x")))
 
 
-def test_a_directory_is_not_replaced_by_a_file(daemon: Node, container_id: str) -> None:
+def test_directory_is_not_replaced_by_a_file(daemon: Node, container_id: str) -> None:
     """The docker CLI requests this with noOverwriteDirNonDir."""
     status, text = put_archive(
         daemon, container_id, "path=/&noOverwriteDirNonDir=1", tar_of(("bin", b"a file"))

@@ -22,7 +22,7 @@ def tar_of(size: int) -> bytes:
     return buffer.getvalue()
 
 
-def test_a_copy_that_does_not_fit_is_refused(small_daemon: Node) -> None:
+def test_copy_that_does_not_fit_is_refused(small_daemon: Node) -> None:
     """The client gets the error in the middle of its upload, and `rm` frees the space."""
     before = free_space(small_daemon)
     ref = small_daemon.docker("create", "busybox", "true").stdout.strip()
@@ -35,7 +35,7 @@ def test_a_copy_that_does_not_fit_is_refused(small_daemon: Node) -> None:
     assert_usable(small_daemon, before)
 
 
-def test_a_commit_that_does_not_fit_leaves_nothing(small_daemon: Node) -> None:
+def test_commit_that_does_not_fit_leaves_nothing(small_daemon: Node) -> None:
     """No image, blob or layer remains, and the container is unchanged."""
     ref = small_daemon.docker("create", "busybox", "true").stdout.strip()
     small_daemon.docker("cp", "-", f"{ref}:/", stdin=tar_of(14 << 20))

@@ -54,7 +54,7 @@ def big_layer(megabytes: int) -> bytes:
     return make_layer([ImageFile("big", os.urandom(megabytes << 20))])
 
 
-def test_an_archive_that_does_not_fit_is_refused(small_daemon: Node) -> None:
+def test_archive_that_does_not_fit_is_refused(small_daemon: Node) -> None:
     """The disk fills either during the upload or during the unpacking."""
     before = free_space(small_daemon)
     for megabytes in (18, 40):
@@ -68,7 +68,7 @@ def test_an_archive_that_does_not_fit_is_refused(small_daemon: Node) -> None:
 
 
 @pytest.mark.skipif(BINARY is None, reason="needs docker-registry")
-def test_a_pull_that_does_not_fit_is_refused(small_daemon: Node) -> None:
+def test_pull_that_does_not_fit_is_refused(small_daemon: Node) -> None:
     """The partly downloaded layers are deleted."""
     before = free_space(small_daemon)
     with run_registry() as registry:
@@ -80,7 +80,7 @@ def test_a_pull_that_does_not_fit_is_refused(small_daemon: Node) -> None:
     assert_usable(small_daemon, before)
 
 
-def test_a_container_that_filled_the_disk_can_be_removed(small_daemon: Node) -> None:
+def test_container_that_filled_the_disk_can_be_removed(small_daemon: Node) -> None:
     """The engine has to write to the full disk in order to remove it."""
     before = free_space(small_daemon)
     small_daemon.docker("run", "-d", "--name", "other", "busybox", "sleep", "1000")

@@ -57,7 +57,7 @@ def test_health_status_follows_the_probe_results(daemon: Node) -> None:
     assert none == ""
     assert ["health_status: unhealthy", "health_status: healthy"] == actions
     assert isinstance(own_execs, list)
-    assert len(own_execs) == 1, "the probes are nobody's execs"
+    assert len(own_execs) == 1, "probes must not be listed as execs"
 
 
 def test_hanging_probe_is_killed_and_counts_as_a_failure(daemon: Node) -> None:

@@ -123,7 +123,7 @@ def test_enabling_ip_forward_does_not_turn_the_host_into_a_router(host: HostNode
     assert not host.can_connect(BEHIND, 80)
 
     host.stop()
-    assert not host.can_connect(BEHIND, 80), "the kernel goes on forwarding without the daemon"
+    assert not host.can_connect(BEHIND, 80), "the block must outlive the daemon, as forwarding does"
 
     host.flags = [*host.flags, "--ip-forward-no-drop"]
     host.start()
@@ -148,7 +148,10 @@ def test_firewall_enabled_later_blocks_only_what_its_rules_name(
     host.execute("iptables -A LATER -i out -p tcp --dport 80 -j DROP")
     host.execute("iptables -A FORWARD -j LATER")
     if "REJECT" not in refusal:
-        wait_until(lambda: not host.can_connect(HOST, 8080), "ours to go behind the new rule")
+        wait_until(
+            lambda: not host.can_connect(HOST, 8080),
+            "the daemon's rules to move after the new rule",
+        )
 
     host.execute("iptables -F")
     host.execute("iptables -X LATER")

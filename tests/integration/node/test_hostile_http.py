@@ -187,7 +187,7 @@ def test_hundred_thousand_labels_are_accepted(daemon: Node) -> None:
 
 
 @pytest.mark.parametrize("chunked", [False, True])
-def test_a_gigabyte_of_json_is_refused_early(daemon: Node, chunked: bool) -> None:
+def test_gigabyte_of_json_is_refused_early(daemon: Node, chunked: bool) -> None:
     """The size limit applies to both encodings, and the body is neither buffered nor drained."""
     with assert_stays_healthy(daemon):
         before = resident_bytes(daemon)

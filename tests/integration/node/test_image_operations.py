@@ -216,7 +216,7 @@ async def test_save_is_reproducible_and_load_keeps_the_id(images: ImageStoreHarn
     assert images.env.store.resolve("a:2").id == image.id
 
 
-async def test_a_saved_archive_loads_as_oci_layout_too(images: ImageStoreHarness) -> None:
+async def test_saved_archive_loads_as_oci_layout_too(images: ImageStoreHarness) -> None:
     """Without manifest.json, index.json describes the same image."""
     await images.load(make_archive("a:1"))
     saved = await _save_archive(images, "a:1")
@@ -269,7 +269,7 @@ HOSTILE = {
 
 
 @pytest.mark.parametrize("content", HOSTILE.values(), ids=HOSTILE.keys())
-async def test_a_refused_archive_leaves_nothing(images: ImageStoreHarness, content: bytes) -> None:
+async def test_refused_archive_leaves_nothing(images: ImageStoreHarness, content: bytes) -> None:
     """No blob, layer or temporary file remains."""
     with pytest.raises(SkepError) as refused:
         await images.load(content)
@@ -279,7 +279,7 @@ async def test_a_refused_archive_leaves_nothing(images: ImageStoreHarness, conte
     assert images.env.store.all() == []
 
 
-async def test_a_wrong_diff_id_is_refused(images: ImageStoreHarness) -> None:
+async def test_wrong_diff_id_is_refused(images: ImageStoreHarness) -> None:
     """The layer's content does not match the diff id in the configuration."""
     content = make_archive("a:1", layers=(TOP,))
     with tarfile.open(fileobj=io.BytesIO(content)) as old:
@@ -448,7 +448,7 @@ async def test_restart_restores_images_and_removes_crash_leftovers(
     again.snapshotter.close()
 
 
-async def test_a_moved_tag_leaves_the_old_image_untagged(images: ImageStoreHarness) -> None:
+async def test_moved_tag_leaves_the_old_image_untagged(images: ImageStoreHarness) -> None:
     """The tag refers to the new image, and the old one can be pruned."""
     await images.load(make_archive("a:1", layers=(BASE,)))
     await images.load(make_archive("a:1", layers=(TOP,)))

@@ -259,7 +259,7 @@ HOSTILE: dict[str, tuple[bytes, str]] = {
 
 
 @pytest.mark.parametrize(("content", "message"), HOSTILE.values(), ids=HOSTILE.keys())
-async def test_a_hostile_layer_is_refused_and_leaves_nothing(
+async def test_hostile_layer_is_refused_and_leaves_nothing(
     store: OverlaySnapshotter, tmp_path: Path, content: bytes, message: str
 ) -> None:
     """Each attack gets a specific error message."""
@@ -276,7 +276,7 @@ async def test_overlayfs_xattrs_are_dropped(store: OverlaySnapshotter, tmp_path:
     assert os.listxattr(layer_dir / "d") == []
 
 
-async def test_a_sparse_file_takes_no_space(store: OverlaySnapshotter, tmp_path: Path) -> None:
+async def test_sparse_file_takes_no_space(store: OverlaySnapshotter, tmp_path: Path) -> None:
     """The file is a terabyte of holes, described by a PAX 0.1 sparse map."""
     size = 1 << 40
     headers = {"GNU.sparse.map": f"0,3,{size - 3},3", "GNU.sparse.size": str(size)}

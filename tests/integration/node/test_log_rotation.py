@@ -54,7 +54,7 @@ def test_no_line_is_lost_or_duplicated_at_full_speed(daemon: Node) -> None:
     assert daemon.docker("logs", "rot-all").stdout.splitlines() == _numbered_lines(40_000)
 
 
-def test_a_follower_reads_through_rotations(daemon: Node) -> None:
+def test_follower_reads_through_rotations(daemon: Node) -> None:
     """The follower gets every line, even while rotated files are being compressed."""
     _run(
         daemon,
@@ -80,7 +80,7 @@ def test_max_file_limits_the_number_of_files(daemon: Node) -> None:
     wait_until(lambda: first_line() != "line 1", "the oldest lines to be deleted", 60)
     daemon.docker("kill", "rot-few")
 
-    wait_until(lambda: _rotated_suffixes(path) == ["1", "2"], "the surplus to be deleted")
+    wait_until(lambda: _rotated_suffixes(path) == ["1", "2"], "old log files to be deleted")
     lines = daemon.docker("logs", "rot-few").stdout.splitlines()
     last = int(lines[-1].removeprefix("line "))
     assert lines == _numbered_lines(last)[-len(lines) :]
@@ -183,7 +183,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", tmp_path], check=True)
 
 
-async def test_a_full_disk_stops_compression_and_loses_nothing(small_disk: Path) -> None:
+async def test_full_disk_stops_compression_and_loses_nothing(small_disk: Path) -> None:
     """The uncompressed file stays, and the partial gzip file is deleted."""
     rotator = DiskLogRotator(threading.Lock())
     path = small_disk / "x.log"

@@ -70,7 +70,7 @@ def test_exec_exits_with_137_and_its_container_keeps_running(daemon: Node) -> No
     _kill_monitor(directory)
 
     assert 137 == command.wait(30)
-    wait_until(lambda: not cmdline.exists() or not cmdline.read_bytes(), "the command's end")
+    wait_until(lambda: not cmdline.exists() or not cmdline.read_bytes(), "the command to exit")
     assert start_time(process)
 
 

@@ -51,7 +51,7 @@ def test_volume_subpath_mounts_a_directory_or_a_file(daemon: Node) -> None:
     assert (output, file) == ("f\nhi\n", "no\n")
 
 
-def test_a_missing_subpath_is_refused(daemon: Node) -> None:
+def test_missing_subpath_is_refused(daemon: Node) -> None:
     """Docker does not create it either."""
     spec = "type=volume,src=m-sub2,dst=/x,volume-subpath=nope"
     result = daemon.docker("run", "--rm", "--mount", spec, "busybox", check=False)
@@ -111,7 +111,10 @@ def test_image_mount_is_read_only(daemon: Node) -> None:
 
     assert (full, part) == ("/i/bin/busybox\n", "/i/busybox\n")
     views = str(daemon.root / "exec" / "mounts")
-    wait_until(lambda: views not in Path("/proc/self/mountinfo").read_text(), "the views to go")
+    wait_until(
+        lambda: views not in Path("/proc/self/mountinfo").read_text(),
+        "the image mounts to be removed",
+    )
 
 
 def test_missing_bind_source_is_refused_by_mount_and_created_by_v(
@@ -189,7 +192,7 @@ def test_mounted_image_survives_forced_removal(daemon: Node) -> None:
     assert daemon.docker("start", "-a", "m-holder").stdout == "/i/mine\n"
 
 
-def test_a_volume_over_proc_is_refused(daemon: Node) -> None:
+def test_volume_over_proc_is_refused(daemon: Node) -> None:
     """CVE-2019-19921: container-controlled files must not cover kernel file systems."""
     result = daemon.docker(
         "run", "--rm", "-v", "m-proc:/proc", "busybox", "echo", "ran", check=False

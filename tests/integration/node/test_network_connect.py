@@ -30,7 +30,7 @@ def networks(daemon: Node) -> Iterator[tuple[str, str]]:
     daemon.remove_containers()
     for name in names:
         daemon.docker("network", "rm", name)
-    wait_until(lambda: not daemon.leftovers()["netns"], "the namespaces to go")
+    wait_until(lambda: not daemon.leftovers()["netns"], "the namespaces to be removed")
     assert list_firewall_table(daemon) == before
     assert not any(daemon.leftovers().values())
 
@@ -83,7 +83,7 @@ def test_running_container_connects_and_disconnects(
     assert "dev eth1" in exec_output(daemon, "web1", "ip", "route", "show", "default")
 
 
-def test_a_stopped_container_starts_with_its_new_networks(
+def test_stopped_container_starts_with_its_new_networks(
     daemon: Node, networks: tuple[str, str]
 ) -> None:
     """Disconnected networks stay disconnected, even the last one."""

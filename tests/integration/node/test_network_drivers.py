@@ -25,7 +25,7 @@ def node(daemon: Node) -> Iterator[Node]:
     names = daemon.docker("network", "ls", "-q", "-f", "type=custom").stdout.split()
     if names:
         daemon.docker("network", "rm", *names)
-    wait_until(lambda: not any(daemon.leftovers().values()), "the last of it to go")
+    wait_until(lambda: not any(daemon.leftovers().values()), "all resources to be released")
     ruleset = run("nft", "list", "table", "inet", f"skep-{daemon.name}").stdout
     assert "br-" not in ruleset.replace(f"br-{daemon.name}", "")
 
@@ -276,7 +276,7 @@ def test_inhibit_ipv4_leaves_the_gateway_address_to_another_host(node: Node) -> 
     assert "default via" in exec_output(node, "one1", "ip", "route")
 
 
-def test_a_network_may_have_any_name(node: Node) -> None:
+def test_network_may_have_any_name(node: Node) -> None:
     """Whitespace, slashes, colons and non-ASCII letters are all treated as plain text."""
     name = "gäste/netz: a b\tc"
     network = create_network(node, name)

@@ -122,7 +122,7 @@ async def test_ipv6_loopback_reaches_a_dual_stack_container(harness: NetworkHarn
         assert await is_reachable("::1", _PORT)
 
 
-async def test_a_port_that_cannot_be_published_is_refused(harness: NetworkHarness) -> None:
+async def test_port_that_cannot_be_published_is_refused(harness: NetworkHarness) -> None:
     """The userland proxy does not forward SCTP, and the container has no IPv6 address."""
     with pytest.raises(PublishingFailed, match="the container has no IPv6 address"):
         await open_sandbox(harness.env, request("a1", bindings("::1", "80/sctp")))
@@ -195,7 +195,7 @@ async def test_icc_table_is_restored_and_removed_with_the_last_container(
     assert not exists()
 
 
-async def test_a_port_published_on_loopback_is_not_reached_over_other_addresses(
+async def test_port_published_on_loopback_is_not_reached_over_other_addresses(
     harness: NetworkHarness,
 ) -> None:
     """Other containers and hosts are untrusted (tests/SECURITY.md)."""
@@ -290,7 +290,7 @@ async def test_cancelled_open_leaks_nothing(
     assert harness.leftovers() == {"ports": [], "namespaces": [], "published": []}
 
 
-async def test_a_restart_keeps_running_containers_and_clears_the_others(
+async def test_restart_keeps_running_containers_and_clears_the_others(
     harness: NetworkHarness,
 ) -> None:
     """After SIGKILL the port still works and is reserved, and the dead sandbox is removed."""
@@ -348,7 +348,7 @@ async def test_container_cannot_reach_the_host_loopback(harness: NetworkHarness)
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "::1"])
-async def test_a_udp_port_is_published(harness: NetworkHarness, address: str) -> None:
+async def test_udp_port_is_published(harness: NetworkHarness, address: str) -> None:
     """One nftables map serves all protocols, and the userland proxy serves IPv6."""
     sandbox = await open_sandbox(harness.env, request("a1", bindings(key="80/udp")))
     family = socket.AF_INET6 if ":" in address else socket.AF_INET

@@ -26,7 +26,10 @@ def _restart(node: HostNode, *flags: str) -> None:
 def test_disabling_iptables_removes_all_rules_of_the_daemon(host: HostNode) -> None:
     """Containers keep running, and the rules of other programs stay untouched."""
     assert 0 == run(*host.enter_prefix("host"), "nft", _DROP_ALL_TABLE).returncode
-    wait_until(lambda: "accept" in _ruleset(host).partition("table ip mine")[2], "our accept rules")
+    wait_until(
+        lambda: "accept" in _ruleset(host).partition("table ip mine")[2],
+        "the daemon's accept rules",
+    )
 
     _restart(host, "--iptables=false", "--ip6tables=false")
 

@@ -153,7 +153,7 @@ def test_traffic_between_nodes_is_only_esp(pair: list[OverlayNode]) -> None:
         assert fetch_name(node1, "a", "10.0.7.3") == "b"
         node1.inside("a", lambda: send_unfragmented(("10.0.7.3", 7000), bytes(_MTU - 28)))
         assert len(receive(5)) == _MTU - 28
-        wait_until(lambda: frames.count("esp") > 4, "packets on the cable")
+        wait_until(lambda: frames.count("esp") > 4, "captured packets")
 
     assert unexpected_frames(frames) == set()
     assert node1.run(examine(node1.overlay)) == []
@@ -170,7 +170,7 @@ def test_tunnels_over_ipv6_are_encrypted_too() -> None:
         with capture_packets(node1.netns_path) as frames, receive_datagrams(node2, "b") as receive:
             node1.inside("a", lambda: send_unfragmented(("10.0.7.3", 7000), bytes(1396 - 28)))
             assert len(receive(5)) == 1396 - 28
-            wait_until(lambda: "esp" in frames, "a packet on the cable")
+            wait_until(lambda: "esp" in frames, "a captured packet")
 
         assert unexpected_frames(frames) == set()
         assert node1.run(examine(node1.overlay)) == []
@@ -229,7 +229,7 @@ def test_node_with_a_down_tunnel_sends_no_cleartext_icmp_error(pair: list[Overla
     with capture_packets(node1.netns_path) as frames, receive_datagrams(node2, "b") as receive:
         node2.run_in_overlay("ip", "link", "set", tunnel.split()[0].partition("@")[0], "down")
         node1.inside("a", lambda: send_unfragmented(("10.0.7.3", 7000), b"early"))
-        wait_until(lambda: "esp" in frames, "a packet on the cable")
+        wait_until(lambda: "esp" in frames, "a captured packet")
         node2.run_in_overlay("ip", "link", "set", tunnel.split()[0].partition("@")[0], "up")
         wait_until(lambda: _arrives(node1, receive), "the tunnel to be back")
 

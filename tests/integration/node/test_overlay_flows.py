@@ -139,8 +139,8 @@ def test_pending_connections_fail_over_from_a_silent_task(pair: list[OverlayNode
             wait_until(
                 after_flow_cleanup(
                     node1, lambda connection=client: try_receive(connection) == b"t1"
-                ),  # type: ignore[misc] # bound
-                "the task that is left",
+                ),
+                "the remaining task to respond",
             )
 
 
@@ -168,7 +168,7 @@ def test_established_connection_to_a_dead_task_is_reset(
                     node1, lambda connection=client: try_receive(connection) == b"still here"
                 ),
                 "the answer",
-            )  # type: ignore[misc] # bound
+            )
 
         silence(node2, "t2")
         for client in connections:
@@ -179,7 +179,7 @@ def test_established_connection_to_a_dead_task_is_reset(
             wait_until(
                 after_flow_cleanup(node1, lambda connection=client: is_reset(connection)),
                 "the refusal",
-            )  # type: ignore[misc] # bound
+            )
 
 
 def netns_of(node: OverlayNode, name: str) -> Path:

@@ -120,7 +120,7 @@ def test_drained_task_keeps_its_connections_and_gets_no_new_ones(pair: list[Over
     assert fresh == {"t1"}
 
 
-def test_a_task_reaches_its_own_service(pair: list[OverlayNode]) -> None:
+def test_task_reaches_its_own_service(pair: list[OverlayNode]) -> None:
     """The same holds even if the connection is balanced to the task itself."""
     node1, _ = pair
     node1.set_services(web_service(t1=1), is_complete=True)

@@ -81,31 +81,31 @@ def _exchange_members(nodes: list[OverlayNode]) -> None:
     )
 
 
-def frame(to: str, kind: bytes, content: bytes, source: str = mac_of(ATTACKER[0])) -> bytes:
+def build_frame(to: str, kind: bytes, content: bytes, source: str = mac_of(ATTACKER[0])) -> bytes:
     """Return an Ethernet frame."""
     return _mac(to) + _mac(source) + kind + content
 
 
 def arp(to: str, address: str) -> bytes:
     """Return a gratuitous ARP frame that claims an address for the attacker."""
-    return frame(to, ARP, _arp(to, address))
+    return build_frame(to, ARP, _arp(to, address))
 
 
 def ieee802_arp(to: str, address: str) -> bytes:
     """Return the same claim with the IEEE 802 hardware type, which receivers also accept."""
-    return frame(to, ARP, b"\0\6" + _arp(to, address)[2:])
+    return build_frame(to, ARP, b"\0\6" + _arp(to, address)[2:])
 
 
 def advertisement(to: str, address: str) -> bytes:
     """Return a neighbour advertisement, from the attacker's own address, with a false claim."""
-    return frame(to, IP6, _advertisement(address))
+    return build_frame(to, IP6, _advertisement(address))
 
 
 def hidden_advertisement(to: str, address: str) -> bytes:
     """Return the same advertisement behind a hop-by-hop header, which hides it from filters."""
     plain = _advertisement(address)
     head = struct.pack(">IHBB", 0x60000000, len(plain) - 32, 0, 255) + plain[8:40]
-    return frame(to, IP6, head + b"\x3a\0\1\4\0\0\0\0" + plain[40:])
+    return build_frame(to, IP6, head + b"\x3a\0\1\4\0\0\0\0" + plain[40:])
 
 
 @pytest.mark.parametrize(
@@ -131,7 +131,7 @@ def test_arp_and_ndp_poisoning_has_no_effect(
     before = _count_dropped(node1)
 
     for _, _, own, peer in victims:
-        _send(node1, claim(mac_of(own[0]), peer[family]))
+        _send_frame(node1, claim(mac_of(own[0]), peer[family]))
     if is_guarded:
         wait_until(lambda: _count_dropped(node1) == before + 2, "both claims to be dropped")
 
@@ -141,9 +141,9 @@ def test_arp_and_ndp_poisoning_has_no_effect(
         expected_mac = mac_of(ATTACKER[0] if is_fooled else peer[0])
         wait_until(
             lambda at=node, name=name, peer=peer, mac=expected_mac: (  # type: ignore[misc] # bound
-                _neighbour(at, name, peer[family]) == mac
+                _neighbour_mac(at, name, peer[family]) == mac
             ),
-            f"{name} to believe what it should",
+            f"{name} to have the expected neighbour entry",
         )
 
 
@@ -154,8 +154,8 @@ def test_vlan_tag_does_not_hide_a_spoofed_claim(nodes: list[OverlayNode]) -> Non
     claims = (ARP + _arp(mac_of(A[0]), B[0]), IP6 + _advertisement(B[1]))
 
     for claim in claims:
-        _send(node1, frame(mac_of(A[0]), TAGGED, claim))
-        _send(node1, frame(mac_of(A[0]), TAGGED + TAGGED, claim))
+        _send_frame(node1, build_frame(mac_of(A[0]), TAGGED, claim))
+        _send_frame(node1, build_frame(mac_of(A[0]), TAGGED + TAGGED, claim))
 
     wait_until(lambda: _count_dropped(node1) == before + 4, "all claims to be dropped")
 
@@ -165,11 +165,11 @@ def test_packets_with_a_spoofed_source_are_dropped(
 ) -> None:
     """The same holds for raw sockets, and for a container that assigns itself the address."""
     node1, node2 = nodes
-    packet = _ip(B[0], A[0], b"forged")
+    packet = _build_udp_packet(B[0], A[0], b"forged")
     before = _count_dropped(node1)
     with receive_datagrams(node1, "a") as receive:
-        _send(node1, frame(mac_of(A[0]), IP, packet))
-        _send(node1, frame(mac_of(A[0]), IP, packet, source=mac_of(B[0])))
+        _send_frame(node1, build_frame(mac_of(A[0]), IP, packet))
+        _send_frame(node1, build_frame(mac_of(A[0]), IP, packet, source=mac_of(B[0])))
         if is_guarded:
             wait_until(lambda: _count_dropped(node1) == before + 2, "both to be dropped")
             node1.inside("attacker", lambda: _send_datagram(A[0]))
@@ -197,7 +197,9 @@ def test_legitimate_traffic_is_not_filtered(nodes: list[OverlayNode]) -> None:
     with receive_datagrams(node1, "a") as receive:
         node1.inside("attacker", lambda: _send_datagram("10.0.7.255"))
         assert receive(5) == b"mine"
-        _send(node1, frame(mac_of(A[0]), IP, _ip("192.0.2.7", A[0], b"routed")))
+        _send_frame(
+            node1, build_frame(mac_of(A[0]), IP, _build_udp_packet("192.0.2.7", A[0], b"routed"))
+        )
         assert receive(5) == b"routed"
 
     assert before == _count_dropped(node1)
@@ -235,13 +237,14 @@ def test_filter_entries_are_removed_with_their_container(nodes: list[OverlayNode
 
     node1.start("guest", "10.0.7.20", "fd07::20")
     wait_until(
-        lambda: "tentative" not in _run_in(node1, "guest", "ip", "-6", "addr"), "its addresses"
+        lambda: "tentative" not in _run_in(node1, "guest", "ip", "-6", "addr"),
+        "duplicate address detection",
     )
     during = node1.run_in_overlay("nft", "list", "table", "bridge", "skep-sources").count("02:42:")
     node1.stop("guest")
 
     assert before + 3 == during
-    assert dropped == _count_dropped(node1), "it looked whether its addresses are free"
+    assert dropped == _count_dropped(node1), "duplicate address detection was dropped"
     assert before == node1.run_in_overlay("nft", "list", "table", "bridge", "skep-sources").count(
         "02:42:"
     )
@@ -261,7 +264,7 @@ def _run_in(node: OverlayNode, name: str, *command: str) -> str:
     return run("nsenter", f"--net={node.env.links.namespace_path(name)}", *command)
 
 
-def _neighbour(node: OverlayNode, name: str, address: str) -> str:
+def _neighbour_mac(node: OverlayNode, name: str, address: str) -> str:
     """Return the MAC for an address in a container's neighbour table."""
     entries = json.loads(_run_in(node, name, "ip", "-j", "neigh", "show", address))
     return str(entries[0].get("lladdr", "")) if entries else ""
@@ -273,7 +276,7 @@ def _count_dropped(node: OverlayNode) -> int:
     return sum(map(int, re.findall(r"counter packets (\d+)", text)))
 
 
-def _send(node: OverlayNode, content: bytes) -> None:
+def _send_frame(node: OverlayNode, content: bytes) -> None:
     """Send a raw frame from the attacker."""
 
     def work() -> None:
@@ -312,7 +315,7 @@ def _advertisement(address: str) -> bytes:
     return struct.pack(">IHBB", 0x60000000, len(content), 58, 255) + addresses + content
 
 
-def _ip(source: str, target: str, payload: bytes) -> bytes:
+def _build_udp_packet(source: str, target: str, payload: bytes) -> bytes:
     """Return a datagram to port 7000."""
     udp = struct.pack(">HHHH", 7000, 7000, 8 + len(payload), 0) + payload
     addresses = ip_address(source).packed + ip_address(target).packed

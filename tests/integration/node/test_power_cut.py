@@ -70,7 +70,7 @@ class Machine:
 
 @contextmanager
 def copied_mount_namespace() -> Iterator[None]:
-    """Keep the present mounts in use, as the namespaces of tests in other processes do."""
+    """Hold a copy of the current mounts, as mount namespaces of parallel tests do."""
     command = ["unshare", "--mount", "sh", "-c", "echo; read line"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
         holder.stdout.readline()

@@ -125,7 +125,7 @@ async def test_pull_by_tag_stores_the_image(env: ImagesEnv, registry: RegistrySe
     assert list(pushed.layers) == image.layer_digests
 
 
-async def test_a_manifest_list_is_pulled_by_platform(
+async def test_manifest_list_is_pulled_by_platform(
     env: ImagesEnv, registry: RegistryServer
 ) -> None:
     """As in Docker, the recorded digest is that of the list."""
@@ -236,7 +236,7 @@ async def test_interrupted_download_resumes_with_a_range_request(
         assert lines[-1]["status"].startswith("Status: Downloaded")
 
 
-async def test_a_corrupted_layer_is_refused_and_leaves_nothing(
+async def test_corrupted_layer_is_refused_and_leaves_nothing(
     env: ImagesEnv, registry: RegistryServer
 ) -> None:
     """A layer that does not match its digest produces no image."""
@@ -323,7 +323,7 @@ def _blob(digit: str, size: int) -> dict[str, Any]:
         (b"", "", "malformed"),
     ],
 )  # fmt: skip
-async def test_a_hostile_manifest_is_refused(
+async def test_hostile_manifest_is_refused(
     env: ImagesEnv, document: dict[str, Any] | bytes, content_type: str, message: str
 ) -> None:
     """The last line reports the reason, and nothing is stored."""

@@ -138,7 +138,7 @@ async def test_uncompressed_layers_are_gzipped_during_the_push(
     assert stored == digest_of(gzip.decompress(compressed))
 
 
-async def test_a_second_push_sends_nothing(
+async def test_second_push_sends_nothing(
     images: ImageStoreHarness, registry: RegistryServer
 ) -> None:
     """The same holds even after a restart, and the manifest is the same."""

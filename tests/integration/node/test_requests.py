@@ -53,7 +53,7 @@ def test_publish_filter_matches_the_host_port(daemon: Node) -> None:
     assert (True, False) == (bool(matches[0]), bool(matches[1]))
 
 
-def test_a_port_with_an_empty_list_of_bindings_is_published(daemon: Node) -> None:
+def test_port_with_an_empty_list_of_bindings_is_published(daemon: Node) -> None:
     """It gets a free host port, and the response has a warning."""
     body = {"Image": "busybox", "Cmd": "top", "HostConfig": {"PortBindings": {"81/tcp": []}}}
 
@@ -103,7 +103,7 @@ def test_run_option_takes_effect(
     assert "tini" not in result.stderr
 
 
-def test_a_link_has_a_name_and_can_be_removed(daemon: Node) -> None:
+def test_link_has_a_name_and_can_be_removed(daemon: Node) -> None:
     """`docker rm --link` removes only the link, and renaming its target does not break it."""
     daemon.docker("run", "-d", "--name", "db", *SLEEPER)
     daemon.docker("run", "-d", "--name", "web", "--link", "db:sql", *SLEEPER)

@@ -52,8 +52,8 @@ class RuntimeHarness:
         self.features = read_features()
         self.inputs: dict[str, SpecInput] = {}
         self.rootfs = directory / "rootfs"
-        for each in ("bin", "proc", "sys", "dev", "etc", "tmp"):
-            (self.rootfs / each).mkdir(parents=True)
+        for top in ("bin", "proc", "sys", "dev", "etc", "tmp"):
+            (self.rootfs / top).mkdir(parents=True)
         shutil.copy("/bin/busybox", self.rootfs / "bin/busybox")
         for applet in _APPLETS:
             (self.rootfs / "bin" / applet).symlink_to("busybox")

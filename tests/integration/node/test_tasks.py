@@ -74,7 +74,7 @@ class WorkerHarness:
         )
 
     def assign(self, spec: ContainerSpec, **fields: object) -> None:
-        """Assign the one task."""
+        """Assign the test's task with this container spec."""
         task = replace(TASK, Spec=TaskSpec(ContainerSpec=spec), **fields)
         self.manager.assignment_messages.put_nowait(AssignmentsMessage(items=(task,)))
 
@@ -120,7 +120,7 @@ async def harness() -> AsyncIterator[WorkerHarness]:
         node._sweep()
 
 
-async def test_a_task_runs_and_is_shut_down(harness: WorkerHarness) -> None:
+async def test_task_runs_and_is_shut_down(harness: WorkerHarness) -> None:
     harness.assign(SPEC)
     status = await harness.wait_for_state(TaskState.RUNNING)
     container = await inspect(harness.engine, NAME)

@@ -40,7 +40,7 @@ def test_update_changes_a_running_container_immediately(daemon: Node) -> None:
     assert host["Memory"] == 48 << 20
 
 
-def test_a_stopped_container_starts_with_its_new_limits(daemon: Node) -> None:
+def test_stopped_container_starts_with_its_new_limits(daemon: Node) -> None:
     """The restart policy is updated too."""
     daemon.docker("create", "--name", "it", *SLEEPER)
 

@@ -41,7 +41,7 @@ def can_ping(namespace: str, address: str) -> bool:
     return result.returncode == 0
 
 
-async def test_a_dual_stack_network_carries_both_families(harness: NetworkHarness) -> None:
+async def test_dual_stack_network_carries_both_families(harness: NetworkHarness) -> None:
     """A container on two networks has an interface on each."""
     await create(harness.env, network_request("dual", "10.214.1.0/24", "fd00:d214::/64", ipv6=True))
 
@@ -94,7 +94,7 @@ async def test_overlapping_subnets_are_refused(harness: NetworkHarness) -> None:
 
 
 @pytest.mark.parametrize("part", ["firewall", "records"])
-async def test_a_failed_creation_leaves_nothing(harness: NetworkHarness, part: str) -> None:
+async def test_failed_creation_leaves_nothing(harness: NetworkHarness, part: str) -> None:
     """Neither a bridge nor a record remains."""
     bridge = f"{harness.settings.bridge}x"
     if part == "firewall":

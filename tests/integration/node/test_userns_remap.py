@@ -172,7 +172,7 @@ def test_cp_and_export_use_container_ids(node: Node, size: int, *, is_running: b
         assert _WWW == tar.getmember("tmp/f").uid
 
 
-def test_an_owner_beyond_the_range_is_refused(node: Node) -> None:
+def test_owner_beyond_the_range_is_refused(node: Node) -> None:
     """The message is Docker's."""
     layer = _layer_of(ImageFile("f", b"x", 0o644, 70_000, 0))
 

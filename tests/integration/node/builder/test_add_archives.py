@@ -172,7 +172,7 @@ async def test_cancelled_add_stops_its_process_and_leaves_no_temporary_files(
 
     assert ["upper"] == os.listdir(fileops.root / "step")
     wait_until(
-        lambda: not find_pids_with_open_file(fileops.context / "a.tar.gz"), "the processes to end"
+        lambda: not find_pids_with_open_file(fileops.context / "a.tar.gz"), "the processes to exit"
     )
 
 

@@ -76,9 +76,7 @@ WORKDIR /work
 """
 
 
-async def test_an_unchanged_build_gives_the_same_image(
-    harness: BuildHarness, tmp_path: Path
-) -> None:
+async def test_unchanged_build_gives_the_same_image(harness: BuildHarness, tmp_path: Path) -> None:
     (tmp_path / "f").write_text("same")
     first = await harness.build(DOCKERFILE, "same:1")
 
@@ -116,7 +114,7 @@ async def test_cache_survives_removal_and_reload_of_the_base_image(
     assert [True] == harness.cache_hits()
 
 
-async def test_a_base_image_may_be_removed_between_build_and_export(harness: BuildHarness) -> None:
+async def test_base_image_may_be_removed_between_build_and_export(harness: BuildHarness) -> None:
     """The new image takes over the base layers; without an export they are deleted."""
     images = harness.env.images
     exporters = [Export(kind="moby", attributes={"name": "stands:1"})]

@@ -55,7 +55,7 @@ def test_interrupted_build_stops_its_command(every_client: Project) -> None:
 
     assert client.returncode != 0
     assert "CANCELED" in printed
-    wait_until(lambda: not _is_running(command), "the command to end")
+    wait_until(lambda: not _is_running(command), "the command to exit")
 
 
 def _is_running(command: str) -> bool:

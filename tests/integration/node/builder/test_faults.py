@@ -62,7 +62,7 @@ async def build_and_kill(root: Path, after_s: float) -> dict[str, str]:
     assert process.stdout is not None
     lines = [await process.stdout.readline()]
     while not lines[-1].startswith(b"image "):
-        assert lines[-1], "the builder ended by itself"
+        assert lines[-1], "the builder exited early"
         lines.append(await process.stdout.readline())
     await asyncio.sleep(after_s)
     process.kill()

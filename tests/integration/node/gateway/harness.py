@@ -134,7 +134,7 @@ class GatewayHarness:
         await until(is_drained)
 
     async def wait_until_idle(self, streams: int = 0) -> None:
-        """Wait until no counted request is in progress, except for so many open streams."""
+        """Wait until no counted request is in progress, except for `streams` open streams."""
 
         async def is_idle() -> bool:
             (table,) = await self.api.run(["show table requests"])
