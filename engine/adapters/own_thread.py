@@ -12,11 +12,12 @@ from process.tasks import run_to_completion
 T = TypeVar("T")
 
 
-async def in_own_thread(work: Callable[[], T]) -> T:
+async def in_own_thread(work: Callable[[], T], discard: Callable[[T], None] | None = None) -> T:
     """Run work in a new thread and return its result.
 
-    The thread is discarded afterwards, because it may have changed its namespaces. A
-    cancelled call waits for the thread, so that no work continues in the background.
+    The thread is never reused, because it may have changed its namespaces or its root directory.
+    A cancelled call waits for the thread, so that no work continues in the background, and then
+    passes the result to `discard`, which can release its resources.
     """
     loop = asyncio.get_running_loop()
     future: asyncio.Future[T] = loop.create_future()
@@ -30,4 +31,9 @@ async def in_own_thread(work: Callable[[], T]) -> T:
             loop.call_soon_threadsafe(future.set_result, result)
 
     threading.Thread(target=run, name="namespace", daemon=True).start()
-    return await run_to_completion(future)
+    try:
+        return await run_to_completion(future)
+    except asyncio.CancelledError:
+        if discard is not None and future.exception() is None:
+            discard(future.result())
+        raise

@@ -37,7 +37,7 @@ from engine.adapters.images.rootfs_directory import allow_traversal, stage_rootf
 from engine.adapters.images.unlisted import has_inherited, inherit_attributes
 from engine.adapters.images.unpack_process import UnpackProcesses
 from engine.adapters.mounts import detach, unshare_mounts, unshare_working_directory
-from engine.adapters.runtime.mount_namespace import in_own_thread
+from engine.adapters.own_thread import in_own_thread
 from engine.adapters.trash import Trash
 from engine.core.errors import NoSpaceLeft
 from engine.core.images.chain import chain_id
@@ -238,9 +238,7 @@ class OverlaySnapshotter:
         """Fix the unlisted directories of layers (given top first) before their first mount."""
         if not self._pending_inherit.isdisjoint(links):
             with _translate_errors():
-                await in_own_thread(
-                    partial(self._inherit_attributes_blocking, links), lambda _: None
-                )
+                await in_own_thread(partial(self._inherit_attributes_blocking, links))
 
     def _inherit_attributes_blocking(self, links: Sequence[str]) -> None:
         """Work from the base up; the mounts of lower layers vanish with the thread."""

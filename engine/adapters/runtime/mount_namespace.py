@@ -1,28 +1,21 @@
-"""Private mount namespaces, entered and rearranged by a short-lived thread.
+"""Build a private mount namespace that exposes a container's rootfs and mounts, for `docker cp`.
 
-After unshare(2) a thread has its own root and mounts, so the daemon's other threads are not
-affected. Two descriptors remain: the namespace, which keeps the mounts alive, and its root, into
-which a worker process chroots.
+A short-lived thread calls unshare(2), so the root directory and the mounts of the daemon's other
+threads are not affected. Two file descriptors outlive the thread: one of the namespace, which keeps
+the mounts alive, and one of its root directory, into which a worker process can chroot.
 """
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import os
-import threading
-from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 from engine.adapters.mounts import unshare_mounts
 from engine.adapters.openat2 import open_in_root
 from engine.ports.archiver import BindMount, RootfsView, RunningRootfs, StoppedRootfs
 from process import linux
-from process.tasks import run_to_completion
-
-Result = TypeVar("Result")
 
 _NOT_MOUNTED = frozenset({errno.EINVAL, errno.ENOENT, errno.ENOTDIR})
 
@@ -171,25 +164,3 @@ def _bind(root: int, bind: BindMount) -> None:
 
 def _mount(source: str | None, target: str, flags: int) -> None:
     linux.mount(source, target, None, flags, None)
-
-
-async def in_own_thread(work: Callable[[], Result], discard: Callable[[Result], None]) -> Result:
-    """Run work in a separate thread; a cancelled caller waits for it, and discards the result."""
-    loop = asyncio.get_running_loop()
-    future: asyncio.Future[Result] = loop.create_future()
-
-    def run() -> None:
-        try:
-            result = work()
-        except Exception as error:  # raised again in the caller
-            loop.call_soon_threadsafe(future.set_exception, error)
-        else:
-            loop.call_soon_threadsafe(future.set_result, result)
-
-    threading.Thread(target=run, name="view", daemon=True).start()
-    try:
-        return await run_to_completion(future)
-    except asyncio.CancelledError:
-        if future.exception() is None:
-            discard(future.result())
-        raise
