@@ -8,7 +8,7 @@ from contextlib import aclosing
 from agent.ports.task_logs import ContainerLogChunk
 from api.types.logs import LogOptions
 from engine.containers.env import ContainersEnv
-from engine.containers.logs import check_readable, details_of, open_log
+from engine.containers.logs import build_details_prefix, check_readable, open_log
 from engine.core.logs.log_renderer import LogQuery, LogRenderer
 
 
@@ -26,7 +26,7 @@ class EngineLogs:
         check_readable(self._env, record)
         details = b""
         if options.details:
-            attributes = details_of(self._env, record).strip().decode()
+            attributes = build_details_prefix(self._env, record).strip().decode()
             details = f"{context},{attributes} ".encode() if attributes else f"{context} ".encode()
         query = LogQuery(
             stdout=options.stdout,

@@ -17,7 +17,7 @@ from agent.startup.options import DaemonOptions
 from api.errors import InvalidArgument
 from api.types.containers import LogConfig
 from engine.core.images.registry_settings import read_insecure, read_mirrors
-from engine.core.logs.log_options import check_log
+from engine.core.logs.log_options import check_log_config
 from engine.settings import AddressPool, RuntimeBinary, Settings
 
 _INTERFACE = re.compile(r"[A-Za-z0-9_.-]{1,15}")
@@ -201,7 +201,7 @@ def _check_remap(settings: Settings) -> None:
 
 def _check_logs(settings: Settings) -> None:
     try:
-        check_log(LogConfig(settings.log_driver, dict(settings.log_opts)))
+        check_log_config(LogConfig(settings.log_driver, dict(settings.log_opts)))
     except InvalidArgument as error:
         raise InvalidConfiguration(f"log-driver, log-opts: {error.message}") from error
 

@@ -1,4 +1,7 @@
-"""Mount the daemon's API socket in containers instead of Docker's; remount it after a restart."""
+"""Redirect bind mounts of /var/run/docker.sock to this daemon's API socket.
+
+After a daemon restart, the new socket is mounted again in the running containers.
+"""
 
 from __future__ import annotations
 
@@ -24,8 +27,8 @@ async def redirect_docker_socket(
     """Return the mounts with Docker's socket replaced by the daemon's, and warnings.
 
     A task always gets the daemon's socket, because a service must see the same engine on every
-    node. A standalone container keeps the socket of another engine on this host: its user may have
-    intended that.
+    node. If another engine on this host listens on Docker's socket, a standalone container keeps
+    that mount and gets a warning, because the user may have intended it.
     """
     own_sockets = env.settings.current.api_sockets
     sources = sorted({mount.source for mount in mounts if is_docker_socket(mount)})
@@ -50,7 +53,7 @@ async def redirect_docker_socket(
 async def remount_api_sockets(env: ContainersEnv, record: ContainerRecord) -> None:
     """Replace the previous daemon's socket in a running container by the current one.
 
-    A bind mount holds an inode, and each start of the daemon binds a new one.
+    A bind mount refers to an inode, and the daemon creates a new socket inode at every startup.
     """
     own_sockets = env.settings.current.api_sockets
     binds = [mount for mount in record.mounts if may_be_socket(mount, own_sockets)]

@@ -14,7 +14,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.oci_spec import find_user
 from engine.containers.record import ContainerRecord
-from engine.containers.rootfs_view import RootfsChunks, read_and_hold, rootfs_view
+from engine.containers.rootfs_view import RootfsChunks, read_and_keep_mounted, rootfs_view
 from engine.core.containers.container_path import (
     NoFileInContainer,
     PathMissing,
@@ -30,7 +30,7 @@ Result = TypeVar("Result")
 
 log = structlog.get_logger(__name__)
 
-_DRAIN_S = 30.0
+_DRAIN_TIMEOUT_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +42,10 @@ class PutOptions:
 
 
 async def path_stat(env: ContainersEnv, ref: str, path: str) -> str:
-    """Return the stat header of a path. Errors: NoSuchContainer, NoFileInContainer."""
+    """Return the X-Docker-Container-Path-Stat header of a path.
+
+    Errors:  NoSuchContainer, NoFileInContainer.
+    """
     record = env.store.resolve(ref)
     absolute = absolute_path(path)
     async with rootfs_view(env, record) as view:
@@ -51,16 +54,17 @@ async def path_stat(env: ContainersEnv, ref: str, path: str) -> str:
 
 
 async def get_archive(env: ContainersEnv, ref: str, path: str) -> tuple[str, AsyncIterator[bytes]]:
-    """Return the stat header of a path, and the path as a tar.
+    """Return the stat header of a path, and a tar stream of its content.
 
     Errors:  NoSuchContainer, NoFileInContainer, InvalidArgument (a parent is not a directory).
     """
     record = env.store.resolve(ref)
     absolute = absolute_path(path)
     name = base_name(absolute)
-    trees = env.archiver
-    (info, chunks), stack = await read_and_hold(
-        env, record, lambda view: _translate_missing(trees.pack(view, absolute, name), path, ref)
+    (info, chunks), stack = await read_and_keep_mounted(
+        env,
+        record,
+        lambda view: _translate_missing(env.archiver.pack(view, absolute, name), path, ref),
     )
     publish_event(env, record, "archive-path", path=path)
     return _stat_header(absolute, info), RootfsChunks(chunks, stack)
@@ -113,7 +117,7 @@ def _is_in_mount(record: ContainerRecord, path: str) -> bool:
 async def _drain_body(chunks: AsyncIterator[bytes]) -> None:
     """Discard the rest of the request body; clients read the response only after sending it."""
     try:
-        async with asyncio.timeout(_DRAIN_S):
+        async with asyncio.timeout(_DRAIN_TIMEOUT_S):
             async for _ in chunks:
                 pass
     except Exception as error:  # the response is an error in any case

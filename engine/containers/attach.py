@@ -26,7 +26,7 @@ from process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 
-# Longest time from the end of the output until the exit is recorded.
+# How long to wait for the exit to be recorded after the output has ended.
 _EXIT_TIMEOUT_S = 5.0
 
 
@@ -55,7 +55,7 @@ class AttachSession(Struct, frozen=True):
 async def attach(env: ContainersEnv, ref: str, query: AttachQuery) -> AttachSession:
     """Validate an attach request, and return the session to serve.
 
-    The container need not run yet: the client then gets its output from the first byte on.
+    A client may attach before the container starts; it then receives all of the output.
     Errors:  NoSuchContainer, Conflict (paused, restarting), InvalidArgument (detach keys),
              LogsUnreadable.
     """
@@ -99,12 +99,12 @@ async def _serve(
             if stream is None:
                 return
             stack.callback(stream.close)
-            stack.enter_context(env.live.of(record.id).reading())
+            stack.enter_context(env.live.of(record.id).track_reader())
         output = await stack.enter_async_context(
             aclosing(_stream_output(env, record, query, streams, stream))
         )
-        ending = await copy_streams(client, output, stream, streams)
-        if ending is StreamEnd.OUTPUT_ENDED and query.stream and not exited.done():
+        end_reason = await copy_streams(client, output, stream, streams)
+        if end_reason is StreamEnd.OUTPUT_ENDED and query.stream and not exited.done():
             # The client requests the exit code as soon as the stream ends.
             conditions: list[Awaitable[object]] = [
                 exited,
@@ -114,9 +114,9 @@ async def _serve(
             with suppress(TimeoutError):
                 async with asyncio.timeout(_EXIT_TIMEOUT_S):
                     await wait_first(*conditions)
-    if ending is StreamEnd.DETACHED:
+    if end_reason is StreamEnd.DETACHED:
         publish_event(env, record, "detach")
-    log.debug("container.attach_ended", container_id=record.id, ending=ending.name)
+    log.debug("container.attach_ended", container_id=record.id, ending=end_reason.name)
 
 
 async def _wait_until_stopped(env: ContainersEnv, container_id: str) -> None:
@@ -139,8 +139,8 @@ async def _stream_output(
 ) -> AsyncGenerator[bytes, None]:
     """Yield the output for the client.
 
-    With `logs`, all output comes from the log, which has every byte in order: so nothing is lost or
-    repeated between past and new output.
+    With `logs`, live output is also read from the log file, so that no bytes are lost or
+    duplicated at the transition from past to live output.
     """
     if not query.logs:
         if stream is not None:
@@ -191,7 +191,7 @@ async def _connect(env: ContainersEnv, container_id: str, client: Duplex) -> Mon
 async def _connect_late(
     env: ContainersEnv, live: LiveContainer, container_id: str, waiter: _StartWaiter
 ) -> None:
-    """Connect a client that arrived during a start, after its attachers were connected."""
+    """Connect a client that attached during a start, too late for `launch` to connect it."""
     if not live.lock.locked():
         return
     async with live.lock:
@@ -218,14 +218,14 @@ class _StartWaiter:
             self.stream.set_result(stream)
 
     def take(self) -> MonitorStream | None:
-        """Return the stream, which the caller closes; None if there is none."""
+        """Hand the stream over to the caller, who must close it; None if none was opened."""
         if not self.stream.done():
             return None
         self._taken = True
         return self.stream.result()
 
     def cancel(self) -> None:
-        """Refuse further streams; close one that was not taken."""
+        """Stop waiting, and close the stream unless `take` has handed it over."""
         if not self.stream.done():
             self.stream.cancel()
         elif not self._taken:

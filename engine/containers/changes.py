@@ -8,7 +8,7 @@ from engine.containers.record import ContainerRecord
 from engine.containers.user_namespace import export_id_maps
 from engine.ports.archiver import LayerPaths
 
-# Mount points that a start creates: not in the image, and not the container's changes.
+# Mount points that the engine creates when a container starts. They do not count as changes.
 _PLACEHOLDERS = (
     "/.dockerenv", "/dev", "/dev/console", "/dev/mqueue", "/dev/pts", "/dev/shm",  # noqa: S108  (mount points)
     "/etc",

@@ -42,7 +42,7 @@ class CommitRequest:
 
 
 async def commit(env: ContainersEnv, ref: str, request: CommitRequest) -> str:
-    """Commit the container and return the new image's id; `pause` freezes it meanwhile.
+    """Commit the container and return the new image's id; with `pause`, freeze it meanwhile.
 
     Errors:  NoSuchContainer, NoSuchImage, InvalidArgument (name, changes), Internal (disk).
     """
@@ -86,5 +86,5 @@ async def _resume(env: ContainersEnv, container_id: str) -> None:
     try:
         await unpause(env, container_id)
     except SkepError as error:
-        # Another request has killed or resumed it meanwhile.
+        # A concurrent request has killed or unpaused the container.
         log.info("container.not_unpaused", container_id=container_id, reason=error.message)

@@ -1,4 +1,4 @@
-"""Connect a container to a network."""
+"""Connect a container to a network, for `docker network connect`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from process.tasks import run_to_completion
 
 
 class SharesNetwork(InvalidArgument):
-    """The container does not have its own network."""
+    """The container uses the network namespace of the host or of another container."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -42,7 +42,7 @@ async def connect(env: ContainersEnv, ref: str, request: NetworkConnectRequest) 
     """Connect a container: immediately if it is running, otherwise at its next start.
 
     Errors:  NoSuchNetwork, NoSuchContainer, SharesNetwork, HostNetwork, NoneNetwork, BeingRemoved,
-             those of `engine.networks.connect`.
+             and the errors of `engine.networks.connect`.
     """
     container = env.store.resolve(request.Container)
     await ensure_network_known(env.networks, container.id, container.name, ref)
@@ -50,7 +50,7 @@ async def connect(env: ContainersEnv, ref: str, request: NetworkConnectRequest) 
     settings = request.EndpointConfig or EndpointSettings()
     async with env.live.of(container.id).lock:
         record = env.store.get(container.id)
-        check_changeable(record)
+        check_networks_can_change(record)
         check_endpoint_settings(env.networks, network, settings)
         if set(record.requested_endpoints) == {"none"}:
             raise NoneNetwork
@@ -70,7 +70,7 @@ async def connect(env: ContainersEnv, ref: str, request: NetworkConnectRequest) 
             raise
 
 
-def check_changeable(record: ContainerRecord) -> None:
+def check_networks_can_change(record: ContainerRecord) -> None:
     """Reject containers whose networks cannot change. Errors: SharesNetwork, BeingRemoved."""
     if record.state.status in {Status.REMOVING, Status.DEAD}:
         raise BeingRemoved(record.id)

@@ -24,7 +24,7 @@ from engine.containers.api_socket import redirect_docker_socket
 from engine.containers.endpoints import requests_only_none, resolve_endpoints
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.host_checks import check_host, default_cgroupns_mode
+from engine.containers.host_checks import check_host_config, default_cgroupns_mode
 from engine.containers.links import check_links
 from engine.containers.log_source import render_tag
 from engine.containers.record import ContainerRecord
@@ -57,7 +57,7 @@ from engine.volumes.remove import remove as remove_volume
 
 log = structlog.get_logger(__name__)
 
-# Containerd's names for runtimes.
+# Maps containerd's shim names to runtime names.
 _SHIMS = {"io.containerd.runc.v2": "runc"}
 
 
@@ -79,7 +79,7 @@ async def create(
     `is_task` marks a service's container; see `redirect_docker_socket`.
 
     The record is persisted first and the writable layer is created last. A record without a layer
-    is therefore an interrupted create, which the daemon rolls back at its next start.
+    is therefore an interrupted create, which the daemon rolls back at its next startup.
 
     Errors:  InvalidArgument, NoSuchImage, NameInUse, Internal; NotFound if the image exists, but
              not for the platform: clients then pull it.
@@ -156,13 +156,13 @@ async def _build_record(
     config = merge(requested, image.config)
     config = replace(config, WorkingDir=config.WorkingDir and check_cwd(config.WorkingDir))
     create_checks.check(replace(config, Hostname=""), host_config)
-    host_config, warnings = check_host(env, host_config)
+    host_config, warnings = check_host_config(env, host_config)
     mounts = _plan_mounts(
         env, config, host_config, is_task=is_task, shallow_read_only=shallow_read_only
     )
     mounts, socket_warnings = await redirect_docker_socket(env, mounts, is_task=is_task)
-    warnings += [*socket_warnings, *await _check_sources(env, mounts)]
-    host_config = _with_joined_ids(env, host_config)
+    warnings += [*socket_warnings, *await _prepare_bind_sources(env, mounts)]
+    host_config = _resolve_namespace_modes(env, host_config)
     check_links(env, host_config)
     endpoints = resolve_endpoints(env, requested, host_config, request.NetworkingConfig)
     has_own_network = host_config.NetworkMode != "host"
@@ -204,12 +204,14 @@ def _plan_mounts(
 
     def adjust(mount: MountRecord) -> MountRecord:
         mount = with_data_root_propagation(mount, data_root)
-        if not is_task:  # a stored service must keep running
+        if not is_task:  # existing services must keep working, so tasks are exempt
             check_data_root_propagation(mount, data_root)
         return with_shallow_read_only(mount) if shallow_read_only else mount
 
-    others = {ref: _resolve_referenced(env, ref).mounts for ref in volumes_from_names(host_config)}
-    mounts = _name_anonymous_volumes(plan_mounts(host_config, config.Volumes, others, adjust))
+    volumes_from = {
+        ref: _resolve_referenced(env, ref).mounts for ref in volumes_from_names(host_config)
+    }
+    mounts = _name_anonymous_volumes(plan_mounts(host_config, config.Volumes, volumes_from, adjust))
     return [_resolve_image_mount(env, mount) for mount in mounts]
 
 
@@ -223,9 +225,9 @@ async def _create_resources(
             await _create_volume(env, record.id, mount, undo)
     undo.push_async_callback(env.images.snapshotter.remove, record.id)
     await env.images.snapshotter.prepare(record.id, record.chain_ids)
-    views = [chain for mount in record.mounts for chain in mount.chain_ids]
-    if views:
-        await env.images.snapshotter.hold(record.id, views)
+    mounted_layers = [chain_id for mount in record.mounts for chain_id in mount.chain_ids]
+    if mounted_layers:
+        await env.images.snapshotter.hold(record.id, mounted_layers)
 
 
 async def _create_volume(
@@ -256,7 +258,7 @@ async def _roll_back_volume(env: ContainersEnv, name: str) -> None:
 
 
 def _name_anonymous_volumes(mounts: list[MountRecord]) -> list[MountRecord]:
-    # Anonymous volumes get their names here, so that the record has them before they exist.
+    # Name anonymous volumes in advance, so that they are recorded before they are created.
     return [
         replace(mount, volume=new_id()) if mount.kind == "volume" and not mount.volume else mount
         for mount in mounts
@@ -264,7 +266,7 @@ def _name_anonymous_volumes(mounts: list[MountRecord]) -> list[MountRecord]:
 
 
 def _resolve_image_mount(env: ContainersEnv, mount: MountRecord) -> MountRecord:
-    """Replace the image's name in a mount by its id, since the name may move to another image."""
+    """Resolve the reference of an image mount to an image id, since a tag can be moved."""
     if mount.kind != "image" or mount.image_id:
         return mount
     try:
@@ -276,7 +278,7 @@ def _resolve_image_mount(env: ContainersEnv, mount: MountRecord) -> MountRecord:
     return replace(mount, image_id=image.id, chain_ids=image.chain_ids)
 
 
-async def _check_sources(env: ContainersEnv, mounts: list[MountRecord]) -> list[str]:
+async def _prepare_bind_sources(env: ContainersEnv, mounts: list[MountRecord]) -> list[str]:
     """Reject or create missing sources of bind mounts; return warnings."""
     binds = [mount for mount in mounts if mount.kind == "bind"]
     data_root = str(env.settings.current.data_root)
@@ -301,18 +303,18 @@ def _resolve_referenced(env: ContainersEnv, ref: str) -> ContainerRecord:
         raise InvalidArgument(error.message) from error
 
 
-def _with_joined_ids(env: ContainersEnv, host_config: HostConfig) -> HostConfig:
-    """Replace container names in namespace modes by ids: a rename must not change them."""
+def _resolve_namespace_modes(env: ContainersEnv, host_config: HostConfig) -> HostConfig:
+    """Replace the name in each `container:<name>` mode by the id, which survives a rename."""
 
-    def by_id(mode: str) -> str:
+    def resolve_mode(mode: str) -> str:
         ref = create_checks.joined_container(mode)
         return mode if ref is None else f"container:{_resolve_referenced(env, ref).id}"
 
     return replace(
         host_config,
-        NetworkMode=by_id(host_config.NetworkMode),
-        PidMode=by_id(host_config.PidMode),
-        IpcMode=by_id(host_config.IpcMode),
+        NetworkMode=resolve_mode(host_config.NetworkMode),
+        PidMode=resolve_mode(host_config.PidMode),
+        IpcMode=resolve_mode(host_config.IpcMode),
     )
 
 

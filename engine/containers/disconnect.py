@@ -1,4 +1,4 @@
-"""Disconnect a container from a network."""
+"""Disconnect a container from a network, for `docker network disconnect`."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from msgspec.structs import replace
 
 from api.errors import Internal, NoSuchNetwork
 from api.types.networks import EndpointSettings, NetworkDisconnectRequest
-from engine.containers.connect import check_changeable
+from engine.containers.connect import check_networks_can_change
 from engine.containers.env import ContainersEnv
-from engine.containers.network_changes import record_networks, record_sandbox
+from engine.containers.network_changes import record_networks, sync_record_with_sandbox
 from engine.networks.disconnect import disconnect as unplug
 from engine.networks.host_and_none import HostNetwork
 from process.tasks import run_to_completion
@@ -24,11 +24,11 @@ class NotOnNetwork(Internal):
 
 
 async def disconnect(env: ContainersEnv, ref: str, request: NetworkDisconnectRequest) -> None:
-    """Disconnect a container: immediately if it is running, otherwise from its next start on.
+    """Disconnect a container: immediately if it is running, otherwise at its next start.
 
-    With `Force` a deleted network is removed from a container that still names it.
+    With `Force`, a network that no longer exists is removed from the container's configuration.
     Errors:  NoSuchNetwork, NoSuchContainer, HostNetwork, SharesNetwork, BeingRemoved, NotOnNetwork,
-             those of `engine.networks.disconnect`.
+             and the errors of `engine.networks.disconnect`.
     """
     container = env.store.resolve(request.Container)
     try:
@@ -42,7 +42,7 @@ async def disconnect(env: ContainersEnv, ref: str, request: NetworkDisconnectReq
         record = env.store.get(container.id)
         if record.host_config.NetworkMode == name == "host":
             raise HostNetwork
-        check_changeable(record)
+        check_networks_can_change(record)
         changed = replace(
             record,
             requested_endpoints=_without(record.requested_endpoints, name),
@@ -57,7 +57,7 @@ async def disconnect(env: ContainersEnv, ref: str, request: NetworkDisconnectReq
         try:
             await unplug(env.networks, record.id, network_id)
         finally:
-            await run_to_completion(record_sandbox(env, changed, record))
+            await run_to_completion(sync_record_with_sandbox(env, changed, record))
 
 
 def _without(endpoints: Mapping[str, EndpointSettings], name: str) -> dict[str, EndpointSettings]:

@@ -21,7 +21,7 @@ def resolve_endpoints(
     host_config: HostConfig,
     networking: NetworkingConfig | None,
 ) -> dict[str, EndpointSettings]:
-    """Return the endpoints of a new container: the requested ones, or else its network mode's.
+    """Return the endpoints of a new container; by default, one on the `NetworkMode` network.
 
     Errors:  InvalidArgument for settings that would make every start fail.
     """
@@ -49,18 +49,18 @@ def resolve_endpoints(
 
 
 def requests_only_none(networking: NetworkingConfig | None) -> bool:
-    """Return whether the only requested endpoint is on the network none."""
+    """Return whether the only requested endpoint is on the `none` network."""
     return networking is not None and set(networking.EndpointsConfig or {}) == {"none"}
 
 
 def key_by_network_name(
     env: ContainersEnv, mode: str, requested: Mapping[str, EndpointSettings]
 ) -> dict[str, EndpointSettings]:
-    """Return endpoints by network name: first that of the network mode, then the others sorted.
+    """Key the endpoints by network name: the `mode` network first, then the others sorted.
 
-    A network that does not exist (yet) keeps the name in the request: the start reports it. A
+    A network that does not exist keeps its requested name, and fails the start if still missing. A
     network whose name is another network's id is listed under its own id. If a network is requested
-    both by id and by name, the request that has settings wins.
+    both by id and by name, the entry that has settings takes precedence.
     """
     named: dict[str, EndpointSettings] = {}
     store = env.networks.store
@@ -73,7 +73,7 @@ def key_by_network_name(
 
 
 def _check_endpoint(env: ContainersEnv, name: str, settings: EndpointSettings) -> None:
-    """Reject invalid settings on a local network; the start checks those of other networks."""
+    """Validate endpoint settings on a local network; other networks are validated at start."""
     network = env.networks.store.find(name)
     if network is None or network.scope != LOCAL or settings == EndpointSettings():
         return

@@ -26,7 +26,7 @@ from process.clock import Clock
 
 @dataclass(frozen=True, slots=True)
 class ContainersEnv:
-    """The stores and ports that container operations use."""
+    """The stores and adapters that container operations use."""
 
     settings: LiveSettings
     store: ContainerStore

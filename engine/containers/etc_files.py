@@ -30,9 +30,9 @@ _SYSTEMD_RESOLV_CONF = Path("/run/systemd/resolve/resolv.conf")
 async def write_etc_files(
     env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None
 ) -> None:
-    """Write the files, unless the container shares another one's network and thus its files.
+    """Write the files, unless the container shares another container's network and files.
 
-    The directory is created in any case: it holds the log.
+    The container's directory is created in any case, because it also holds the log.
     """
     if joined_container(record.host_config.NetworkMode) is not None:
         await env.files.write(record.id, {})
@@ -87,7 +87,7 @@ def _own_addresses(env: ContainersEnv, endpoints: Mapping[str, EndpointSettings]
 
 
 def etc_paths(env: ContainersEnv, record: ContainerRecord) -> dict[str, str]:
-    """Return the host paths of the files by their path in the container."""
+    """Map each file's path in the container to its path on the host."""
     ref = joined_container(record.host_config.NetworkMode)
     owner = env.store.resolve(ref) if ref is not None else record
     if owner.id != record.id and joined_container(owner.host_config.NetworkMode) is not None:
@@ -99,7 +99,7 @@ def etc_paths(env: ContainersEnv, record: ContainerRecord) -> dict[str, str]:
 def _hosts_text(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None) -> str:
     extra = record.host_config.ExtraHosts or []
     if sandbox is None:
-        # A container in the host's network uses the host's names; the user's lines follow them.
+        # With host networking, use the host's /etc/hosts followed by the `--add-host` entries.
         generated = hosts_file("", "", [], extra, "127.0.0.1")
         added = generated.splitlines()[len(hosts_file("", "", []).splitlines()) :]
         return "\n".join([env.files.host_hosts().rstrip("\n"), *added]) + "\n"
@@ -112,7 +112,7 @@ def _hosts_text(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | 
 
 
 def host_gateway(env: ContainersEnv, container_gateway: str = "") -> str:
-    """Return the address that `host-gateway` stands for, "" if there is none.
+    """Return the IP address for `--add-host name:host-gateway`, or "" if there is none.
 
     Without `container_gateway`, the host's address on the default bridge is used.
     """

@@ -1,4 +1,4 @@
-"""POST /containers/{id}/exec: prepare a command for a running container."""
+"""POST /containers/{id}/exec: create an exec instance in a running container."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ async def exec_create(env: ContainersEnv, ref: str, request: ExecCreateRequest) 
     if not request.Cmd:
         raise InvalidArgument("No exec command specified")
     parse_detach_keys(request.DetachKeys)
-    check_variables(request.Env or [])
+    check_env_variables(request.Env or [])
     record = env.store.resolve(ref)
     check_exec_possible(record)
     if request.User:
@@ -50,7 +50,7 @@ def check_exec_possible(record: ContainerRecord) -> None:
             raise NotRunning(record.id)
 
 
-def check_variables(variables: list[str]) -> None:
+def check_env_variables(variables: list[str]) -> None:
     """Raise InvalidArgument for an environment variable without a name."""
     for variable in variables:
         if not variable or variable.startswith("="):

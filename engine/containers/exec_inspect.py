@@ -1,4 +1,4 @@
-"""GET /exec/{id}/json: a command's configuration, state and exit code."""
+"""GET /exec/{id}/json: inspect an exec instance."""
 
 from __future__ import annotations
 

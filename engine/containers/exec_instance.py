@@ -15,9 +15,10 @@ from engine.core.containers.exec_state import ExecEvent, ExecState, advance
 
 
 class ExecInstance(Struct, frozen=True, kw_only=True):
-    """One command, before, during or after its run; `directory` is set by the start.
+    """The request and state of one `docker exec` command.
 
-    `started` is set once it runs or its start has failed, `ended` after its exit.
+    `directory` is the monitor's directory, known once the process has started. The `started` event
+    is set when the process runs or has failed to start; `ended` is set when it has exited.
     """
 
     id: str
@@ -39,7 +40,7 @@ def find_instance(env: ContainersEnv, exec_id: str) -> ExecInstance:
     entry = env.live.find_exec(exec_id)
     if entry is None:
         raise NoSuchExec(exec_id)
-    instance = entry[1]
+    _, instance = entry
     assert isinstance(instance, ExecInstance)
     return instance
 
@@ -65,7 +66,7 @@ def advance_instance(
     exit_code: int | None = None,
     directory: Path | None = None,
 ) -> ExecInstance:
-    """Apply an event to an instance's state; return it. Errors: NoSuchExec, Conflict."""
+    """Apply an event and return the updated instance. Errors: NoSuchExec, Conflict."""
     instance = find_instance(env, exec_id)
     state = advance(exec_id, instance.state, event, pid=pid, exit_code=exit_code)
     return put_instance(

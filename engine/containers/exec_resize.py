@@ -1,4 +1,4 @@
-"""POST /exec/{id}/resize: the size of an exec's terminal."""
+"""POST /exec/{id}/resize: resize the TTY of an exec instance."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ _START_TIMEOUT_S = 10.0
 async def exec_resize(env: ContainersEnv, exec_id: str, height: int, width: int) -> None:
     """Set the size in characters; a process without a terminal ignores it.
 
-    Clients send the first size while the command is starting: this waits for the start.
-    Errors:  NoSuchExec, InvalidArgument, Conflict if the process does not run.
+    Clients send the initial size while the command is still starting, so wait until it has started.
+    Errors:  NoSuchExec, InvalidArgument, Conflict if the process is not running.
     """
     check_size(height, width)
     instance = find_instance(env, exec_id)

@@ -46,11 +46,12 @@ class ExecSession(Struct, frozen=True):
 async def exec_start(
     env: ContainersEnv, exec_id: str, request: ExecStartRequest
 ) -> ExecSession | None:
-    """Start a command in the background (Detach) and return None, or return its client's session.
+    """Return a session that starts the command; with `Detach`, start it now and return None.
 
-    A session reports a failed start in its stream, as clients expect, and by the exit code that
-    inspect returns (126 not executable, 127 not found).
-    Errors:  NoSuchExec, NotRunning, Conflict (paused, started before); detached: RuntimeFailed.
+    A session writes a start failure to the client's stream, as clients expect. Inspect then
+    reports the exit code 126 (not executable) or 127 (not found).
+    Errors:  NoSuchExec, NotRunning, Conflict (paused, already started);
+             with `Detach` also RuntimeFailed.
     """
     instance = find_instance(env, exec_id)
     record = env.store.find(instance.container_id)
@@ -107,13 +108,13 @@ async def _serve(
         return
     try:
         async with aclosing(read_output(stream, streams)) as output:
-            ending = await copy_streams(client, output, stream, streams)
+            end_reason = await copy_streams(client, output, stream, streams)
     finally:
         stream.close()
-    if ending is StreamEnd.OUTPUT_ENDED:
+    if end_reason is StreamEnd.OUTPUT_ENDED:
         # The client requests the exit code as soon as the stream ends.
         await instance.ended.wait()
-    elif ending is StreamEnd.DETACHED and (record := env.store.find(instance.container_id)):
+    elif end_reason is StreamEnd.DETACHED and (record := env.store.find(instance.container_id)):
         publish_exec_event(env, record, instance, "exec_detach")
 
 
@@ -185,7 +186,7 @@ async def _start(
 async def _watch(env: ContainersEnv, instance: ExecInstance, monitored: MonitoredProcess) -> None:
     exit_status = await env.monitor.wait(monitored)
     if exit_status.exit_code is None:
-        # Without its monitor, its output and exit code would be lost.
+        # The monitor has died. Kill the process, since its output and exit code would be lost.
         env.runtime.kill_group(monitored.pid)
     exit_code = _EXIT_KILLED if exit_status.exit_code is None else exit_status.exit_code
     _finish(env, instance, ExecEvent.EXITED, exit_code)

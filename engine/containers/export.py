@@ -1,4 +1,4 @@
-"""Export a container's rootfs as a tar, without its mounts."""
+"""Export a container's rootfs as a tar, without its mounts, for `docker export`."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator
 
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.rootfs_view import RootfsChunks, read_and_hold
+from engine.containers.rootfs_view import RootfsChunks, read_and_keep_mounted
 
 
 async def export(env: ContainersEnv, ref: str) -> AsyncIterator[bytes]:
     """Return the tar. Errors: NoSuchContainer, RootfsGone."""
     record = env.store.resolve(ref)
-    chunks, stack = await read_and_hold(env, record, env.archiver.pack_rootfs, mounts=False)
+    chunks, stack = await read_and_keep_mounted(env, record, env.archiver.pack_rootfs, mounts=False)
     publish_event(env, record, "export")
     return RootfsChunks(chunks, stack)

@@ -1,4 +1,4 @@
-"""Run health checks: one task per container, which sleeps between probes."""
+"""Run `HEALTHCHECK` probes: one asyncio task per container, which sleeps between probes."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _KILL_TIMEOUT_S = 10.0
 
 
 def watch_health(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Start the health checks of a started or adopted container, if it has any."""
+    """Start probing a running container, if it has a health check."""
     probe = probe_of(record.config)
     if probe is not None:
         live = env.live.of(record.id)
@@ -53,8 +53,8 @@ async def _probe_loop(env: ContainersEnv, container_id: str, started_ns: int, pr
     """Probe until this run of the container ends; skip probes while it is paused."""
     while (record := _find_if_same_run(env, container_id, started_ns)) is not None:
         health = record.health or HealthState()
-        ran_ns = env.clock.now_ns() - started_ns
-        await env.clock.sleep(delay_ns(health, probe, ran_ns) / _SECOND_NS)
+        uptime_ns = env.clock.now_ns() - started_ns
+        await env.clock.sleep(delay_ns(health, probe, uptime_ns) / _SECOND_NS)
         record = _find_if_same_run(env, container_id, started_ns)
         if record is None or record.state.status is not Status.RUNNING:
             continue
@@ -74,7 +74,7 @@ def _find_if_same_run(
 async def _store_result(
     env: ContainersEnv, container_id: str, started_ns: int, probe: Probe, result: ProbeResult
 ) -> None:
-    """Store a result; write a change of status to disk before clients see it."""
+    """Store a probe result; a status change is persisted before clients can see it."""
     async with env.live.of(container_id).lock:
         record = _find_if_same_run(env, container_id, started_ns)
         if record is None or record.state.status is not Status.RUNNING:

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from api.types.containers import HostConfig
 from engine.containers.env import ContainersEnv
-from engine.core.containers.create_checks import check_remapped
+from engine.core.containers.create_checks import check_userns_remap
 from engine.core.containers.etc_files import check_etc_entries
 from engine.core.networks.bindings import parse_port_requests
 from engine.core.runtime import capabilities
@@ -21,14 +21,14 @@ from engine.core.runtime.oci_spec import cgroups_path
 from engine.core.runtime.slices import SliceNotActive, is_slice, slice_path
 
 
-def check_host(env: ContainersEnv, host: HostConfig) -> tuple[HostConfig, list[str]]:
+def check_host_config(env: ContainersEnv, host: HostConfig) -> tuple[HostConfig, list[str]]:
     """Return the host configuration with its effective limits and masked paths, and warnings.
 
     Errors:  InvalidArgument.
     """
     features, settings = env.kernel.features(), env.settings.current
     if settings.id_maps is not None:
-        check_remapped(host)
+        check_userns_remap(host)
     host, warnings = check_limits(host, features)
     options = parse_security_options(host.SecurityOpt, no_new_privileges=settings.no_new_privileges)
     if not host.Privileged:
@@ -43,7 +43,7 @@ def check_host(env: ContainersEnv, host: HostConfig) -> tuple[HostConfig, list[s
     )
     if not host.Privileged:
         capabilities.check_available(host.CapAdd or [], features.capabilities)
-    cgroup_of(env, host, "x")
+    resolve_cgroups_path(env, host, "x")  # only validates the cgroup parent; the id does not matter
     parse_port_requests(host.PortBindings or {}, frozenset(), publish_all=False)
     check_etc_entries(host.ExtraHosts or [], host.Dns or [])
     if host.NetworkMode == "host" and host.PortBindings:
@@ -51,8 +51,8 @@ def check_host(env: ContainersEnv, host: HostConfig) -> tuple[HostConfig, list[s
     return host, warnings
 
 
-def cgroup_of(env: ContainersEnv, host: HostConfig, container_id: str) -> str:
-    """Return a container's cgroup in the runtime's form.
+def resolve_cgroups_path(env: ContainersEnv, host: HostConfig, container_id: str) -> str:
+    """Return the `cgroupsPath` of a container's OCI spec.
 
     Errors:  InvalidArgument; SliceNotActive: the container would escape the slice's limits.
     """

@@ -12,7 +12,7 @@ from engine.images.env import ImageUse
 def image_uses(store: ContainerStore) -> Callable[[], Sequence[ImageUse]]:
     """Return a function that lists which containers use which images.
 
-    Its result is the same object while no container has changed.
+    The function caches its result until a container changes.
     """
     cached: tuple[ImageUse, ...] = ()
     cached_generation = -1

@@ -36,6 +36,7 @@ async def inspect(env: ContainersEnv, ref: str, *, size: bool = False) -> Contai
 
     Errors:  NoSuchContainer.
     """
+    # A client that has requested the log of an auto-removed container may inspect it once.
     if (recent := env.live.recent_exits.find(ref)) and recent.expects_inspect:
         recent.expects_inspect = False
         return recent.response
@@ -53,10 +54,10 @@ async def inspect(env: ContainersEnv, ref: str, *, size: bool = False) -> Contai
     return replace(response, SizeRw=writable, SizeRootFs=writable + image)
 
 
-def with_old_aliases(response: ContainerInspectResponse) -> ContainerInspectResponse:
+def with_legacy_aliases(response: ContainerInspectResponse) -> ContainerInspectResponse:
     """Add the short id and the hostname to the network aliases, as before API 1.45.
 
-    Without them docker-compose 1 would connect the network again.
+    Without these aliases, docker-compose v1 would reconnect the container to the network.
     """
     implicit = [name for name in (short_id(response.Id), response.Config.Hostname) if name]
     networks = {
@@ -68,7 +69,7 @@ def with_old_aliases(response: ContainerInspectResponse) -> ContainerInspectResp
     return replace(response, NetworkSettings=replace(response.NetworkSettings, Networks=networks))
 
 
-def with_old_config(
+def with_legacy_config(
     env: ContainersEnv, response: ContainerInspectResponse
 ) -> ContainerInspectResponse:
     """Add `OnBuild` and the primary network's requested MAC address to `Config`.
@@ -76,8 +77,8 @@ def with_old_config(
     API 1.52 removed both.
     """
     record = env.store.find(response.Id)
-    main = next(iter(record.requested_endpoints.values()), None) if record else None
-    address = response.Config.MacAddress or (main.MacAddress if main else "")
+    primary = next(iter(record.requested_endpoints.values()), None) if record else None
+    address = response.Config.MacAddress or (primary.MacAddress if primary else "")
     return replace(
         response, Config=replace(response.Config, MacAddress=address or UNSET, OnBuild=None)
     )
@@ -92,7 +93,7 @@ async def measure_sizes(env: ContainersEnv, record: ContainerRecord) -> tuple[in
 
 def render_container(env: ContainersEnv, record: ContainerRecord) -> ContainerInspectResponse:
     """Build the inspect response from in-memory state."""
-    files = env.files.directory(record.id)
+    directory = env.files.directory(record.id)
     started_once = record.state.started_ns > 0
     live = env.live.of(record.id)
     driver_data = env.images.snapshotter.driver_data(record.id, record.chain_ids)
@@ -103,13 +104,13 @@ def render_container(env: ContainersEnv, record: ContainerRecord) -> ContainerIn
         Args=record.args,
         State=_render_state(record.state, record.health),
         Image=record.image_id,
-        ResolvConfPath=str(files / "resolv.conf") if started_once else "",
-        HostnamePath=str(files / "hostname") if started_once else "",
-        HostsPath=str(files / "hosts") if started_once else "",
+        ResolvConfPath=str(directory / "resolv.conf") if started_once else "",
+        HostnamePath=str(directory / "hostname") if started_once else "",
+        HostsPath=str(directory / "hosts") if started_once else "",
         LogPath=record.log_path,
         Name=f"/{record.name}",
         RestartCount=record.restart_count,
-        ExecIDs=[key for key, instance in live.execs.items() if not instance.ended.is_set()]
+        ExecIDs=[exec_id for exec_id, instance in live.execs.items() if not instance.ended.is_set()]
         or None,
         HostConfig=replace(record.host_config, Links=_render_links(env, record)),
         GraphDriver=DriverData("overlay2", {"ID": record.id, **driver_data}),
@@ -120,11 +121,11 @@ def render_container(env: ContainersEnv, record: ContainerRecord) -> ContainerIn
 
 
 def _render_links(env: ContainersEnv, record: ContainerRecord) -> list[str] | None:
-    """Return the links by full names: "/db:/web/sql"."""
+    """Return the links in the format of inspect, such as "/db:/web/sql"."""
     links = []
     for target, alias in links_of(record.host_config):
         name = target
-        with suppress(SkepError):  # it may have been removed
+        with suppress(SkepError):  # the target may have been removed
             name = env.store.resolve(target).name
         links.append(f"/{name}:/{record.name}/{alias}")
     return links or None

@@ -13,14 +13,14 @@ _KILL_TIMEOUT_S = 10.0
 
 
 class CannotKill(Conflict):
-    """The container does not run."""
+    """The container is not running."""
 
     def __init__(self, ref: str, container_id: str) -> None:
         super().__init__(f"cannot kill container: {ref}: container {container_id} is not running")
 
 
 class KillFailed(Internal):
-    """The container still runs after SIGKILL."""
+    """The container is still running after SIGKILL."""
 
     def __init__(self, ref: str) -> None:
         super().__init__(
@@ -35,19 +35,19 @@ async def kill(env: ContainersEnv, ref: str, signal: str = "") -> None:
     The stop signal and KILL count as a stop by the user: the restart policy does not apply.
     Errors:  NoSuchContainer, InvalidArgument, CannotKill, KillFailed.
     """
-    number = parse_signal(signal) if signal else KILL
+    signal_number = parse_signal(signal) if signal else KILL
     record = env.store.resolve(ref)
     if not record.state.is_running:
         raise CannotKill(ref, record.id)
     live = env.live.of(record.id)
-    if number in {KILL, stop_signal_of(record)}:
+    if signal_number in {KILL, stop_signal_of(record)}:
         live.stop_requested = True
         if await cancel_restart(env, record.id):
             return
     exited = live.exited.subscribe()
     try:
-        await send_signal(env, record.id, number)
-        if number == KILL and not (await asyncio.wait({exited}, timeout=_KILL_TIMEOUT_S))[0]:
+        await send_signal(env, record.id, signal_number)
+        if signal_number == KILL and not (await asyncio.wait({exited}, timeout=_KILL_TIMEOUT_S))[0]:
             raise KillFailed(ref)
     finally:
         exited.cancel()

@@ -1,4 +1,4 @@
-"""Launch a container's process: mounts, network, files, configuration, monitor, process."""
+"""Launch a container: mount its rootfs, set up its network, write its bundle, run its process."""
 
 from __future__ import annotations
 
@@ -60,7 +60,9 @@ async def launch(env: ContainersEnv, record: ContainerRecord) -> MonitoredProces
 async def _start_process(
     env: ContainersEnv, record: ContainerRecord, live: LiveContainer
 ) -> tuple[Sandbox | None, MonitoredProcess]:
-    rootfs, sandbox = await _gather_both(_mount_rootfs(env, record), open_network(env, record))
+    rootfs, sandbox = await _gather_rootfs_and_network(
+        _mount_rootfs(env, record), open_network(env, record)
+    )
     spec = await build_container_spec(env, record, rootfs, sandbox)
     _, bundle = await asyncio.gather(
         write_etc_files(env, record, sandbox), env.bundles.write(record.id, spec)
@@ -88,14 +90,15 @@ async def _mount_rootfs(env: ContainersEnv, record: ContainerRecord) -> MountedR
     return await prepare_rootfs(env, record, root)
 
 
-async def _gather_both(
-    first: Coroutine[Any, Any, MountedRootfs], second: Coroutine[Any, Any, Sandbox | None]
+async def _gather_rootfs_and_network(
+    mount_rootfs: Coroutine[Any, Any, MountedRootfs],
+    set_up_network: Coroutine[Any, Any, Sandbox | None],
 ) -> tuple[MountedRootfs, Sandbox | None]:
     """Wait for both even if one fails, so that nothing is still being created during the rollback.
 
-    Cancelling this call cancels the network setup, which then cleans up, and also waits for both.
+    If the caller is cancelled, the network setup is cancelled too, and both are still awaited.
     """
-    root, network = asyncio.ensure_future(first), asyncio.ensure_future(second)
+    root, network = asyncio.ensure_future(mount_rootfs), asyncio.ensure_future(set_up_network)
     both = asyncio.gather(root, network, return_exceptions=True)
     try:
         await asyncio.shield(both)

@@ -1,4 +1,4 @@
-"""Legacy links: /etc/hosts entries and environment variables, set when a container starts."""
+"""Legacy `--link`: the /etc/hosts entries and environment variables added at container start."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from engine.networks.dns_names import DEFAULT_BRIDGE
 
 
 class LinkTargetNotRunning(Conflict):
-    """The linked container has no address, since it does not run."""
+    """The linked container has no address, because it is not running."""
 
     def __init__(self, target: str, owner: str, alias: str) -> None:
         super().__init__(f"Cannot link to a non running container: /{target} AS /{owner}/{alias}")
@@ -34,25 +34,25 @@ def check_links(env: ContainersEnv, host_config: HostConfig) -> None:
 def linked_hosts(env: ContainersEnv, record: ContainerRecord) -> list[str]:
     """Return the links' lines for /etc/hosts, as "name:address".
 
-    Errors:  NoSuchContainer, NotRunning.
+    Errors:  NoSuchContainer, LinkTargetNotRunning.
     """
     lines = []
-    for alias, other, address in _resolve_links(env, record):
-        names = dict.fromkeys([alias, other.config.Hostname or short_id(other.id), other.name])
+    for alias, linked, address in _resolve_links(env, record):
+        names = dict.fromkeys([alias, linked.config.Hostname or short_id(linked.id), linked.name])
         lines += [f"{name}:{address}" for name in names]
     return lines
 
 
 def with_links(env: ContainersEnv, record: ContainerRecord) -> ContainerConfig:
-    """Return the configuration with the links' variables added; the container's own win.
+    """Return the config with the links' environment variables; the container's own override them.
 
-    Errors:  NoSuchContainer, NotRunning.
+    Errors:  NoSuchContainer, LinkTargetNotRunning.
     """
     variables = [
         variable
-        for alias, other, address in _resolve_links(env, record)
+        for alias, linked, address in _resolve_links(env, record)
         for variable in link_environment(
-            record.name, alias, address, other.config.ExposedPorts or {}, other.config.Env or []
+            record.name, alias, address, linked.config.ExposedPorts or {}, linked.config.Env or []
         )
     ]
     config = record.config
@@ -64,9 +64,9 @@ def _resolve_links(
 ) -> list[tuple[str, ContainerRecord, str]]:
     links = []
     for target, alias in links_of(record.host_config):
-        other = env.store.resolve(target)
-        endpoint = other.endpoints.get(DEFAULT_BRIDGE)
-        if not other.state.has_process or endpoint is None or not endpoint.IPAddress:
+        linked = env.store.resolve(target)
+        endpoint = linked.endpoints.get(DEFAULT_BRIDGE)
+        if not linked.state.has_process or endpoint is None or not endpoint.IPAddress:
             raise LinkTargetNotRunning(target, record.name, alias)
-        links.append((alias, other, endpoint.IPAddress))
+        links.append((alias, linked, endpoint.IPAddress))
     return links

@@ -1,4 +1,4 @@
-"""List containers."""
+"""List containers, for `docker ps`."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from engine.core.containers.container_filters import (
     ContainerFilters,
     FilterAttributes,
     ResolvedFilters,
-    check_list,
+    check_list_filters,
     includes_stopped,
     matches,
 )
@@ -56,7 +56,7 @@ async def list_containers(
     Errors:  InvalidFilter, InvalidArgument, NoSuchContainer (before, since).
     """
     filters = filters or {}
-    check_list(filters)
+    check_list_filters(filters)
     selects_stopped = include_stopped or limit > 0 or includes_stopped(filters)
     records = _select(env, filters, include_stopped=selects_stopped)
     if limit > 0:
@@ -83,11 +83,11 @@ def without_annotations(rows: list[ContainerSummary]) -> list[ContainerSummary]:
 
 
 def _link_names(env: ContainersEnv) -> dict[str, list[str]]:
-    """Return the names that other containers' links give to containers ("/web/db"), by id."""
+    """Map container ids to the additional names that links give them, such as "/web/db"."""
     by_id: dict[str, list[str]] = {}
     for owner in env.store.all():
         for target, alias in links_of(owner.host_config):
-            with suppress(SkepError):  # it may have been removed
+            with suppress(SkepError):  # the target may have been removed
                 names = by_id.setdefault(env.store.resolve(target).id, [])
                 names.append(f"/{owner.name}/{alias}")
     return by_id
@@ -102,15 +102,15 @@ def _build_row(
 ) -> ContainerSummary:
     row = _cached_summary(env, record, _display_image(env, record))
     health_state = record.health
-    text = status_text(record.state, health_state.status if health_state else "", now_ns)
+    status = status_text(record.state, health_state.status if health_state else "", now_ns)
     if not health:
-        return replace(row, Status=text)
+        return replace(row, Status=status)
     summary = (
         HealthSummary(health_state.status, health_state.failing_streak)
         if health_state
         else HealthSummary()
     )
-    return replace(row, Status=text, Health=summary)
+    return replace(row, Status=status, Health=summary)
 
 
 def _select(
@@ -143,7 +143,7 @@ def _resolve_ancestors(env: ContainersEnv, refs: Iterable[str]) -> set[str]:
         try:
             image_ids.add(env.images.store.resolve(ref).id)
         except SkepError:
-            continue  # a filter without a known image matches no container
+            continue  # an unknown image matches no container
     return image_ids
 
 
@@ -181,7 +181,7 @@ def _ancestor_image_ids(env: ContainersEnv, record: ContainerRecord) -> set[str]
 
 
 def _display_image(env: ContainersEnv, record: ContainerRecord) -> str:
-    """Return the requested image reference, or the image's id if that no longer names it."""
+    """Return the image reference given at create, or the image id if the tag has moved."""
     name = _full_name(record.image_ref)
     index = env.images.store.indexes.of(name)
     is_current = (
@@ -193,7 +193,7 @@ def _display_image(env: ContainersEnv, record: ContainerRecord) -> str:
 
 
 def _resolves_to_own_image(env: ContainersEnv, record: ContainerRecord) -> bool:
-    """Return whether a reference by id or digest still finds the container's image."""
+    """Return whether a reference by id or digest still resolves to the container's image."""
     try:
         return env.images.store.resolve(record.image_ref).id == record.image_id
     except SkepError:

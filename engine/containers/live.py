@@ -50,14 +50,16 @@ class LiveContainer:
     exited:            notified at every exit, also before a restart by policy.
     removed:           notified after the removal.
     execs:             exec instances by id.
+    monitored:         the running process and its monitor (conmon).
+    attachers:         clients that attached before the start.
     teardown:          the cleanup after the last exit; the next start awaits it.
     restart_task:      the pending start under a restart policy.
     health_task:       runs health checks while the container runs.
-    delivery:          sends the log to a remote log driver's server, while there is output.
+    delivery:          forwards the log to the server of a remote log driver.
     stop_requested:    the user stopped the container, so the restart policy does not apply.
     skip_auto_remove:  AutoRemove does not apply to this exit (`docker restart`).
-    failures:          consecutive failed runs.
-    attempts:          consecutive restarts by policy.
+    failures:          consecutive runs with a nonzero exit code.
+    restart_attempts:  consecutive restarts by the restart policy, for the back-off.
     readers:           clients that are still reading the process's output.
     launching:         pending from the creation of the process until its outcome is recorded.
     """
@@ -76,7 +78,7 @@ class LiveContainer:
     skip_auto_remove: bool = False
     expects_inspect: bool = False  # see `RecentExit`
     failures: int = 0
-    attempts: int = 0
+    restart_attempts: int = 0
     readers: set[asyncio.Future[None]] = field(default_factory=set)
     launching: asyncio.Future[None] | None = None
 
@@ -91,7 +93,7 @@ class LiveContainer:
             finished.set_result(None)
 
     @contextmanager
-    def reading(self) -> Iterator[None]:
+    def track_reader(self) -> Iterator[None]:
         """Count a client among the readers during the block."""
         finished: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.readers.add(finished)
@@ -126,7 +128,7 @@ class StatsCollector:
         return counters.get(container_id)
 
     async def _read_batch(self, files: StatsFiles) -> dict[str, Counters]:
-        # Let other requests that are ready in the event loop join first.
+        # Yield to the event loop, so that other pending requests can join this batch.
         await asyncio.sleep(0)
         targets, self._pending, self._batch = list(self._pending.values()), {}, None
         return await files.read(targets)
@@ -170,7 +172,7 @@ class LiveContainers:
         return task
 
     async def drain(self, prefix: str, timeout_s: float) -> None:
-        """Wait for the tasks whose name has this prefix, up to a time limit."""
+        """Wait for the background tasks whose name starts with `prefix`, up to a timeout."""
         tasks = [task for task in self._tasks if task.get_name().startswith(prefix)]
         if tasks:
             await asyncio.wait(tasks, timeout=timeout_s)

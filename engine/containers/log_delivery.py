@@ -1,8 +1,8 @@
-"""Send a container's log to the server of its log driver.
+"""Forward a container's log to the server of a remote log driver (syslog, fluentd, gelf, journald).
 
-The monitor always writes the log to a file. This module follows that file, and keeps a checkpoint
-beside it that records how much was sent. A container therefore never blocks on a log server, and a
-restarted daemon resumes at the checkpoint; lines that were in flight may be delivered twice.
+The monitor always writes the log to a file. This module tails that file, and saves a checkpoint
+that records how much was sent. A container therefore never blocks on a log server, and a restarted
+daemon resumes at the checkpoint; lines that were in flight may be delivered twice.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from msgspec import Struct
 
 from api.errors import SkepError, Unavailable
 from engine.containers.env import ContainersEnv
-from engine.containers.log_source import source_of
+from engine.containers.log_source import build_log_source
 from engine.containers.record import ContainerRecord
 from engine.core.logs.line_reader import BufferedOutput, LineReader, LogLine
 from engine.core.logs.log_drivers import REMOTE_DRIVERS, LineWriter
@@ -105,7 +105,7 @@ class LogForwarder:
         self._outbox: deque[bytes] = deque()
         self._reader = LineReader()
         self._connection: LogConnection | None = None
-        self._is_stuck = asyncio.Event()
+        self._is_unreachable = asyncio.Event()
         self._may_grow = False
         self._task = env.live.spawn(self._run(), f"log:{record.id}")
 
@@ -115,11 +115,13 @@ class LogForwarder:
 
     async def finish(self) -> None:
         """Wait until the log is sent or the server proves unreachable; then stop."""
-        stuck = asyncio.ensure_future(self._is_stuck.wait())
+        unreachable = asyncio.ensure_future(self._is_unreachable.wait())
         await asyncio.wait(
-            {self._task, stuck}, timeout=_FINISH_TIMEOUT_S, return_when=asyncio.FIRST_COMPLETED
+            {self._task, unreachable},
+            timeout=_FINISH_TIMEOUT_S,
+            return_when=asyncio.FIRST_COMPLETED,
         )
-        stuck.cancel()
+        unreachable.cancel()
         if not self._task.done():
             log.warning("log.rest_not_sent", container_id=self._record.id)
             self._task.cancel()
@@ -129,8 +131,8 @@ class LogForwarder:
         cursor = await self._env.logs.open(self._path, follow=False)
         try:
             await self._resume(cursor)
-            write = self._writer()
-            while await self._send_next(cursor, write):
+            encode = self._create_encoder()
+            while await self._send_next(cursor, encode):
                 pass
         finally:
             cursor.close()
@@ -138,10 +140,10 @@ class LogForwarder:
             # From here on, a container start creates a new forwarder.
             self._env.live.of(self._record.id).delivery = None
 
-    def _writer(self) -> LineWriter:
+    def _create_encoder(self) -> LineWriter:
         config = self._record.host_config.LogConfig
         return REMOTE_DRIVERS[config.Type].writer(
-            source_of(self._env, self._record), config.Config or {}
+            build_log_source(self._env, self._record), config.Config or {}
         )
 
     async def _resume(self, cursor: LogCursor) -> None:
@@ -150,21 +152,21 @@ class LogForwarder:
         try:
             checkpoint = msgspec.msgpack.decode(encoded, type=_Checkpoint) if encoded else None
         except msgspec.DecodeError:
-            checkpoint = None  # Truncated by a power loss: duplicates are better than gaps.
+            checkpoint = None  # Truncated by a power loss. Resend the log rather than lose lines.
         if checkpoint is not None:
             self._reader = LineReader(checkpoint.buffered)
             await cursor.seek(checkpoint.position)
 
-    async def _send_next(self, cursor: LogCursor, write: LineWriter) -> bool:
+    async def _send_next(self, cursor: LogCursor, encode: LineWriter) -> bool:
         """Send the next block, or wait for one; return False when the log is complete."""
         exited = self._env.live.of(self._record.id).exited.subscribe()
         grown = self._delivery.watch_growth(self._path)
         try:
             self._may_grow = self._is_running()
-            if await self._send_block(cursor, write):
+            if await self._send_block(cursor, encode):
                 return True
             if not self._may_grow:
-                return await self._send_rest(cursor, write)
+                return await self._send_unterminated_lines(cursor, encode)
             futures: set[asyncio.Future[Any]] = {exited, grown}
             await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -177,9 +179,9 @@ class LogForwarder:
         record = self._env.store.find(self._record.id)
         return record is not None and record.state.has_process
 
-    async def _send_block(self, cursor: LogCursor, write: LineWriter) -> bool:
+    async def _send_block(self, cursor: LogCursor, encode: LineWriter) -> bool:
         def enqueue_block(block: bytes) -> bytes:
-            self._enqueue(self._reader.feed(block), write)
+            self._enqueue(self._reader.feed(block), encode)
             return b""
 
         if await cursor.read(enqueue_block) is None:
@@ -187,17 +189,17 @@ class LogForwarder:
         await self._send(cursor)
         return True
 
-    async def _send_rest(self, cursor: LogCursor, write: LineWriter) -> bool:
+    async def _send_unterminated_lines(self, cursor: LogCursor, encode: LineWriter) -> bool:
         """Send the unterminated lines; return whether there were any."""
         rest = self._reader.flush()
         if rest:
-            self._enqueue(rest, write)
+            self._enqueue(rest, encode)
             await self._send(cursor)
         return bool(rest)
 
-    def _enqueue(self, lines: list[LogLine], write: LineWriter) -> None:
+    def _enqueue(self, lines: list[LogLine], encode: LineWriter) -> None:
         for line in lines:
-            self._outbox += write(line)
+            self._outbox += encode(line)
 
     async def _send(self, cursor: LogCursor) -> None:
         """Send the queued messages, retrying indefinitely, then save the checkpoint."""
@@ -212,10 +214,10 @@ class LogForwarder:
                 failures += 1
                 if failures == 1:
                     log.warning("log.not_sent", reason=error.message, **self._log_fields())
-                self._is_stuck.set()
+                self._is_unreachable.set()
                 await self._env.clock.sleep(_RETRY.wait_s(failures, 0.0))
         if failures:
-            self._is_stuck.clear()
+            self._is_unreachable.clear()
             log.info("log.sent_again", **self._log_fields())
         await self._save_checkpoint(cursor)
 

@@ -1,7 +1,7 @@
 """Rotate a running container's log when it reaches its size limit.
 
-The monitor writes the log, also while no daemon runs. The size is only checked after the log has
-grown, and more often the nearer it is to its limit.
+The monitor writes the log, also while no daemon runs. The daemon checks the size only after
+a write, at intervals that shrink as the log approaches `max-size`.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _MIN_SLEEP_S = 0.01
 _MAX_SLEEP_S = 1.0
 _REOPEN_POLL_S = 0.01
 _MAX_REOPEN_POLLS = 1000
-# Time that the monitor needs, at most, to execute a command that it has read.
+# Upper bound on the time that the monitor takes to execute a command after reading it.
 _COMMAND_DELAY_S = 0.5
 _RETRY_DELAY_S = 10.0
 
@@ -75,7 +75,7 @@ async def run_rotation_loop(
 async def _wait_for_limit(env: ContainersEnv, path: Path, rotation: Rotation) -> None:
     rotator = env.log_rotator
     while True:
-        # Requested before the check, so that writes in between are not missed.
+        # Start watching before checking the size, so that no write is missed.
         grown = rotator.watch_growth(path)
         try:
             remaining_bytes = rotation.max_bytes - await rotator.size(path)
@@ -123,7 +123,7 @@ async def _resume_interrupted_rotation(
     """Finish a rotation that an earlier daemon started.
 
     The monitor must not receive the reopen command twice: the second would replace the new log with
-    an empty file. So the command is sent only if no earlier one is pending.
+    an empty file. The command is therefore sent only if the previous daemon did not send it.
     """
     rotator, monitor = env.log_rotator, env.monitor
     if await rotator.is_reopen_pending(path):

@@ -44,10 +44,10 @@ def render_tag(env: ContainersEnv, record: ContainerRecord, default: str = "") -
     return expand_tag(template, context)
 
 
-def tag_of(env: ContainersEnv, record: ContainerRecord, default: str = "") -> str:
+def render_tag_or_id(env: ContainersEnv, record: ContainerRecord, default: str = "") -> str:
     """Return the tag of an existing container; its short id if the template fails.
 
-    The template was valid at create time, but may fail after a rename. That must not lose lines.
+    The template was valid at create time, but may fail after a rename. Logging must continue.
     """
     try:
         return render_tag(env, record, default)
@@ -56,7 +56,7 @@ def tag_of(env: ContainersEnv, record: ContainerRecord, default: str = "") -> st
         return short_id(record.id)
 
 
-def source_of(env: ContainersEnv, record: ContainerRecord) -> LogSource:
+def build_log_source(env: ContainersEnv, record: ContainerRecord) -> LogSource:
     """Return the container metadata for log servers. Errors: InvalidArgument."""
     config = record.config
     options = record.host_config.LogConfig.Config or {}
@@ -67,7 +67,7 @@ def source_of(env: ContainersEnv, record: ContainerRecord) -> LogSource:
         image_name=record.image_ref,
         command=" ".join([record.path, *record.args]),
         created=f"{format_utc(record.created_ns)}Z",
-        tag=tag_of(env, record, _DEFAULT_TAG),
+        tag=render_tag_or_id(env, record, _DEFAULT_TAG),
         extra=extra_attributes(options, config.Labels or {}, config.Env or []),
         host=env.files.hostname(),
         pid=os.getpid(),

@@ -1,4 +1,4 @@
-"""GET /containers/{id}/logs: past and new output of a container."""
+"""GET /containers/{id}/logs: read or follow a container's log."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument, Unsupported
 from engine.containers.env import ContainersEnv
-from engine.containers.log_source import tag_of
+from engine.containers.log_source import render_tag_or_id
 from engine.containers.record import ContainerRecord
 from engine.core.logs.log_details import log_details
 from engine.core.logs.log_options import is_readable
@@ -20,7 +20,7 @@ from engine.core.logs.log_renderer import LogQuery, LogRenderer
 from engine.ports.logs import LogCursor
 from process.notifier import ValueNotifier
 
-_NS = 1_000_000_000
+_SECOND_NS = 1_000_000_000
 
 
 class LogsUnreadable(Unsupported):
@@ -37,29 +37,32 @@ async def logs(
 
     `follow` streams until the container exits; it has no effect on a stopped container.
     `details` prefixes each line with the labels and variables chosen by the log options.
-    Errors:  NoSuchContainer, InvalidArgument without a stream, LogsUnreadable.
+    Errors:  NoSuchContainer, InvalidArgument (no stream selected), LogsUnreadable.
     """
     record = resolve_for_logs(env, ref)
     if not (query.stdout or query.stderr):
         raise InvalidArgument("Bad parameters: you must choose at least one stream")
     check_readable(env, record)
+    # Clients inspect the container next, to learn whether the log is multiplexed.
     (env.live.recent_exits.find(record.id) or env.live.of(record.id)).expects_inspect = True
     if details:
-        query = replace(query, details=details_of(env, record))
+        query = replace(query, details=build_details_prefix(env, record))
     return await open_log(env, record, replace(query, raw=record.config.Tty), follow=follow)
 
 
 def resolve_for_logs(env: ContainersEnv, ref: str) -> ContainerRecord:
-    """Return a container, also one that AutoRemove has just removed. Errors: NoSuchContainer."""
+    """Resolve a container, even if AutoRemove has just removed it. Errors: NoSuchContainer."""
     recent = env.live.recent_exits.find(ref)
     return recent.record if recent and recent.log else env.store.resolve(ref)
 
 
-def details_of(env: ContainersEnv, record: ContainerRecord) -> bytes:
+def build_details_prefix(env: ContainersEnv, record: ContainerRecord) -> bytes:
     """Return the prefix of each line for `details`."""
     config = record.config
     options = record.host_config.LogConfig.Config or {}
-    return log_details(options, config.Labels or {}, config.Env or [], tag_of(env, record))
+    return log_details(
+        options, config.Labels or {}, config.Env or [], render_tag_or_id(env, record)
+    )
 
 
 def check_readable(env: ContainersEnv, record: ContainerRecord) -> None:
@@ -140,7 +143,7 @@ async def _render_chunks(
 ) -> AsyncGenerator[bytes, None]:
     renderer = renderer or LogRenderer(query)
     while not renderer.finished:
-        # checked before the read: output up to the exit is read once more after it
+        # Check before reading, so that one more read follows the exit and no output is lost.
         is_last = is_final.is_set()
         chunk = await cursor.read(renderer.feed)
         if chunk:
@@ -158,7 +161,7 @@ async def _render_chunks(
 
 
 def _remaining_s(env: ContainersEnv, query: LogQuery) -> float | None:
-    """Return the seconds until `until`; None without it."""
+    """Return the seconds left until the query's `until` time, or None if it has none."""
     if not query.until_ns:
         return None
-    return (query.until_ns - env.clock.now_ns()) / _NS
+    return (query.until_ns - env.clock.now_ns()) / _SECOND_NS

@@ -10,14 +10,15 @@ from engine.core.runtime.mount_points import MountRecord
 from engine.volumes.copy_up import copy_up
 from engine.volumes.mount import mount as mount_volume
 
-# Pin numbers of whole-image mounts start here; lower numbers are for subpaths.
+# A pin is a numbered mount point on the host. Image mounts use the numbers from this offset up;
+# subpaths use the lower numbers.
 _IMAGE_PIN_OFFSET = 10_000
 
 
 async def prepare_mounts(env: ContainersEnv, record: ContainerRecord, root: Path) -> None:
     """Mount the volumes of a container whose root is mounted; populate new ones from the image.
 
-    Missing host directories of -v are created again, as in Docker.
+    Missing host directories of `-v` bind mounts are recreated, as in Docker.
     Errors:  NoSuchVolume, Internal.
     """
     to_create = [
@@ -36,11 +37,11 @@ async def prepare_mounts(env: ContainersEnv, record: ContainerRecord, root: Path
 
 
 async def resolve_sources(env: ContainersEnv, record: ContainerRecord) -> dict[str, str]:
-    """Return the host path of every bind, volume and image by its destination.
+    """Map the destination of each bind, volume and image mount to its source path on the host.
 
-    A path inside a volume or an image is pinned by its own mount until `release_mounts`: another
-    container may change the files between this check and the runtime's mount.
-    Errors:  NotFound, InvalidArgument (a subpath that is missing or leads outside), Internal.
+    A subpath of a volume or image is pinned by a bind mount until `release_mounts`. Otherwise
+    another container could swap it for a symlink before the runtime mounts it (TOCTOU).
+    Errors:  NotFound, InvalidArgument (a subpath that is missing or escapes), Internal.
     """
     sources: dict[str, str] = {}
     for number, mount in enumerate(record.mounts):

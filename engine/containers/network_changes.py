@@ -1,8 +1,8 @@
 """Keep a running container's record and /etc files consistent with its sandbox's networks.
 
-The daemon may be killed between any two steps. The container's record is authoritative: the next
-start removes unrecorded endpoints from the sandbox (`remove_unrecorded`). So a connect is recorded
-after it completes, and a disconnect before it starts.
+The daemon may be killed between any two steps. The container's record is authoritative: at startup,
+`remove_unrecorded_endpoints` removes every other endpoint from the sandbox. A connect is therefore
+recorded after it completes, and a disconnect before it starts.
 """
 
 from __future__ import annotations
@@ -36,12 +36,12 @@ async def record_networks(
         await update_etc_files(env, before, after)
 
 
-async def record_sandbox(
+async def sync_record_with_sandbox(
     env: ContainersEnv, intended: ContainerRecord, before: ContainerRecord
 ) -> None:
     """Update a container's record to match the networks that its sandbox actually has.
 
-    `intended` is the record if the change succeeded, `before` if it had no effect.
+    The record becomes `intended` if the change succeeded, and `before` if it had no effect.
     """
     sandbox = env.networks.store.sandbox(intended.id)
     if sandbox is None:
@@ -65,8 +65,8 @@ async def undo_connection(
         log.warning("network.connection_not_undone", container_id=before.id, reason=error.message)
 
 
-async def remove_unrecorded(env: ContainersEnv, container_id: str) -> None:
-    """Remove endpoints from a sandbox that its container's record does not have, after a crash.
+async def remove_unrecorded_endpoints(env: ContainersEnv, container_id: str) -> None:
+    """After a crash, remove the sandbox endpoints that are missing from the container's record.
 
     Call it after the networks are restored.
     """

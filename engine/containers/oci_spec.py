@@ -15,13 +15,13 @@ from api.errors import Conflict, InvalidArgument
 from api.types.containers import HostConfig
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import etc_paths
-from engine.containers.host_checks import cgroup_of
+from engine.containers.host_checks import resolve_cgroups_path
 from engine.containers.links import with_links
 from engine.containers.mounts import resolve_sources
 from engine.containers.record import ContainerRecord
 from engine.containers.user_namespace import id_maps_of, joined_user_namespace
 from engine.core.containers.create_checks import joined_container
-from engine.core.runtime.cdi import DeviceNode, Edits, apply_edits, edits_of, select_devices
+from engine.core.runtime.cdi import DeviceNode, Edits, apply_edits, collect_edits, select_devices
 from engine.core.runtime.kernel_features import Device
 from engine.core.runtime.mount_points import MountRecord
 from engine.core.runtime.oci_limits import block_device_paths
@@ -68,10 +68,10 @@ async def build_container_spec(
 ) -> dict[str, Any]:
     """Return config.json for a container whose rootfs is mounted and whose sandbox is open.
 
-    Errors:  InvalidArgument, NotFound, Conflict (a joined container does not run).
+    Errors:  InvalidArgument, NotFound, Conflict (a joined container is not running).
     """
     mounts = await _spec_mounts(env, record)
-    spec = build_spec(await spec_input(env, record, mounted, sandbox, mounts))
+    spec = build_spec(await gather_spec_input(env, record, mounted, sandbox, mounts))
     await _add_requested_devices(env, record, spec)
     return spec
 
@@ -84,7 +84,7 @@ async def find_user(env: ContainersEnv, root: Path, spec: str, group_add: list[s
     return resolve_user(spec, passwd, group, group_add)
 
 
-async def spec_input(
+async def gather_spec_input(
     env: ContainersEnv,
     record: ContainerRecord,
     mounted: MountedRootfs,
@@ -104,7 +104,7 @@ async def spec_input(
         hostname=_hostname(env, record),
         features=features,
         namespaces=_namespaces(env, record, sandbox),
-        cgroups_path=cgroup_of(env, host, record.id),
+        cgroups_path=resolve_cgroups_path(env, host, record.id),
         own_network=joined_container(host.NetworkMode) is None and sandbox is not None,
         mounts=mounts,
         files=etc_paths(env, record),
@@ -115,7 +115,7 @@ async def spec_input(
             (mapping, await env.kernel.find_devices(mapping.PathOnHost))
             for mapping in host.Devices or []
         ],
-        block_devices=await block_devices(env, record.host_config),
+        block_devices=await find_block_devices(env, record.host_config),
         init_path=_init_path(env, host),
         default_ulimits=settings.default_ulimits,
         no_new_privileges=settings.no_new_privileges,
@@ -153,7 +153,7 @@ def _user_namespace(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbo
 
 
 def _namespace_for_mode(env: ContainersEnv, mode: str, kind: str) -> str:
-    """Return the namespace of a mode: the host's, another container's, or a new one."""
+    """Return HOST, the path of another container's namespace, or "" for a new namespace."""
     ref = joined_container(mode)
     if ref is None:
         return HOST if mode == "host" else ""
@@ -224,12 +224,12 @@ async def _check_propagation(env: ContainersEnv, mount: MountRecord) -> None:
                 f"path {mount.source} is mounted on {mount_point} "
                 "but it is not a shared or slave mount"
             )
-        # Removing a mount point on the host also detaches its copies, so nothing is kept busy.
+        # A private bind is harmless: removing a mount point on the host also detaches its copies.
         log.warning("container.bind_stays_private", source=mount.source)
 
 
-async def block_devices(env: ContainersEnv, host: HostConfig) -> dict[str, Device]:
-    """Return the devices that the block limits name, by path. Errors: InvalidArgument."""
+async def find_block_devices(env: ContainersEnv, host: HostConfig) -> dict[str, Device]:
+    """Look up the devices that have block I/O limits, by path. Errors: InvalidArgument."""
     by_path = {}
     for path in block_device_paths(host):
         devices = await env.kernel.find_devices(path)
@@ -267,13 +267,13 @@ async def _add_requested_devices(
 ) -> None:
     """Apply the CDI edits of the requested devices to the OCI spec.
 
-    Errors:  InvalidArgument (no such device or driver, a node that the host does not have).
+    Errors:  InvalidArgument (unknown device or driver, device node missing on the host).
     """
     requests = record.host_config.DeviceRequests
     if not requests:
         return
     specs = await env.kernel.cdi_specs(env.settings.current.cdi_spec_dirs)
-    edits = edits_of(select_devices(requests, specs))
+    edits = collect_edits(select_devices(requests, specs))
     apply_edits(spec, [await _complete_edits(env, edit) for edit in edits])
 
 

@@ -11,7 +11,7 @@ from api.filters import passes_label_filters
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
 from engine.core.containers.container_filters import (
-    check_prune,
+    check_prune_filters,
 )
 from engine.core.timestamps import parse_until
 
@@ -26,12 +26,12 @@ class ContainersPruned(Struct, frozen=True):
 async def prune(
     env: ContainersEnv, filters: Mapping[str, Collection[str]] | None = None
 ) -> ContainersPruned:
-    """Remove stopped containers that pass the filters: label, label!, until (created before then).
+    """Remove the stopped containers that match the `label`, `label!` and `until` filters.
 
     Errors:  InvalidFilter.
     """
     filters = filters or {}
-    check_prune(filters)
+    check_prune_filters(filters)
     now_ns = env.clock.now_ns()
     before_ns = min(
         (parse_until(text, now_ns) for text in filters.get("until", ())), default=now_ns

@@ -1,6 +1,7 @@
 """Exit codes and logs of short-lived containers that AutoRemove has just removed.
 
-SDKs send start, then logs, inspect and wait. A short command is gone before these requests arrive.
+Docker SDKs start a container and only then request logs, inspect and wait. With `--rm`, a container
+that exits quickly is removed before these requests arrive, so its data is kept for a few seconds.
 """
 
 from __future__ import annotations
@@ -13,15 +14,16 @@ from engine.containers.record import ContainerRecord
 from engine.ports.logs import LogCursor
 
 RETENTION_S = 10.0
-_LIMIT = 256
+_MAX_ENTRIES = 256
 
 
 @dataclass(slots=True)
 class RecentExit:
     """A removed container. `log` keeps its deleted log open for the first reader.
 
-    `expects_inspect` is set after a client requests the log, because it inspects next to learn the
-    log's format. Other inspect requests get 404, since clients poll inspect to await the removal.
+    `expects_inspect` is set after a client requests the log, because the client then inspects the
+    container to learn the log's format. Other inspect requests get 404, since clients poll
+    inspect to await the removal.
     """
 
     record: ContainerRecord
@@ -31,15 +33,15 @@ class RecentExit:
 
 
 class RecentExits:
-    """The newest removed containers by full id, each for RETENTION_S."""
+    """A cache of the most recently removed containers by full id, with a TTL of RETENTION_S."""
 
     def __init__(self) -> None:
         self._by_id: dict[str, tuple[RecentExit, asyncio.TimerHandle]] = {}
 
     def add(self, recent: RecentExit) -> None:
-        """Remember a container, and take over its open log."""
+        """Add a container; the cache takes ownership of its open log."""
         container_id = recent.record.id
-        if len(self._by_id) >= _LIMIT:
+        if len(self._by_id) >= _MAX_ENTRIES:
             self._forget(next(iter(self._by_id)))
         timer = asyncio.get_running_loop().call_later(RETENTION_S, self._forget, container_id)
         self._by_id[container_id] = recent, timer

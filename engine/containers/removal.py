@@ -1,7 +1,7 @@
 """The steps of removing a stopped container: unregister it, then delete its files.
 
 The record is deleted last. A crash at any point therefore leaves a record with status `removing`
-(or with AutoRemove), and the daemon finishes the removal at its next start.
+(or with AutoRemove), and the daemon finishes the removal at its next startup.
 """
 
 from __future__ import annotations
@@ -43,7 +43,8 @@ async def unregister(
     record = replace(record, state=state)
     env.store.set(record)
     if durable:
-        # The next start finishes an interrupted removal, with all volumes marked as anonymous.
+        # At startup, the daemon finishes an interrupted removal and deletes every volume that is
+        # marked as anonymous. Clear that flag if the volumes must be kept.
         mounts = [replace(mount, anonymous=mount.anonymous and volumes) for mount in record.mounts]
         await env.store.write(replace(record, mounts=mounts))
     await _release_volumes(env, record, remove=volumes)

@@ -38,7 +38,7 @@ async def remove(
     async with env.live.of(record.id).lock:
         current = env.store.find(record.id)
         if current is None:
-            return  # AutoRemove was faster
+            return  # AutoRemove has already removed the container
         try:
             unregistered = await unregister(env, current, volumes=volumes)
         except Conflict as error:

@@ -9,7 +9,7 @@ from api.errors import InvalidArgument, SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.record import ContainerRecord
-from engine.core.containers.links import with_renamed
+from engine.core.containers.links import with_renamed_target
 from engine.core.containers.names import check_name
 from engine.networks.rename import rename as rename_on_networks
 
@@ -55,7 +55,7 @@ async def _rename_in_cluster(env: ContainersEnv, record: ContainerRecord) -> Non
     }
     names = record.name, record.config.Hostname
     try:
-        # A repeated reservation keeps its addresses.
+        # Reserving again updates the names and keeps the addresses.
         async with env.networks.drivers.reserve(record.id, names, overlay_endpoints):
             pass
     except SkepError as error:
@@ -67,7 +67,7 @@ async def _rename_in_cluster(env: ContainersEnv, record: ContainerRecord) -> Non
 async def _update_links(env: ContainersEnv, old: str, new: str) -> None:
     """Update the links of other containers to the new name."""
     for other in env.store.all():
-        links = with_renamed(other.host_config, old, new)
+        links = with_renamed_target(other.host_config, old, new)
         if links == (other.host_config.Links or []):
             continue
         async with env.live.of(other.id).lock:

@@ -44,12 +44,12 @@ def _mount_point(env: ContainersEnv, mount: MountRecord) -> MountPoint:
 
 
 def published_ports(record: ContainerRecord) -> dict[str, list[PortBinding] | None]:
-    """Return the published ports; none while the container does not run."""
+    """Return the published ports, which are empty unless the container is running."""
     return record.ports if record.state.has_process else {}
 
 
 def port_rows(record: ContainerRecord) -> list[Port]:
-    """Return the published and exposed ports in the order of a listing."""
+    """Return the published and exposed ports, sorted for the container list."""
     rows: list[Port] = []
     for port, bindings in published_ports(record).items():
         number, _, protocol = port.partition("/")

@@ -1,4 +1,4 @@
-"""POST /containers/{id}/resize: the size of a container's terminal."""
+"""POST /containers/{id}/resize: resize a container's TTY."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ MAX_SIZE = 0xFFFF
 
 
 def check_size(height: int, width: int) -> None:
-    """Raise InvalidArgument for sizes beyond the kernel's 16 bits."""
+    """Raise InvalidArgument unless both dimensions fit the 16-bit fields of `struct winsize`."""
     for name, value in (("h", height), ("w", width)):
         if not 0 <= value <= MAX_SIZE:
             raise InvalidArgument(f"invalid resize {name} {value}: value out of range")
 
 
 async def resize(env: ContainersEnv, ref: str, height: int, width: int) -> None:
-    """Set the terminal's size in characters; ignored by a container without terminal.
+    """Set the terminal's size in characters; ignored if the container has no TTY.
 
     Errors:  NoSuchContainer, InvalidArgument, NotRunning.
     """

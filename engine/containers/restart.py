@@ -12,7 +12,7 @@ from engine.containers.stop import stop
 async def restart(
     env: ContainersEnv, ref: str, *, timeout_s: int | None = None, signal: str = ""
 ) -> None:
-    """Stop and start. A container with AutoRemove is not removed by this stop.
+    """Stop the container and start it again; AutoRemove does not apply to this stop.
 
     Errors:  as `stop` and `start`.
     """
@@ -22,7 +22,7 @@ async def restart(
     try:
         await stop(env, record.id, timeout_s=timeout_s, signal=signal)
     except NotModified:
-        pass  # it did not run: only start it
+        pass  # the container was already stopped
     finally:
         live.skip_auto_remove = False
     await start(env, record.id)

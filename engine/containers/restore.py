@@ -1,7 +1,7 @@
 """Restore containers after a daemon restart, whether the last daemon stopped or crashed.
 
-The kernel is compared with the records: running containers are adopted, missed exits are recorded,
-and leftovers without a record are removed.
+The stored records are reconciled with the state of the host: containers that are still running are
+adopted (live restore), missed exits are recorded, and resources without a record are removed.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from api.errors import Internal, SkepError, Unavailable
 from engine.containers.api_socket import remount_api_sockets
 from engine.containers.env import ContainersEnv
 from engine.containers.log_delivery import start_delivery
-from engine.containers.network_changes import remove_unrecorded
+from engine.containers.network_changes import remove_unrecorded_endpoints
 from engine.containers.record import ContainerRecord
 from engine.containers.removal import auto_remove, delete_files
 from engine.containers.start import start
@@ -52,7 +52,7 @@ async def restore(env: ContainersEnv) -> None:
     adopted = _adopt_monitors(env)
     await restore_networks(env.networks, list(adopted))
     for container_id in adopted:
-        await remove_unrecorded(env, container_id)
+        await remove_unrecorded_endpoints(env, container_id)
     await _remove_leftovers(env, adopted)
     for record in env.store.all():
         await _reconcile(env, record, adopted.get(record.id))
@@ -75,13 +75,15 @@ async def shutdown(env: ContainersEnv) -> None:
 
 async def _stop(env: ContainersEnv, record: ContainerRecord, timeout_s: int) -> None:
     try:
-        own_timeout = record.config.StopTimeout
+        container_timeout_s = record.config.StopTimeout
         await stop(
-            env, record.id, timeout_s=own_timeout if isinstance(own_timeout, int) else timeout_s
+            env,
+            record.id,
+            timeout_s=container_timeout_s if isinstance(container_timeout_s, int) else timeout_s,
         )
         current = env.store.find(record.id)
         if current is not None:
-            # The daemon stopped it, not the user: its policy starts it again at the next boot.
+            # This is not a stop by the user, so the restart policy applies at the next startup.
             await env.store.put(replace(current, stopped_by_user=record.stopped_by_user))
     except SkepError as error:
         log.warning("container.stop_failed", container_id=record.id, reason=error.message)
@@ -129,7 +131,7 @@ def _adopt_monitors(env: ContainersEnv) -> dict[str, MonitoredProcess]:
 async def _remove_leftovers(env: ContainersEnv, adopted: dict[str, MonitoredProcess]) -> None:
     """Remove leftovers of interrupted starts and removals, with or without a record.
 
-    Containers with a missed exit keep their bundle: the exit file in it is read next.
+    Containers with a missed exit keep their bundle, because `_reconcile` needs its exit file.
     """
     records = {record.id: record for record in env.store.all()}
     recorded_running = {record.id for record in records.values() if record.state.has_process}
@@ -142,7 +144,7 @@ async def _remove_leftovers(env: ContainersEnv, adopted: dict[str, MonitoredProc
         if record is not None:
             await teardown(env, record)
         else:
-            await _remove_unknown(env, container_id, fallback)
+            await _remove_orphan(env, container_id, fallback)
     for container_id in env.images.snapshotter.container_ids() - set(records):
         await env.images.snapshotter.remove(container_id)
     for container_id in await env.volumes.pins.list_ids() - set(records):
@@ -151,7 +153,7 @@ async def _remove_leftovers(env: ContainersEnv, adopted: dict[str, MonitoredProc
         await env.files.remove(container_id)
 
 
-async def _remove_unknown(env: ContainersEnv, container_id: str, runtime: RuntimeBinary) -> None:
+async def _remove_orphan(env: ContainersEnv, container_id: str, runtime: RuntimeBinary) -> None:
     log.info("container.unknown_removed", container_id=container_id)
     try:
         await env.runtime.delete(runtime, container_id)
@@ -178,7 +180,7 @@ async def _reconcile(
 
 
 async def _record_missed_exit(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Record an exit missed while no daemon ran; without an exit file it counts as SIGKILL."""
+    """Record an exit that happened while the daemon was down; assume SIGKILL if unknown."""
     exit_status = env.monitor.last_exit(env.bundles.directory(record.id))
     if exit_status is None:
         exit_status = MonitorExit(None, oom_killed=False, finished_ns=env.clock.now_ns())

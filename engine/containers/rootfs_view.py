@@ -26,7 +26,9 @@ class RootfsGone(Conflict):
     """The container is being removed."""
 
     def __init__(self, record: ContainerRecord) -> None:
-        super().__init__(f"container {record.id} is {record.state.status}: its files are gone")
+        super().__init__(
+            f"container {record.id} is {record.state.status}: its filesystem is not available"
+        )
 
 
 @asynccontextmanager
@@ -103,7 +105,7 @@ async def _unmount_stopped(env: ContainersEnv, record: ContainerRecord, *, mount
 
 
 class RootfsChunks:
-    """Chunks read from a rootfs, which is released after the last chunk or by `aclose`."""
+    """A stream read from a rootfs; releases the rootfs after the last chunk or on `aclose`."""
 
     def __init__(self, chunks: Chunks, cleanup: AsyncExitStack) -> None:
         self._chunks = chunks
@@ -127,14 +129,14 @@ class RootfsChunks:
             await self._cleanup.aclose()
 
 
-async def read_and_hold(
+async def read_and_keep_mounted(
     env: ContainersEnv,
     record: ContainerRecord,
     read: Callable[[RootfsView], Awaitable[Result]],
     *,
     mounts: bool = True,
 ) -> tuple[Result, AsyncExitStack]:
-    """Call `read` on a container's rootfs; return its result and a stack that releases it."""
+    """Call `read` on a rootfs; return its result and an exit stack that releases the rootfs."""
     async with AsyncExitStack() as stack:
         view = await stack.enter_async_context(rootfs_view(env, record, mounts=mounts))
         return await read(view), stack.pop_all()

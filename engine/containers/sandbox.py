@@ -1,4 +1,4 @@
-"""The network of a starting container: its own, the host's, none, or another container's."""
+"""Set up the network of a starting container: its own sandbox, `host`, `none` or `container:X`."""
 
 from __future__ import annotations
 
@@ -28,17 +28,17 @@ class JoinsItself(Conflict):
 
 
 async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox | None:
-    """Return the sandbox of a container, None for the host's network.
+    """Return the container's network sandbox, or None with host networking.
 
-    A container that joins another one gets its namespace path, and no endpoints.
-    Errors:  NoSuchContainer, Conflict (the joined one does not run), those of `open_sandbox`.
+    In `container:X` mode, the sandbox has X's network namespace and no endpoints.
+    Errors:  NoSuchContainer, Conflict (X is not running), and the errors of `open_sandbox`.
     """
     mode = record.host_config.NetworkMode
     if mode == "host":
         return None
     ref = joined_container(mode)
     if ref is not None:
-        path = _joined_path(env, record, ref)
+        path = _joined_netns_path(env, record, ref)
         return Sandbox(netns_path=path, endpoints={}, ports={}) if path else None
     endpoints = _endpoints_to_create(env, record)
     request = SandboxRequest(
@@ -68,7 +68,7 @@ async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox |
 def _endpoints_to_create(
     env: ContainersEnv, record: ContainerRecord
 ) -> Mapping[str, EndpointSettings]:
-    """Return the endpoints to create: none on a default network that the operator disabled."""
+    """Return the endpoints to create, without the default bridge if it is disabled."""
     if record.host_config.NetworkMode == "none":
         return {}
     has_default = env.settings.current.bridge != NO_BRIDGE
@@ -85,13 +85,13 @@ def _user_namespace(env: ContainersEnv, record: ContainerRecord) -> UserNamespac
 
 
 def static_endpoints(env: ContainersEnv, mode: str) -> dict[str, EndpointSettings]:
-    """Return the endpoint that represents the modes none and host; it has no addresses."""
+    """Return the placeholder endpoint of the `none` or `host` mode, which has no addresses."""
     network = env.networks.store.get(mode)
     return {mode: EndpointSettings(NetworkID=network.id, EndpointID=new_id())}
 
 
-def _joined_path(env: ContainersEnv, record: ContainerRecord, ref: str) -> str:
-    """Return a running container's namespace, "" if that is the host's."""
+def _joined_netns_path(env: ContainersEnv, record: ContainerRecord, ref: str) -> str:
+    """Return the network namespace path of the container `ref`; "" if it uses the host's."""
     other = env.store.resolve(ref)
     if other.id == record.id:
         raise JoinsItself

@@ -17,10 +17,11 @@ from process.tasks import run_to_completion
 async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) -> None:
     """Run a container's process; return once it runs and is recorded as running.
 
-    A failed start leaves only the error in the state, with an exit code (126 not executable, 127
-    not found, 128 otherwise), and removes a container with AutoRemove. `needs_log_server`: refuse
-    the start while the log driver's server is unreachable.
-    Errors:  NoSuchContainer, NotModified (it runs), Conflict, RuntimeFailed, Internal, Unavailable.
+    A failed start is rolled back, and records the error and an exit code (126 not executable, 127
+    not found, 128 otherwise); a container with AutoRemove is then removed. With
+    `needs_log_server`, the start fails if the log driver's server is unreachable.
+    Errors:  NoSuchContainer, NotModified (already running), Conflict, RuntimeFailed, Internal,
+             Unavailable.
     """
     record = env.store.resolve(ref)
     live = env.live.of(record.id)
@@ -46,4 +47,4 @@ def _reset_restart_state(env: ContainersEnv, container_id: str) -> None:
         live.restart_task = None
     live.stop_requested = False
     live.failures = 0
-    live.attempts = 0
+    live.restart_attempts = 0

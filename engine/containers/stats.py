@@ -22,9 +22,9 @@ _SAMPLE_GAP_S = 0.5
 async def stats_once(
     env: ContainersEnv, ref: str, *, one_shot: bool, os_type: bool
 ) -> ContainerStatsResponse:
-    """Return one response; unless `one_shot`, with the CPU times of half a second earlier.
+    """Return one response; unless `one_shot`, `precpu_stats` is sampled half a second earlier.
 
-    Without a running container all counters are empty. Errors: NoSuchContainer.
+    All counters are empty if the container is not running. Errors: NoSuchContainer.
     """
     record = env.store.resolve(ref)
     previous = None
@@ -68,15 +68,15 @@ async def _take_sample(env: ContainersEnv, record: ContainerRecord) -> Sample | 
     return parse_sample(
         version=counters.version,
         files=counters.files,
-        net_dev=counters.net_dev if _has_own_counters(env, record) else "",
+        net_dev=counters.net_dev if _has_network_stats(env, record) else "",
         cpu_stat=counters.cpu_stat,
         read_ns=counters.read_ns,
         host_memory_bytes=env.kernel.features().memory_bytes,
     )
 
 
-def _has_own_counters(env: ContainersEnv, record: ContainerRecord) -> bool:
-    """Return whether a container has its own traffic counters, unlike one in the host's network."""
+def _has_network_stats(env: ContainersEnv, record: ContainerRecord) -> bool:
+    """Return whether a container has network statistics; with host networking it has none."""
     mode = record.host_config.NetworkMode
     ref = joined_container(mode)
     if ref is None:

@@ -12,7 +12,7 @@ from api.http.hijack import Duplex
 from engine.core.containers.detach_keys import DetachFilter
 from engine.ports.runtime import MonitorStream
 
-# up to this size one write with a copy is cheaper than two writes
+# Up to this size, concatenating the frame header and payload is cheaper than two writes.
 _MAX_COPY_BYTES = 1 << 16
 
 
@@ -45,15 +45,15 @@ class StreamConfig:
 async def read_output(stream: MonitorStream, streams: StreamConfig) -> AsyncGenerator[bytes, None]:
     """Yield the requested streams of a process's output; read and drop the others."""
     while (chunk := await stream.read()) is not None:
-        number, payload = chunk
-        if not streams.includes(number):
+        stream_id, payload = chunk
+        if not streams.includes(stream_id):
             continue
         if streams.raw:
             yield payload
         elif len(payload) <= _MAX_COPY_BYTES:
-            yield frame_header(number, len(payload)) + payload
+            yield frame_header(stream_id, len(payload)) + payload
         else:
-            yield frame_header(number, len(payload))
+            yield frame_header(stream_id, len(payload))
             yield payload
 
 
@@ -80,8 +80,8 @@ async def copy_streams(
                 return output_task.result()
             if disconnected in done:
                 return StreamEnd.CLIENT_GONE
-            if input_task in done and (ending := input_task.result()) is not None:
-                return ending
+            if input_task in done and (end_reason := input_task.result()) is not None:
+                return end_reason
     finally:
         tasks = (output_task, input_task, disconnected)
         for task in tasks:
@@ -103,15 +103,17 @@ async def _copy_input(
     client: Duplex, stream: MonitorStream | None, streams: StreamConfig
 ) -> StreamEnd | None:
     """Forward the client's input; return None at EOF, or the reason to stop copying."""
-    keys = DetachFilter(streams.detach_keys) if streams.raw and streams.detach_keys else None
+    detach_filter = (
+        DetachFilter(streams.detach_keys) if streams.raw and streams.detach_keys else None
+    )
     try:
         while data := await client.read():
             if stream is None or not streams.stdin:
                 continue
-            if keys is None:
+            if detach_filter is None:
                 await stream.write(data)
                 continue
-            forwarded, is_detach = keys.feed(data)
+            forwarded, is_detach = detach_filter.feed(data)
             if forwarded:
                 await stream.write(forwarded)
             if is_detach:

@@ -22,14 +22,14 @@ _KILL_TIMEOUT_S = 10.0
 
 
 class AlreadyStopped(NotModified):
-    """The container does not run: 304."""
+    """The container is not running (HTTP 304)."""
 
     def __init__(self, container_id: str) -> None:
         super().__init__(f"container {container_id} is already stopped")
 
 
 class StopTimedOut(Expired):
-    """The container still runs after SIGKILL."""
+    """The container is still running after SIGKILL."""
 
     def __init__(self, container_id: str) -> None:
         super().__init__(
@@ -43,24 +43,24 @@ async def stop(
 ) -> None:
     """Send the stop signal, then SIGKILL after the timeout; return once the container has exited.
 
-    The argument's timeout takes precedence over the container's; the default is 10 seconds, and a
-    negative one means no limit.
-    Errors:  NoSuchContainer, NotModified (it does not run), InvalidArgument, StopTimedOut.
+    `timeout_s` overrides the container's `StopTimeout`. The default is 10 seconds, and a negative
+    value means no limit.
+    Errors:  NoSuchContainer, NotModified (not running), InvalidArgument, StopTimedOut.
     """
     record = env.store.resolve(ref)
-    number = stop_signal_of(record) if not signal else parse_signal(signal)
+    signal_number = stop_signal_of(record) if not signal else parse_signal(signal)
     if not record.state.is_running:
-        # It may be waiting for a restart by its policy.
+        # Prevent a start that the restart policy may have scheduled.
         env.live.of(record.id).stop_requested = True
         raise AlreadyStopped(record.id)
     await terminate(
-        env, record, number, _timeout_of(env, record) if timeout_s is None else timeout_s
+        env, record, signal_number, _stop_timeout_s(env, record) if timeout_s is None else timeout_s
     )
     publish_event(env, record, "stop")
 
 
 async def terminate(
-    env: ContainersEnv, record: ContainerRecord, number: int, timeout_s: int
+    env: ContainersEnv, record: ContainerRecord, signal_number: int, timeout_s: int
 ) -> None:
     """Stop a running container; its restart policy does not apply."""
     live = env.live.of(record.id)
@@ -69,7 +69,7 @@ async def terminate(
     try:
         if await cancel_restart(env, record.id):
             return
-        await send_signal(env, record.id, number)
+        await send_signal(env, record.id, signal_number)
         wait_s = None if timeout_s < 0 else float(timeout_s)
         if await _completes_within(exited, wait_s):
             return
@@ -80,14 +80,14 @@ async def terminate(
         exited.cancel()
 
 
-async def send_signal(env: ContainersEnv, container_id: str, number: int) -> None:
-    """Signal the container's process, if any, and publish `kill`; thaw it if it must stop."""
+async def send_signal(env: ContainersEnv, container_id: str, signal_number: int) -> None:
+    """Signal the container's process, if any, and publish `kill`; unpause it if it is stopping."""
     record = env.store.find(container_id)
     monitored = env.live.of(container_id).monitored
     if record is None or monitored is None or not record.state.has_process:
         return
-    env.runtime.signal(monitored.pid, number)
-    publish_event(env, record, "kill", signal=str(number))
+    env.runtime.signal(monitored.pid, signal_number)
+    publish_event(env, record, "kill", signal=str(signal_number))
     if record.state.status is Status.PAUSED and env.live.of(container_id).stop_requested:
         await _thaw(env, container_id)
 
@@ -110,7 +110,7 @@ async def _thaw(env: ContainersEnv, container_id: str) -> None:
 async def cancel_restart(env: ContainersEnv, container_id: str) -> bool:
     """Cancel a container's pending restart, if any, and record it as exited.
 
-    Returns whether there was one.
+    Return True if the container is now stopped or removed, False if it still has a process.
     """
     live = env.live.of(container_id)
     record = env.store.find(container_id)
@@ -134,10 +134,12 @@ def stop_signal_of(record: ContainerRecord) -> int:
     return parse_signal(record.config.StopSignal) if record.config.StopSignal else TERM
 
 
-def _timeout_of(env: ContainersEnv, record: ContainerRecord) -> int:
-    own_timeout = record.config.StopTimeout
+def _stop_timeout_s(env: ContainersEnv, record: ContainerRecord) -> int:
+    container_timeout_s = record.config.StopTimeout
     return (
-        own_timeout if isinstance(own_timeout, int) else env.settings.current.default_stop_timeout_s
+        container_timeout_s
+        if isinstance(container_timeout_s, int)
+        else env.settings.current.default_stop_timeout_s
     )
 
 

@@ -7,7 +7,7 @@ import msgspec
 from api.errors import AmbiguousPrefix, Conflict, NoSuchContainer
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import Status
-from engine.core.containers.links import links_of, split_name
+from engine.core.containers.links import links_of, split_link_name
 from engine.ports.records import RecordChange, Records
 
 
@@ -34,14 +34,14 @@ class ContainerStore:
         self.generation = 0
 
     async def load(self) -> None:
-        """Read all containers from the records."""
+        """Load all containers from the database."""
         self.generation += 1
         documents = (await self._records.load("container")).values()
         records = [msgspec.json.decode(document, type=ContainerRecord) for document in documents]
-        # Newest last: an older one of the same name was being removed when the daemon stopped.
+        # If two records have the same name, the older was being removed, so the newer gets it.
         for record in sorted(records, key=lambda record: record.created_ns):
             self._by_id[record.id] = record
-            # A container in removal has released its name already.
+            # A container that is being removed has already released its name.
             if record.state.status is not Status.REMOVING:
                 self._names[record.name] = record.id
 
@@ -65,7 +65,7 @@ class ContainerStore:
 
         Errors:  NoSuchContainer, AmbiguousPrefix.
         """
-        owner, alias = split_name(ref)
+        owner, alias = split_link_name(ref)
         if owner:
             return self.resolve_link(owner, alias)
         record = self._by_id.get(ref)
@@ -84,7 +84,7 @@ class ContainerStore:
         return self._by_id[matches[0]]
 
     def resolve_link(self, owner: str, alias: str) -> ContainerRecord:
-        """Return the container that a link of another one points to. Errors: NoSuchContainer."""
+        """Return the container that `owner` links to as `alias`. Errors: NoSuchContainer."""
         record = self._by_id.get(self._names.get(owner, ""))
         for target, link_alias in links_of(record.host_config) if record is not None else ():
             if link_alias == alias and "/" not in target:

@@ -61,12 +61,12 @@ async def handle_exit(
     live = env.live.of(record.id)
     if exit_status.exit_code is None:
         await _kill_unmonitored(env, record)
-    record, restarts = _apply_exit(env, record, exit_status)
-    ran_s = max(record.state.finished_ns - record.state.started_ns, 0) // _SECOND_NS
-    is_removed = record.host_config.AutoRemove and not live.skip_auto_remove and not restarts
-    if is_removed and ran_s < RETENTION_S and not live.removed.has_waiters:
-        # Before the exit is published: from then on, clients expect the name to be free.
-        await _keep_for_late_clients(env, record)
+    record, will_restart = _apply_exit(env, record, exit_status)
+    uptime_s = max(record.state.finished_ns - record.state.started_ns, 0) // _SECOND_NS
+    will_remove = record.host_config.AutoRemove and not live.skip_auto_remove and not will_restart
+    if will_remove and uptime_s < RETENTION_S and not live.removed.has_waiters:
+        # Do this before publishing the exit, after which clients expect the name to be free.
+        await _cache_recent_exit(env, record)
     env.store.set(record)
     live.monitored = None
     if live.health_task is not None:
@@ -74,23 +74,25 @@ async def handle_exit(
         live.health_task = None
     if record.state.oom_killed:
         publish_event(env, record, "oom")
-    publish_event(env, record, "die", exitCode=str(record.state.exit_code), execDuration=str(ran_s))
+    publish_event(
+        env, record, "die", exitCode=str(record.state.exit_code), execDuration=str(uptime_s)
+    )
     leave_networks(env.networks, record.id)
     exit_recorded = asyncio.Event()
     live.teardown = env.live.spawn(teardown(env, record, exit_recorded), f"teardown:{record.id}")
     live.exited.notify(record.state.exit_code)
     try:
-        if is_removed:
+        if will_remove:
             await auto_remove(env, record, durable=False)
         else:
             await env.store.save(record.id)
     finally:
         exit_recorded.set()
-    if restarts:
+    if will_restart:
         schedule_restart(env, record)
 
 
-async def _keep_for_late_clients(env: ContainersEnv, record: ContainerRecord) -> None:
+async def _cache_recent_exit(env: ContainersEnv, record: ContainerRecord) -> None:
     cursor = None
     if record.log_path:
         with suppress(SkepError, OSError):  # an unreadable log must not prevent the removal
@@ -116,9 +118,9 @@ def _apply_exit(
     exit_code = _EXIT_KILLED if exit_status.exit_code is None else exit_status.exit_code
     if resets_back_off(exit_status.finished_ns - record.state.started_ns):
         live.failures = 0
-        live.attempts = 0
+        live.restart_attempts = 0
     live.failures = live.failures + 1 if exit_code else 0
-    restarts = not env.live.is_closing and should_restart(
+    will_restart = not env.live.is_closing and should_restart(
         record.host_config.RestartPolicy,
         exit_code=exit_code,
         failures=live.failures,
@@ -126,7 +128,7 @@ def _apply_exit(
     )
     state = apply_event(
         record.state,
-        LifecycleEvent.BACK_OFF if restarts else LifecycleEvent.EXIT,
+        LifecycleEvent.BACK_OFF if will_restart else LifecycleEvent.EXIT,
         record.id,
         pid=0,
         exit_code=exit_code,
@@ -138,22 +140,22 @@ def _apply_exit(
         state=state,
         health=health_after_exit(record.health),
         stopped_by_user=live.stop_requested or record.stopped_by_user,
-        restart_count=record.restart_count + restarts,
-    ), restarts
+        restart_count=record.restart_count + will_restart,
+    ), will_restart
 
 
 def schedule_restart(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Start a container in state restarting, after its back-off."""
+    """Schedule the start of a container in the `restarting` state, after its back-off delay."""
     live = env.live.of(record.id)
-    delay_s = back_off_s(live.attempts)
-    live.attempts += 1
+    delay_s = back_off_s(live.restart_attempts)
+    live.restart_attempts += 1
     live.restart_task = env.live.spawn(
         _restart_after(env, record.id, delay_s), f"retry:{record.id}"
     )
 
 
 def start_once_available(env: ContainersEnv, container_id: str) -> None:
-    """Retry the start of an exited container, whose address the managers could not assign yet."""
+    """Retry starting an exited container until the managers can assign its IP address."""
     live = env.live.of(container_id)
     live.restart_task = env.live.spawn(
         _restart_after(env, container_id, _UNAVAILABLE_RETRY_S, Status.EXITED),
@@ -177,7 +179,7 @@ async def _restart_after(
             if isinstance(error, Unavailable):
                 start_once_available(env, container_id)
             if expected is Status.EXITED:
-                return  # the exit was published
+                return  # the `die` event was already published
             live.exited.notify(env.store.get(container_id).state.exit_code)
             publish_event(env, record, "die", exitCode="128", execDuration="0", error=error.message)
             return

@@ -20,7 +20,7 @@ log = structlog.get_logger(__name__)
 
 
 def runtime_of(env: ContainersEnv, name: str) -> RuntimeBinary:
-    """Return the runtime of that name; the default one if it is no longer configured."""
+    """Return the named runtime, or the default runtime if that name is no longer configured."""
     settings = env.settings.current
     return settings.runtimes.get(name) or settings.runtimes[settings.default_runtime]
 

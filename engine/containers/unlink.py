@@ -6,11 +6,11 @@ from msgspec.structs import replace
 
 from api.errors import Conflict
 from engine.containers.env import ContainersEnv
-from engine.core.containers.links import split_name, without_link
+from engine.core.containers.links import split_link_name, without_link
 
 
 class NoLinkName(Conflict):
-    """The name is a container's, not a link's."""
+    """The name refers to a container, not to a link."""
 
     def __init__(self) -> None:
         super().__init__("Conflict, cannot remove the default link name of the container")
@@ -22,7 +22,7 @@ async def unlink(env: ContainersEnv, ref: str) -> None:
     Errors:  NoSuchContainer, NoLinkName.
     """
     env.store.resolve(ref)
-    name, alias = split_name(ref)
+    name, alias = split_link_name(ref)
     if not name:
         raise NoLinkName
     owner = env.store.resolve(name)

@@ -1,4 +1,4 @@
-"""Change the limits and the restart policy of a container, running or not."""
+"""Change a container's resource limits and restart policy, for `docker update`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from api.types.containers import HostConfig
 from api.types.update import ContainerUpdateRequest
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.oci_spec import block_devices
+from engine.containers.oci_spec import find_block_devices
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import runtime_of
 from engine.core.containers import restart
@@ -78,4 +78,4 @@ async def _apply_limits(
 
 
 async def _resources(env: ContainersEnv, host: HostConfig) -> dict[str, object]:
-    return build_resources(host, env.kernel.features(), await block_devices(env, host))
+    return build_resources(host, env.kernel.features(), await find_block_devices(env, host))

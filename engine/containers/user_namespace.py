@@ -1,4 +1,4 @@
-"""The user namespace of a container: its own if the daemon remaps ids, or the host's."""
+"""Choose a container's user namespace: its own under `userns-remap`, otherwise the host's."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from engine.core.runtime.id_maps import IdMaps
 
 
 def id_maps_of(env: ContainersEnv, record: ContainerRecord) -> IdMaps | None:
-    """Return the maps of a container's own user namespace; None if it uses the host's."""
+    """Return the ID maps of a container's user namespace, or None if it uses the host's."""
     return None if record.host_config.UsernsMode == "host" else env.settings.current.id_maps
 
 
 def export_id_maps(env: ContainersEnv) -> IdMaps | None:
     """Return the ID maps that translate file owners from a rootfs to an image or archive.
 
-    Files of an image have mapped owners in every container, even in the host's user namespace.
-    Files created by such a container as a user of the host keep their ids.
+    Image files have remapped owners in every container, even with `--userns=host`. Files that such
+    a container creates have unmapped owners, which are exported unchanged.
     """
     maps = env.settings.current.id_maps
     return maps.keeping_unmapped() if maps else None
@@ -28,7 +28,8 @@ def joined_user_namespace(env: ContainersEnv, record: ContainerRecord) -> str:
     """Return the user namespace that owns the namespaces a container joins; "" if there is none.
 
     A process that joins a namespace must be in the user namespace that owns it.
-    Errors:  NoSuchContainer, Conflict (the joined namespaces belong to several, or to the host's).
+    Errors:  NoSuchContainer, Conflict (the joined containers are in different user namespaces,
+             or in the host's).
     """
     if id_maps_of(env, record) is None:
         return ""

@@ -10,7 +10,7 @@ from api.errors import InvalidArgument
 from api.types.containers import ContainerWaitExitError, ContainerWaitResponse
 from engine.containers.env import ContainersEnv
 
-# Longest delay of an exit code for attached clients, as in Docker.
+# How long the response waits for attached clients to read the last output, as in Docker.
 _READERS_TIMEOUT_S = 2.0
 _CONDITIONS = frozenset({"", "not-running", "next-exit", "removed"})
 

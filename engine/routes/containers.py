@@ -21,7 +21,7 @@ from api.types.containers import (
 )
 from api.versions import effective_version, version_of
 from engine.containers.create import create
-from engine.containers.inspect import inspect, with_old_aliases, with_old_config
+from engine.containers.inspect import inspect, with_legacy_aliases, with_legacy_config
 from engine.containers.kill import kill
 from engine.containers.list import list_containers, without_annotations
 from engine.containers.pause import pause
@@ -105,9 +105,9 @@ async def inspect_container(ref: str, request: Request, query: Query, env: Conta
     response = await inspect(env, ref, size=query.boolean("size"))
     version = effective_version(version_of(request), request.headers.get("user-agent", ""))
     if version < _OLD_CONFIG_REMOVED_SINCE:
-        response = with_old_config(env, response)
+        response = with_legacy_config(env, response)
     return JsonResponse(
-        response if version >= _OWN_ALIASES_ONLY_SINCE else with_old_aliases(response)
+        response if version >= _OWN_ALIASES_ONLY_SINCE else with_legacy_aliases(response)
     )
 
 

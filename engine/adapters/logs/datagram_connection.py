@@ -22,8 +22,8 @@ from process.tasks import run_to_completion
 log = structlog.get_logger(__name__)
 
 _BATCH_SIZE = 1000
-# A thread waits this long for a full queue; longer waits happen on the event loop.
-_BUSY_MS = 20
+# How long a thread polls a full socket buffer; longer waits happen on the event loop.
+_POLL_TIMEOUT_MS = 20
 _WRITE_TIMEOUT_S = 10.0
 _SEALS = fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW | fcntl.F_SEAL_WRITE | fcntl.F_SEAL_SEAL
 
@@ -73,21 +73,21 @@ class DatagramConnection:
             try:
                 self._socket.send(messages[0])
             except BlockingIOError:
-                if not self._poller.poll(_BUSY_MS):
+                if not self._poller.poll(_POLL_TIMEOUT_MS):
                     return True
                 continue
             except OSError as error:
                 # A unix socket may report an oversized message as ENOBUFS.
-                is_long = error.errno == errno.EMSGSIZE
-                if not is_long and not (
+                is_oversized = error.errno == errno.EMSGSIZE
+                if not is_oversized and not (
                     self._server.accepts_memfd and error.errno == errno.ENOBUFS
                 ):
                     raise
-                self._send_long(messages[0])
+                self._send_oversized(messages[0])
             messages.popleft()
         return False
 
-    def _send_long(self, message: bytes) -> None:
+    def _send_oversized(self, message: bytes) -> None:
         if not self._server.accepts_memfd:
             log.warning("log.line_too_long", server=str(self._server), bytes=len(message))
             return

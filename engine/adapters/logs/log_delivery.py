@@ -33,7 +33,7 @@ class LogServers:
         self._executor = ThreadPoolExecutor(_THREADS, thread_name_prefix="log-send")
 
     async def connect(self, servers: Sequence[LogServer]) -> LogConnection:
-        """Connect to the first reachable server; see the port."""
+        """Connect to the first reachable server; see `LogDelivery.connect`."""
         for server in servers[:-1]:
             try:
                 return await self._connect(server)
@@ -42,15 +42,15 @@ class LogServers:
         return await self._connect(servers[-1])
 
     def watch_growth(self, log: Path) -> asyncio.Future[None]:
-        """Return a future of the next growth or rotation; see the port."""
-        return self._growth.expect(log)
+        """Return a future that completes at the log's next write or rotation."""
+        return self._growth.watch_next_write(log)
 
     async def load_checkpoint(self, log: Path) -> bytes:
         """Return the log's saved checkpoint, or b"" if there is none."""
         return await self._run(_load, _checkpoint_path(log))
 
     async def save_checkpoint(self, log: Path, checkpoint: bytes) -> None:
-        """Atomically save a checkpoint beside the log. Errors: Internal."""
+        """Atomically save a checkpoint next to the log. Errors: Internal."""
         await self._run(_save, _checkpoint_path(log), checkpoint)
 
     def close(self) -> None:
@@ -103,7 +103,7 @@ def _load(path: Path) -> bytes:
 
 def _save(path: Path, checkpoint: bytes) -> None:
     try:
-        if path.parent.parent.is_dir():  # gone with a removed container
+        if path.parent.parent.is_dir():  # the container may have been removed
             path.parent.mkdir(mode=0o700, exist_ok=True)
             replace_file_unsynced(path, checkpoint, temporary=path.with_suffix(".new"))
     except OSError as error:

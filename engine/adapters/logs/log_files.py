@@ -1,4 +1,4 @@
-"""Log files on disk: read in big blocks by a few threads, followed across rotation.
+"""Read container log files in large blocks on a thread pool, and follow them across rotations.
 
 A rotation renames `X` to `X.1`, `X.1` to `X.2` and so on; the monitor then opens a new `X`, and
 `X.1` may become `X.1.gz`.
@@ -36,7 +36,7 @@ class DiskLogFiles:
         self._watch = LogWatch()
 
     async def open(self, path: Path, *, follow: bool) -> LogCursor:
-        """Open a log at its oldest record; see the port."""
+        """Open a log at its oldest record; see `LogFiles.open`."""
         watch = self._watch if follow else None
         cursor = DiskLogCursor(path, self._executor, watch, self._rename_lock)
         try:
@@ -70,16 +70,16 @@ class DiskLogCursor:
         self._event = asyncio.Event()
         self._files: list[Segment] = []
         self._offset = 0
-        self._busy: Future[Any] | None = None
+        self._pending_call: Future[Any] | None = None
 
     async def open(self) -> None:
-        """Watch first, then open, so that no growth in between is missed."""
+        """Start watching before opening the files, so that no write is missed."""
         if self._watch is not None:
             self._watched = self._watch.add(self._path.parent, self.wake)
         await self._run(self._open_files)
 
     async def seek_tail(self, lines: int) -> None:
-        """Go to the first of the last `lines` lines."""
+        """Seek to the first of the last `lines` lines."""
         await self._run(lambda: self._seek_tail(lines))
 
     async def seek(self, position: FilePosition) -> None:
@@ -112,14 +112,14 @@ class DiskLogCursor:
         """Close the files, after a read that is still in progress."""
         if self._watch is not None:
             self._watch.remove(self._path.parent, self.wake)
-        if self._busy is not None and not self._busy.done():
-            self._busy.add_done_callback(lambda _: self._close_files())
+        if self._pending_call is not None and not self._pending_call.done():
+            self._pending_call.add_done_callback(lambda _: self._close_files())
         else:
             self._close_files()
 
     async def _run(self, work: Callable[[], T]) -> T:
         future = self._executor.submit(work)
-        self._busy = future
+        self._pending_call = future
         return await asyncio.wrap_future(future)
 
     def _open_files(self) -> None:
@@ -140,7 +140,7 @@ class DiskLogCursor:
             self._offset, count = tail_offset(read_at, size, lines, is_continued=is_continued)
             lines -= count
             is_continued = is_continued or size > 0
-            # The first line of a file may have begun in the one before it.
+            # The first line of a file may continue a line of the previous file.
             if self._offset > 0 or not (is_continued or lines > 0):
                 for _ in range(index):
                     self._files.pop(0).close()
@@ -173,19 +173,19 @@ class DiskLogCursor:
                 return None
 
     def _open_newer(self) -> bool:
-        """Open the file that has replaced a rotated one, which does not grow any more."""
+        """If the current file was rotated, open the newer files; return whether there are any."""
         current = self._files[0]
         if _is_at(current, self._path):
             return False
         with self._rename_lock:
             segments = open_segments(self._path)
-        older = next(
+        current_index = next(
             (n for n in range(len(segments) - 1, -1, -1) if segments[n].is_same(current)), -1
         )
-        for segment in segments[: older + 1]:
+        for segment in segments[: current_index + 1]:
             segment.close()
-        self._files += segments[older + 1 :]
-        return len(segments) > older + 1
+        self._files += segments[current_index + 1 :]
+        return len(segments) > current_index + 1
 
 
 def _is_at(segment: Segment, path: Path) -> bool:

@@ -22,7 +22,7 @@ _FALLBACK_POLL_S = 0.5
 
 
 class LogGrowth:
-    """Provides futures for the next write to a file; falls back to a timer without inotify."""
+    """Provides futures for the next write to a file; falls back to a timer if inotify fails."""
 
     def __init__(self, *, includes_renames: bool = False) -> None:
         """With `includes_renames`, renaming the file counts as a write."""
@@ -30,7 +30,7 @@ class LogGrowth:
         self._inotify = Inotify(self._on_events)
         self._waiting: dict[int, asyncio.Future[None]] = {}
 
-    def expect(self, path: Path) -> asyncio.Future[None]:
+    def watch_next_write(self, path: Path) -> asyncio.Future[None]:
         """Return a future for the next write; each file can have only one waiter."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[None] = loop.create_future()
@@ -41,7 +41,7 @@ class LogGrowth:
             future.add_done_callback(lambda _: timer.cancel())
             return future
         self._waiting[watch] = future
-        future.add_done_callback(lambda done: self._done(watch, done))
+        future.add_done_callback(lambda done: self._on_future_done(watch, done))
         return future
 
     def close(self) -> None:
@@ -49,7 +49,7 @@ class LogGrowth:
         self._inotify.close()
         self._waiting.clear()
 
-    def _done(self, watch: int, future: asyncio.Future[None]) -> None:
+    def _on_future_done(self, watch: int, future: asyncio.Future[None]) -> None:
         if self._waiting.get(watch) is not future:
             return  # another caller waits for the same file
         del self._waiting[watch]

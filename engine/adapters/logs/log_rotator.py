@@ -1,8 +1,8 @@
-"""Rotation of logs on disk.
+"""Rotate log files on disk: rename `X` to `X.1`, `X.1` to `X.2` and so on, then prune and compress.
 
-`X.tmp` exists beside `X` from before the rename until the monitor has reopened: conmon opens that
-name, creating it if missing, and renames it to `X`. Creating it in advance keeps a full disk from
-killing the monitor, and its presence marks an interrupted rotation.
+To reopen its log, conmon opens or creates `X.tmp` and renames it to `X`. The rotator creates
+`X.tmp` before it renames `X`, for two reasons: a full disk then cannot kill the monitor, and a
+leftover `X.tmp` identifies an interrupted rotation.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ class DiskLogRotator:
         self._slow_executor = ThreadPoolExecutor(_THREADS, thread_name_prefix="log-fold")
 
     def watch_growth(self, path: Path) -> asyncio.Future[None]:
-        """Return a future of the next growth."""
-        return self._growth.expect(path)
+        """Return a future that completes at the next write to the log."""
+        return self._growth.watch_next_write(path)
 
     async def size(self, path: Path) -> int:
-        """Return the bytes of the current log, 0 if there is none."""
+        """Return the size of the current log file in bytes, or 0 if it does not exist."""
         return await _run(self._fast_executor, lambda: _size(path))
 
     async def rotate(self, path: Path) -> None:
@@ -53,7 +53,7 @@ class DiskLogRotator:
 
     async def prune(self, path: Path, keep: int, *, compress: bool) -> None:
         """Keep only the newest `keep` rotated files, optionally compressed. Errors: Internal."""
-        await _run(self._slow_executor, lambda: self._prune(path, keep, is_compressing=compress))
+        await _run(self._slow_executor, lambda: self._prune(path, keep, should_compress=compress))
 
     async def finish(self, path: Path, max_files: int) -> None:
         """Complete a rotation that the monitor's exit interrupted. Errors: Internal."""
@@ -76,11 +76,11 @@ class DiskLogRotator:
                 rotated[number].rename(_numbered_path(path, rotated[number], number + 1))
             path.rename(path.with_name(f"{path.name}.1"))
 
-    def _prune(self, path: Path, keep: int, *, is_compressing: bool) -> None:
+    def _prune(self, path: Path, keep: int, *, should_compress: bool) -> None:
         if path.exists():
             _temporary_path(path).unlink(missing_ok=True)
         remaining = self._drop_oldest(path, keep)
-        for file in remaining if is_compressing else ():
+        for file in remaining if should_compress else ():
             if file.suffix != ".gz":
                 compress(file, self._rename_lock)
 
@@ -119,8 +119,8 @@ def _is_reopen_pending(path: Path) -> bool:
 
 
 def _numbered_path(path: Path, rotated: Path, number: int) -> Path:
-    ending = ".gz" if rotated.suffix == ".gz" else ""
-    return path.with_name(f"{path.name}.{number}{ending}")
+    suffix = ".gz" if rotated.suffix == ".gz" else ""
+    return path.with_name(f"{path.name}.{number}{suffix}")
 
 
 def _size(path: Path) -> int:

@@ -22,7 +22,7 @@ log = structlog.get_logger(__name__)
 _FNAME_FLAG = 0x08
 _HEADER_BYTES = 10
 _CHUNK = 1 << 20
-_LEVEL = 1  # logs shrink well at any level; the machine has containers to run
+_GZIP_LEVEL = 1  # logs compress well even at the fastest level
 
 
 @dataclass(slots=True)
@@ -35,7 +35,7 @@ class Segment:
     is_compressed: bool
 
     def is_same(self, other: Segment) -> bool:
-        """Return whether both are the same records, compressed or not."""
+        """Return whether both segments are the same log file, compressed or not."""
         return (self.device, self.inode) == (other.device, other.inode)
 
     def close(self) -> None:
@@ -109,7 +109,7 @@ def compress(path: Path, rename_lock: threading.Lock) -> None:
     try:
         _write_gzip(path, unfinished)
     except OSError:
-        unfinished.unlink(missing_ok=True)  # on a full disk every block counts
+        unfinished.unlink(missing_ok=True)  # the disk may be full, so free the space
         raise
     with rename_lock:
         unfinished.rename(path.with_name(f"{path.name}.gz"))
@@ -120,7 +120,7 @@ def _write_gzip(path: Path, target: Path) -> None:
     with path.open("rb") as plain, target.open("wb") as out:
         info = os.fstat(plain.fileno())
         os.fchmod(out.fileno(), 0o640)
-        with gzip.GzipFile(str(info.st_ino), "wb", _LEVEL, out, int(info.st_mtime)) as packed:
+        with gzip.GzipFile(str(info.st_ino), "wb", _GZIP_LEVEL, out, int(info.st_mtime)) as packed:
             while chunk := plain.read(_CHUNK):
                 packed.write(chunk)
 

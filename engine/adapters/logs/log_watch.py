@@ -79,7 +79,7 @@ class LogWatch:
                 listener()
 
     def _forget(self, watch: int) -> None:
-        """Drop a removed watch; notify its listeners once more through the caller's loop."""
+        """Drop a removed watch, and notify its listeners one last time."""
         for listener in self._listeners.pop(watch, ()):
             listener()
         self._directories = {

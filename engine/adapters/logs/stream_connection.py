@@ -15,7 +15,7 @@ _WRITE_TIMEOUT_S = 30.0
 
 
 class StreamConnection:
-    """Implements `LogLink` for tcp, with and without TLS, and unix."""
+    """Implements `LogConnection` for TCP, TLS and Unix stream sockets."""
 
     def __init__(
         self, server: LogServer, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
@@ -31,7 +31,7 @@ class StreamConnection:
             reader, writer = await asyncio.open_unix_connection(server.path)
         else:
             reader, writer = await asyncio.open_connection(server.host, server.port, ssl=tls)
-        # `drain` then returns when the kernel has all of it.
+        # Make `drain` wait until all data has been handed to the kernel.
         writer.transport.set_write_buffer_limits(high=0)
         return cls(server, reader, writer)
 

@@ -1,4 +1,4 @@
-"""Bundles on disk, below the exec root: a tmpfs, so that a reboot deletes them."""
+"""OCI bundle directories. They are stored in the exec root, a tmpfs, so a reboot deletes them."""
 
 from __future__ import annotations
 
@@ -52,18 +52,18 @@ class BundleDirectories:
 
     async def list_ids(self) -> set[str]:
         """Return the containers that have a bundle."""
-        return await asyncio.to_thread(_names, self._root)
+        return await asyncio.to_thread(_list_names, self._root)
 
 
 def _write_bundle(directory: Path, spec: Mapping[str, Any]) -> None:
-    _refuse_links(str(spec["root"]["path"]))
+    _check_system_directories(str(spec["root"]["path"]))
     _write(directory, "config.json", spec)
 
 
-def _refuse_links(rootfs: str) -> None:
-    """Reject a rootfs whose system directories are links or files.
+def _check_system_directories(rootfs: str) -> None:
+    """Reject a rootfs whose /dev, /proc or /sys is a symlink or a file.
 
-    Runtimes without the fix of CVE-2026-41579 follow a linked /dev and create device links on the
+    Runtimes without the fix of CVE-2026-41579 follow a symlinked /dev and create links on the
     host. The check cannot be evaded: only the container writes to its rootfs, and it is not
     running yet.
     """
@@ -73,7 +73,7 @@ def _refuse_links(rootfs: str) -> None:
         except FileNotFoundError:
             continue
         except OSError as error:
-            raise Internal(f"cannot look at {rootfs}: {error.strerror}") from error
+            raise Internal(f"cannot stat {rootfs}: {error.strerror}") from error
         if not stat.S_ISDIR(info.st_mode):
             raise RuntimeFailed(f"the container's /{name} is not a directory: refused")
 
@@ -88,7 +88,7 @@ def _write(directory: Path, name: str, content: Mapping[str, Any]) -> None:
         raise Internal(f"cannot write {directory / name}: {error.strerror}") from error
 
 
-def _names(root: Path) -> set[str]:
+def _list_names(root: Path) -> set[str]:
     try:
         return {entry.name for entry in root.iterdir()}
     except FileNotFoundError:

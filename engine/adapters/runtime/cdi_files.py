@@ -1,4 +1,4 @@
-"""Read vendors' device specifications from directories of the host."""
+"""Read Container Device Interface (CDI) spec files from the host."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _MAX_BYTES = 16 << 20
 
 
 def read_specs(directories: Iterable[Path]) -> list[CdiSpec]:
-    """Return the specifications, those of a later directory last; a bad file is logged."""
+    """Return the specs in the order of `directories`; log and skip invalid files."""
     specs = []
     for directory in directories:
         try:
@@ -33,10 +33,10 @@ def read_specs(directories: Iterable[Path]) -> list[CdiSpec]:
 def _read(file: Path) -> CdiSpec | None:
     try:
         if file.suffix == ".json":
-            spec = msgspec.json.decode(_content(file), type=CdiSpec)
+            spec = msgspec.json.decode(_read_limited(file), type=CdiSpec)
         elif file.suffix in {".yaml", ".yml"}:
             # PyYAML is only necessary on hosts whose vendor writes YAML.
-            spec = msgspec.yaml.decode(_content(file), type=CdiSpec)
+            spec = msgspec.yaml.decode(_read_limited(file), type=CdiSpec)
         else:
             return None
     except (OSError, ImportError, msgspec.MsgspecError) as error:
@@ -48,6 +48,6 @@ def _read(file: Path) -> CdiSpec | None:
     return spec
 
 
-def _content(file: Path) -> bytes:
+def _read_limited(file: Path) -> bytes:
     with file.open("rb") as opened:
         return opened.read(_MAX_BYTES)

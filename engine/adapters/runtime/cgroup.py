@@ -1,4 +1,4 @@
-"""Find a process's cgroup, under cgroup v1 and v2."""
+"""Locate cgroups under v1 and v2, detect OOM kills, and speed up cgroup migration."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ _WARMUP_GAP_S = 0.008
 class MigrationWarmup:
     """Speeds up the runtime's migration of a process into a container's cgroup.
 
-    After an idle period, the kernel delays the first migration by a grace period of 6 to 16 ms, but
-    not the migrations that follow soon after. So while the runtime is still starting, the daemon
-    migrates itself to its current cgroup, and the delay overlaps with the runtime's start.
+    After an idle period, the first migration waits for an RCU grace period of 6 to 16 ms;
+    migrations that follow soon after do not. While the runtime is still starting, the daemon
+    therefore migrates itself to its current cgroup, so that the wait overlaps with that startup.
     """
 
     def __init__(self) -> None:
@@ -28,13 +28,13 @@ class MigrationWarmup:
         self._running: asyncio.Future[None] | None = None
 
     def prepare(self) -> None:
-        """Start in the background; one preparation at a time serves all callers."""
+        """Start a warm-up in the background, unless one is already running."""
         if self._running is None or self._running.done():
             loop = asyncio.get_running_loop()
             self._running = loop.run_in_executor(self._executor, _migrate_self_twice)
 
-    async def done(self) -> None:
-        """Return once no preparation is running."""
+    async def wait(self) -> None:
+        """Wait for the current warm-up, if any."""
         if self._running is not None:
             await self._running
 

@@ -1,4 +1,8 @@
-"""Read and write a container's rootfs from a chroot: small jobs in a thread, others in a worker."""
+"""Read and write a container's rootfs for `docker cp`, `export`, `diff` and `commit`.
+
+All access happens inside a chroot, so that symlinks cannot escape the rootfs. Small jobs run in a
+thread; larger jobs run in a worker process (`engine/adapters/trees/worker.py`).
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ from engine.adapters.trees.changes import ChangeScanner, pack_changes
 from engine.adapters.trees.extract import extract
 from engine.adapters.trees.pack import Packer
 from engine.adapters.trees.tarwriter import MemoryOutput, SizeLimitExceeded
-from engine.adapters.trees.worker import NAMESPACE, chroot_into, format_error
+from engine.adapters.trees.worker import NAMESPACE_PREFIX, chroot_into, format_error
 from engine.adapters.unpacking.source import StreamSource, compression
 from engine.adapters.worker_launcher import (
     find_package_path,
@@ -49,7 +53,7 @@ _CHUNK = 1 << 20
 # Copies within these limits take milliseconds, and need no worker process.
 _MAX_THREAD_BYTES = 512 << 10
 _MAX_THREAD_ENTRIES = 500
-# Clients send chunks of 32 KiB; fewer and larger ones wake the process less often.
+# Clients send chunks of 32 KiB; batching them wakes the worker less often.
 _WRITE_BYTES = 256 << 10
 _KILL_TIMEOUT_S = 10.0
 _CHANGES_TIMEOUT_S = 600.0
@@ -89,9 +93,9 @@ class ChrootArchiver:
     ) -> None:
         """Extract a plain or compressed tar as it arrives.
 
-        In a running container with a user namespace, this has only the privileges of the
-        container's own root: the container may swap symlinks meanwhile, and see files of the host
-        that it may not write to.
+        If a running container has a user namespace, extraction has only the privileges of the
+        container's root user. The container could otherwise swap a symlink to redirect a write
+        to a mounted host file that it is not allowed to modify.
         """
         head = await _read_head(chunks)
         error: str | None
@@ -112,7 +116,7 @@ class ChrootArchiver:
         opened, _ = await self._run_in_rootfs(view, request.path, lambda: None)
         try:
             owner = "{}:{}".format(*request.owner) if request.owner else ""
-            namespace = "" if opened.user is None else f"{NAMESPACE}{opened.user}"
+            namespace = "" if opened.user is None else f"{NAMESPACE_PREFIX}{opened.user}"
             process = await _start_worker(
                 opened, "place", namespace or _ids_argument(view.ids), str(opened.root),
                 request.path, "1" if request.no_overwrite_dir_non_dir else "0", owner, self._zstd,
@@ -128,16 +132,16 @@ class ChrootArchiver:
             opened.close()
 
     async def changes(self, layers: LayerPaths) -> list[FileChange]:
-        """Return the differences from the layers below, parents first."""
+        """Return the changes of the writable layer against the lower layers, parents first."""
         chunks = await _stream_worker(None, "changes", *_layer_arguments(layers))
         try:
             async with asyncio.timeout(_CHANGES_TIMEOUT_S):
-                text = b"".join([chunk async for chunk in chunks])
+                output = b"".join([chunk async for chunk in chunks])
         finally:
             await chunks.aclose()
         return [
             FileChange(line[1:].decode(errors="replace"), int(line[:1]))
-            for line in text.split(b"\0")[:-1]
+            for line in output.split(b"\0")[:-1]
         ]
 
     async def write_changes(self, layers: LayerPaths, file: int) -> None:
@@ -160,9 +164,9 @@ class ChrootArchiver:
     async def _run_in_rootfs(
         self, view: RootfsView, path: str, work: Callable[[], Result]
     ) -> tuple[OpenView, Result]:
-        """Open a rootfs, and run quick work in a thread chrooted to it; return both results.
+        """Open a rootfs and run `work` in a thread chrooted to it; return the view and the result.
 
-        The work must not import modules: they would come from the container.
+        The work must not import modules: they would be loaded from the container's files.
         """
         await self._create_mount_points(view)
 
@@ -188,7 +192,7 @@ class ChrootArchiver:
 
 
 class _MemoryChunks:
-    """Chunks of bytes in memory."""
+    """An async stream that yields bytes from memory as a single chunk."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content
@@ -258,7 +262,7 @@ async def _start_worker(
             stdin=stdin, stdout=stdout, stderr=PIPE, pass_fds=passed, limit=2 * _CHUNK,
         )  # fmt: skip
     except OSError as error:
-        raise Internal(f"cannot start the process that reads files: {error}") from error
+        raise Internal(f"cannot start the archive worker: {error}") from error
 
 
 async def _feed(process: Process, chunks: AsyncIterator[bytes]) -> None:
@@ -307,7 +311,7 @@ def _pack_small(path: str, name: str, ids: IdMaps | None) -> bytes | None:
     """Return the tar of a path; None if it is too large, or if the worker must report an error."""
     output = MemoryOutput(_MAX_THREAD_BYTES)
     try:
-        Packer(output, ids).path(path, os.fsencode(name))
+        Packer(output, ids).add_path(path, os.fsencode(name))
         return output.content()
     except (SizeLimitExceeded, OSError):
         return None
@@ -342,8 +346,8 @@ def _write_small_layer(layers: LayerPaths, file: int) -> bool:
 
 
 def _extract_small(request: ExtractRequest, content: bytes, ids: IdMaps | None) -> str | None:
-    """Unpack a small tar; return an error in the worker's form."""
-    os.umask(0)  # of this thread only, like its root
+    """Unpack a small tar; return an error line in the worker's format, or None."""
+    os.umask(0)  # affects only this thread, which has unshared CLONE_FS
     source = StreamSource(iter((content,)))
     try:
         extract(
@@ -384,18 +388,18 @@ def _layer_arguments(layers: LayerPaths) -> list[str]:
 
 def _translate_os_error(error: OSError, path: str) -> SkepError:
     if isinstance(error, ContainerGone):
-        return Conflict("the container ended meanwhile")
+        return Conflict("the container exited during the operation")
     if error.errno in {errno.ENOENT, errno.ELOOP}:
         return PathMissing(path)
     if error.errno == errno.ENOTDIR:
         return NotADirectoryPath(path)
     if error.errno == errno.ENAMETOOLONG:
         return InvalidArgument(f"{path[:64]}...: file name too long")
-    return Internal(f"cannot enter the container's files: {error}")
+    return Internal(f"cannot access the container's filesystem: {error}")
 
 
 def _translate_worker_error(output: str, path: str) -> SkepError:
-    """Return the error for the worker's last line."""
+    """Convert the last line of a worker's stderr, "KIND MESSAGE", to an exception."""
     kind, _, text = output.splitlines()[-1].partition(" ")
     match kind:
         case "missing":

@@ -1,9 +1,10 @@
-"""Monitors: one conmon per process, which keeps its stdio, log and exit status without the daemon.
+"""Run conmon, the monitor that holds a process's stdio, log and exit status without the daemon.
 
-conmon gets its options as arguments and communicates through pipes (its first line has the pid or
-the error), a fifo `ctl` (terminal size, reopening the log), a socket `attach`, and the files `exit`
-and `oom`, all in the given directory. It stays our child (`--sync`), in its own session: that saves
-a second fork, and it still outlives the daemon.
+Each container and each exec has its own conmon. It takes its options as arguments, and reports the
+pid or an error as the first line on a sync pipe. Its directory contains the fifo `ctl` (resize the
+terminal, reopen the log), the socket `attach`, and the files `exit` and `oom`. With `--sync`,
+conmon remains the daemon's child, which saves a second fork. It runs in its own session, so it
+still outlives the daemon.
 """
 
 from __future__ import annotations
@@ -37,9 +38,9 @@ from engine.adapters.runtime.runtime_command import (
 )
 from engine.core.errors import RuntimeFailed
 from engine.core.runtime.runtime_errors import (
-    create_failure,
-    exec_failure,
     exit_code_of,
+    format_create_error,
+    format_exec_error,
     last_error,
 )
 from engine.ports.runtime import ExecSpec, MonitoredProcess, MonitorExit, MonitorSpec
@@ -49,14 +50,14 @@ from process.tasks import finish_in_thread, run_to_completion
 log = structlog.get_logger(__name__)
 
 _CREATE_TIMEOUT_S = 120.0
-_IDENTITY = "monitor.json"
+_IDENTITY_FILE = "monitor.json"
 _RUNTIME_LOG = "runtime.log"
 _MAX_TMPDIR_LENGTH = 80
-_MAX_SIDE = 1000
+_MAX_TTY_DIMENSION = 1000
 
 
 class _Report(msgspec.Struct):
-    """A line of the monitor: `data` is the pid, or negative on failure."""
+    """A message on conmon's sync pipe: `data` is the pid, or negative on failure."""
 
     data: int
     message: str = ""
@@ -72,9 +73,9 @@ class _Identity(msgspec.Struct):
 @dataclass(slots=True)
 class _Spawned:
     pid: int
-    reports: int  # read end of the pipe for the pid
-    attached: int = -1  # read end of the pipe that reports the attach socket
-    start_pipe: int = -1  # write end of the pipe that lets an exec run
+    sync_pipe: int  # read end; conmon reports the pid or an error
+    attach_pipe: int = -1  # read end; conmon reports that the attach socket is ready
+    start_pipe: int = -1  # write end; a byte lets conmon start the exec
 
 
 class Conmon:
@@ -86,7 +87,7 @@ class Conmon:
         self._waits: dict[tuple[int, int], asyncio.Task[MonitorExit]] = {}
 
     async def create(self, spec: MonitorSpec) -> MonitoredProcess:
-        """Create a container; see the port."""
+        """Create a container; see `Monitor.create`."""
         target = f"k8s-file:{spec.log_path}" if spec.log_path else "none"
         arguments = [
             *self._arguments(spec.runtime, spec.container_id, spec.bundle),
@@ -97,12 +98,12 @@ class Conmon:
         try:
             report = await self._read_report(spawned)
         finally:
-            os.close(spawned.reports)
+            os.close(spawned.sync_pipe)
         _check_create(spec, report)
         return _save_identity(spec.bundle, spawned.pid, report.data)
 
     async def exec(self, spec: ExecSpec) -> tuple[MonitoredProcess, ConmonStream]:
-        """Run a process in a container; see the port."""
+        """Run a process in a container; see `Monitor.exec`."""
         arguments = [
             *self._arguments(spec.runtime, spec.container_id, spec.directory),
             *("-l", "none", "-e", "--exec-attach"),
@@ -111,12 +112,12 @@ class Conmon:
         ]
         spawned = self._spawn(arguments, spec.directory, is_exec=True)
         try:
-            stream = await _connect_early(spec.directory, spawned)
+            stream = await _attach_before_exec(spec.directory, spawned)
             try:
                 if not spec.tty:
-                    inherited = (spawned.reports, spawned.attached, spawned.start_pipe)
+                    inherited = (spawned.sync_pipe, spawned.attach_pipe, spawned.start_pipe)
                     pipes = open_output_pipes(spawned.pid, inherited, stdin=spec.stdin)
-                    stream.follow(LateOutput(pipes))
+                    stream.set_late_output(LateOutput(pipes))
                 os.write(spawned.start_pipe, b"\0")
                 report = await self._read_report(spawned)
                 _check_exec(spec, report)
@@ -124,9 +125,9 @@ class Conmon:
                 stream.close()
                 raise
         finally:
-            for descriptor in (spawned.reports, spawned.attached, spawned.start_pipe):
+            for descriptor in (spawned.sync_pipe, spawned.attach_pipe, spawned.start_pipe):
                 os.close(descriptor)
-        stream.watch(report.data)
+        stream.watch_process(report.data)
         return _save_identity(spec.directory, spawned.pid, report.data), stream
 
     async def attach(self, directory: Path) -> ConmonStream:
@@ -134,17 +135,17 @@ class Conmon:
         identity = _read_identity(directory)
         stream = await connect(directory)
         if identity is not None:
-            stream.watch(identity.pid)
+            stream.watch_process(identity.pid)
         return stream
 
     def resize(self, directory: Path, height: int, width: int) -> None:
         """Set the terminal's size in characters.
 
-        Newer monitors accept no side above 1000, older ones accept any: all get the nearest
-        permitted size first.
+        Newer conmon versions reject dimensions above 1000, while older versions accept any. So send
+        the clamped size first, and then the exact size.
         """
-        nearest = min(height, _MAX_SIDE), min(width, _MAX_SIDE)
-        for size in dict.fromkeys([nearest, (height, width)]):
+        clamped = min(height, _MAX_TTY_DIMENSION), min(width, _MAX_TTY_DIMENSION)
+        for size in dict.fromkeys([clamped, (height, width)]):
             _send_command(directory, f"1 {size[0]} {size[1]}\n")
 
     def reopen_log(self, directory: Path) -> None:
@@ -186,7 +187,7 @@ class Conmon:
         return await asyncio.shield(task)
 
     def last_exit(self, directory: Path) -> MonitorExit | None:
-        """Return the monitor's record of an exit that no daemon saw, None if there is none."""
+        """Read the exit status from the monitor's exit file; None if there is none."""
         try:
             with (directory / "exit").open("rb") as file:
                 code = int(file.read(16))
@@ -224,37 +225,38 @@ class Conmon:
         return arguments
 
     def _spawn(self, arguments: list[str], directory: Path, *, is_exec: bool) -> _Spawned:
-        """Start a monitor in its directory, where it leaves the file `oom`."""
+        """Start a monitor in `directory`, where it creates the file `oom` after an OOM kill."""
         self._warmup.prepare()
-        reports, reports_child = os.pipe()
-        spawned = _Spawned(0, reports)
+        sync_pipe, sync_pipe_child = os.pipe()
+        spawned = _Spawned(0, sync_pipe)
         environment = {"PATH": os.environ.get("PATH", os.defpath)}
-        environment["_OCI_SYNCPIPE"] = str(reports_child)
+        environment["_OCI_SYNCPIPE"] = str(sync_pipe_child)
         exec_root = str(self._settings.current.exec_root)
         if len(exec_root) < _MAX_TMPDIR_LENGTH:
             environment["TMPDIR"] = exec_root
-        children = [reports_child]
+        child_fds = [sync_pipe_child]
         if is_exec:
-            spawned.attached, attached_child = os.pipe()
-            start_child, spawned.start_pipe = os.pipe()
-            os.write(spawned.start_pipe, b"\0")  # the first wait is for a cgroup that we do not set
-            environment["_OCI_ATTACHPIPE"] = str(attached_child)
-            environment["_OCI_STARTPIPE"] = str(start_child)
-            children += [attached_child, start_child]
+            spawned.attach_pipe, attach_pipe_child = os.pipe()
+            start_pipe_child, spawned.start_pipe = os.pipe()
+            # conmon first waits to be moved to a cgroup; that step is not needed here.
+            os.write(spawned.start_pipe, b"\0")
+            environment["_OCI_ATTACHPIPE"] = str(attach_pipe_child)
+            environment["_OCI_STARTPIPE"] = str(start_pipe_child)
+            child_fds += [attach_pipe_child, start_pipe_child]
         try:
-            spawned.pid = _start(arguments, directory, environment, children)
+            spawned.pid = _start(arguments, directory, environment, child_fds)
         except OSError as error:
-            for descriptor in (reports, spawned.attached, spawned.start_pipe):
+            for descriptor in (sync_pipe, spawned.attach_pipe, spawned.start_pipe):
                 if descriptor >= 0:
                     os.close(descriptor)
             raise Internal(f"cannot start the monitor: {error.strerror}") from error
         finally:
-            for descriptor in children:
+            for descriptor in child_fds:
                 os.close(descriptor)
         return spawned
 
     async def _read_report(self, spawned: _Spawned) -> _Report:
-        """Read the result of the start; on failure, the monitor has exited on return."""
+        """Read the monitor's report; if it is a failure, kill and reap the monitor."""
         if cgroup := self._settings.current.monitor_cgroup:
             try:
                 await finish_in_thread(move_to_cgroup, cgroup, spawned.pid)
@@ -262,7 +264,7 @@ class Conmon:
                 log.warning("monitor.not_moved", cgroup=cgroup, reason=str(error))
         try:
             async with asyncio.timeout(_CREATE_TIMEOUT_S):
-                line = await _read_line(spawned.reports)
+                line = await _read_line(spawned.sync_pipe)
             report = msgspec.json.decode(line, type=_Report) if line else _Report(-1)
         except (TimeoutError, asyncio.CancelledError, msgspec.MsgspecError) as error:
             await run_to_completion(_kill(spawned.pid))
@@ -276,11 +278,11 @@ class Conmon:
         return report
 
 
-async def _connect_early(directory: Path, spawned: _Spawned) -> ConmonStream:
+async def _attach_before_exec(directory: Path, spawned: _Spawned) -> ConmonStream:
     """Connect to an exec's monitor before it runs anything; after a failure, kill the monitor."""
     try:
         async with asyncio.timeout(_CREATE_TIMEOUT_S):
-            await _read_line(spawned.attached)
+            await _read_line(spawned.attach_pipe)
         return await connect(directory)
     except BaseException as error:
         await run_to_completion(_kill(spawned.pid))
@@ -308,7 +310,7 @@ def _start(
         stderr=subprocess.DEVNULL,
         start_new_session=True,
     )
-    # We wait through a descriptor. `subprocess` must not wait by pid, which may belong to another
+    # The daemon waits on a pidfd. `subprocess` must not wait by pid, which may belong to another
     # process by then.
     process.returncode = 0
     return process.pid
@@ -362,13 +364,17 @@ def _runtime_error(directory: Path, report: _Report) -> str:
 def _check_create(spec: MonitorSpec, report: _Report) -> None:
     if report.data <= 0:
         reason = _runtime_error(spec.bundle, report)
-        raise RuntimeFailed(create_failure(reason, name_of(spec.runtime)), exit_code_of(reason))
+        raise RuntimeFailed(
+            format_create_error(reason, name_of(spec.runtime)), exit_code_of(reason)
+        )
 
 
 def _check_exec(spec: ExecSpec, report: _Report) -> None:
     if report.data <= 0:
         reason = _runtime_error(spec.directory, report)
-        raise RuntimeFailed(exec_failure(reason, name_of(spec.runtime)), _exec_exit_code(reason))
+        raise RuntimeFailed(
+            format_exec_error(reason, name_of(spec.runtime)), _exec_exit_code(reason)
+        )
 
 
 def _exec_exit_code(reason: str) -> int:
@@ -379,20 +385,20 @@ def _exec_exit_code(reason: str) -> int:
 def _save_identity(directory: Path, monitor_pid: int, pid: int) -> MonitoredProcess:
     started = pidfd.start_time(monitor_pid) or 0
     identity = _Identity(monitor_pid, started, pid, memory_cgroup(pid))
-    (directory / _IDENTITY).write_bytes(msgspec.json.encode(identity))
+    (directory / _IDENTITY_FILE).write_bytes(msgspec.json.encode(identity))
     return MonitoredProcess(directory, monitor_pid, started, pid)
 
 
 def _read_identity(directory: Path) -> _Identity | None:
     try:
-        return msgspec.json.decode((directory / _IDENTITY).read_bytes(), type=_Identity)
+        return msgspec.json.decode((directory / _IDENTITY_FILE).read_bytes(), type=_Identity)
     except (OSError, msgspec.MsgspecError):
         return None
 
 
 def _was_oom_killed(directory: Path) -> bool:
-    # The monitor may miss the event if the exit follows immediately. The cgroup also counts kills,
-    # and exists until the runtime deletes it.
+    # The monitor may miss the OOM event if the exit follows immediately, so also check the cgroup's
+    # oom_kill counter. The cgroup exists until the runtime deletes it.
     if (directory / "oom").exists():
         return True
     identity = _read_identity(directory)

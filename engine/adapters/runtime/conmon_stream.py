@@ -1,10 +1,10 @@
-"""A client's connection to a monitored process: conmon's attach socket.
+"""A client's connection to a monitored process, through conmon's attach socket.
 
-Every packet from the monitor is a stream number (2 stdout, 3 stderr) and up to 8 KiB; packets to it
-are stdin, at most 32 KiB each. The monitor is one thread that blocks on a slow reader: its log and
-its other readers would wait too. So this reads ahead up to a limit, and only then slows down the
-process. After the process exits, it reads the little that remains in the pipes, so
-that a stalled reader cannot delay the exit.
+Each packet from the monitor has a stream number (2 stdout, 3 stderr) and up to 8 KiB of output.
+Packets to the monitor carry stdin, at most 32 KiB each. The monitor is single-threaded, so a slow
+reader would also block its log and its other readers. This module therefore reads ahead up to a
+limit before it applies backpressure. Once the process has exited, the limit is lifted, so that a
+stalled reader cannot delay the exit.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from api.errors import Internal
 from engine.adapters.runtime.late_output import LateOutput
 from engine.adapters.runtime.pidfd import has_exited, resolve_future
 
-_PACKET = 65536
-_STDIN_PACKET = 32768
-_CHUNK = 256 * 1024
+_RECV_BYTES = 65536
+_STDIN_PACKET_BYTES = 32768
+_MAX_BYTES_PER_WAKEUP = 256 * 1024
 _READ_AHEAD_BYTES = 1 << 20
 _POLL_S = 0.5
 _CONNECT_TIMEOUT_S = 10.0
-# Packets waiting in the kernel: the default size holds too few of 8 KiB.
-_SOCKET_BUFFER = 1 << 20
+# The default socket buffer holds too few 8 KiB packets.
+_SOCKET_BUFFER_BYTES = 1 << 20
 
 
 class ConmonStream:
@@ -35,39 +35,39 @@ class ConmonStream:
 
     def __init__(self, connection: socket.socket) -> None:
         self._socket = connection
-        self._process = -1
+        self._pidfd = -1
         self._loop = asyncio.get_running_loop()
         self._chunks: deque[tuple[int, list[bytes]]] = deque()
         self._buffered_bytes = 0
-        self._at_end = False
+        self._at_eof = False
         self._was_reset = False
         self._is_closed = False
         self._is_paused = False
-        self._arrival: asyncio.Future[None] | None = None
+        self._read_waiter: asyncio.Future[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._writer: asyncio.Future[None] | None = None
-        self._late: LateOutput | None = None
+        self._write_waiter: asyncio.Future[None] | None = None
+        self._late_output: LateOutput | None = None
         self._loop.add_reader(connection.fileno(), self._on_readable)
 
-    def watch(self, pid: int) -> None:
-        """Set the process of this stream: after its exit the read-ahead limit does not apply."""
+    def watch_process(self, pid: int) -> None:
+        """Watch the process for its exit, after which the read-ahead limit no longer applies."""
         with contextlib.suppress(OSError):
-            self._process = os.pidfd_open(pid)
+            self._pidfd = os.pidfd_open(pid)
 
-    def follow(self, late: LateOutput) -> None:
+    def set_late_output(self, late: LateOutput) -> None:
         """Continue with the output of child processes after the monitor exits."""
-        self._late = late
+        self._late_output = late
 
     async def read(self) -> tuple[int, bytes] | None:
         """Return (stream, payload), None at the end. One reader at a time."""
         while not self._chunks:
-            if self._at_end or self._is_closed:
-                return await self._late.read() if self._late is not None else None
-            self._arrival = self._loop.create_future()
+            if self._at_eof or self._is_closed:
+                return await self._late_output.read() if self._late_output is not None else None
+            self._read_waiter = self._loop.create_future()
             try:
-                await self._arrival
+                await self._read_waiter
             finally:
-                self._arrival = None
+                self._read_waiter = None
         stream, parts = self._chunks.popleft()
         payload = parts[0] if len(parts) == 1 else b"".join(parts)
         self._buffered_bytes -= len(payload)
@@ -80,13 +80,13 @@ class ConmonStream:
         view = memoryview(data)
         while view and not self._is_closed:
             try:
-                self._socket.send(view[:_STDIN_PACKET])
+                self._socket.send(view[:_STDIN_PACKET_BYTES])
             except BlockingIOError:
                 await self._wait_writable()
             except OSError:
                 return
             else:
-                view = view[_STDIN_PACKET:]
+                view = view[_STDIN_PACKET_BYTES:]
 
     def write_eof(self) -> None:
         """Close stdin, unless the spec has `leave_stdin_open`."""
@@ -104,17 +104,17 @@ class ConmonStream:
         if self._timer is not None:
             self._timer.cancel()
         self._socket.close()
-        if self._late is not None:
-            self._late.close()
-        if self._process >= 0:
-            os.close(self._process)
+        if self._late_output is not None:
+            self._late_output.close()
+        if self._pidfd >= 0:
+            os.close(self._pidfd)
         self._wake()
-        if self._writer is not None:
-            resolve_future(self._writer)
+        if self._write_waiter is not None:
+            resolve_future(self._write_waiter)
 
     def _on_readable(self) -> None:
         received = 0
-        while received < _CHUNK:
+        while received < _MAX_BYTES_PER_WAKEUP:
             packet = self._receive()
             if packet is None:
                 break
@@ -123,7 +123,7 @@ class ConmonStream:
                 break
             self._store(packet)
             received += len(packet)
-        if self._buffered_bytes >= _READ_AHEAD_BYTES and not self._at_end:
+        if self._buffered_bytes >= _READ_AHEAD_BYTES and not self._at_eof:
             self._pause()
         self._wake()
 
@@ -134,7 +134,7 @@ class ConmonStream:
         that is still queued. That error only concerns the input.
         """
         try:
-            return self._socket.recv(_PACKET)
+            return self._socket.recv(_RECV_BYTES)
         except BlockingIOError:
             return None
         except ConnectionResetError:
@@ -157,7 +157,7 @@ class ConmonStream:
             self._chunks.append((stream, [payload]))
 
     def _finish(self) -> None:
-        self._at_end = True
+        self._at_eof = True
         self._loop.remove_reader(self._socket.fileno())
 
     def _pause(self) -> None:
@@ -166,8 +166,8 @@ class ConmonStream:
         self._timer = self._loop.call_later(_POLL_S, self._poll_exit)
 
     def _poll_exit(self) -> None:
-        """Ignore the limit once the process has exited: the rest is small."""
-        if self._process < 0 or has_exited(self._process):
+        """Lift the read-ahead limit once the process has exited, since little output remains."""
+        if self._pidfd < 0 or has_exited(self._pidfd):
             self._is_paused = False
             self._loop.add_reader(self._socket.fileno(), self._drain)
         else:
@@ -188,16 +188,16 @@ class ConmonStream:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        if not self._at_end and not self._is_closed:
+        if not self._at_eof and not self._is_closed:
             self._loop.add_reader(self._socket.fileno(), self._on_readable)
 
     def _wake(self) -> None:
-        if self._arrival is not None:
-            resolve_future(self._arrival)
+        if self._read_waiter is not None:
+            resolve_future(self._read_waiter)
 
     async def _wait_writable(self) -> None:
-        self._writer = self._loop.create_future()
-        writer = self._writer
+        self._write_waiter = self._loop.create_future()
+        writer = self._write_waiter
         descriptor = self._socket.fileno()
         self._loop.add_writer(descriptor, resolve_future, writer)
         try:
@@ -205,7 +205,7 @@ class ConmonStream:
         finally:
             if not self._is_closed:
                 self._loop.remove_writer(descriptor)
-            self._writer = None
+            self._write_waiter = None
 
 
 async def connect(directory: Path) -> ConmonStream:
@@ -216,7 +216,7 @@ async def connect(directory: Path) -> ConmonStream:
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     connection.settimeout(0)
     try:
-        connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SOCKET_BUFFER)
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SOCKET_BUFFER_BYTES)
         async with asyncio.timeout(_CONNECT_TIMEOUT_S):
             await _connect(connection, directory)
     except BaseException as error:

@@ -1,4 +1,4 @@
-"""The files that the engine keeps for containers, on a local disk."""
+"""Per-container files on the host: hosts, hostname, resolv.conf and the shareable /dev/shm."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ log = structlog.get_logger(__name__)
 _ID = re.compile(r"[0-9a-f]{64}")
 # Files in a container's directory, besides its log. Other engines' directories contain other files.
 _OWN_FILES = frozenset({"hosts", "hostname", "resolv.conf", "shm"})
-# Only static binaries: the container's image lacks the libraries of others.
+# Only static binaries qualify, because the container's image may lack shared libraries.
 INIT_BINARIES = ("docker-init", "catatonit", "tini-static")
-# A container can write to its files; larger ones than this stay unchanged.
+# A container can grow its own files, so files of this size or larger are not edited.
 _MAX_EDIT_BYTES = 1 << 20
 _INIT_SEARCH_PATH = (
     "/usr/libexec/docker:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -56,7 +56,7 @@ class DiskContainerFiles:
         return self._root / container_id
 
     async def write(self, container_id: str, files: Mapping[str, str]) -> None:
-        """Write these files, readable for all; create a missing directory. Errors: Internal."""
+        """Write these files, world-readable; create a missing directory. Errors: Internal."""
         await finish_in_thread(_write, self.directory(container_id), files, self._owner)
 
     async def edit(self, container_id: str, name: str, change: Callable[[str], str]) -> None:
@@ -94,7 +94,7 @@ class DiskContainerFiles:
         )
 
     async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
-        """Return the real path of each host path that leads to a socket."""
+        """Map each host path that resolves to a socket to its real path."""
         return await asyncio.to_thread(
             lambda: {path: os.path.realpath(path) for path in paths if _is_socket(path)}
         )
@@ -102,7 +102,7 @@ class DiskContainerFiles:
     async def remount_socket(
         self, pid: int, source: str, destination: str, *, read_only: bool
     ) -> None:
-        """Mount a host socket in a process's container, unless it is there. Errors: Internal."""
+        """Mount a host socket in the container of `pid`, if not yet mounted. Errors: Internal."""
         try:
             await in_own_thread(
                 lambda: remount_socket(pid, source, destination, read_only=read_only)

@@ -1,7 +1,7 @@
 """Freeze and thaw a cgroup as the runtime does, without starting the runtime.
 
-The runtime asks the kernel whether a container is paused and stores nothing itself, so both ways
-can be mixed.
+The runtime reads the paused state from the kernel and does not store it, so these functions can be
+mixed with `runc pause` and `runc resume`.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _POLL_S = 0.001
 def set_frozen(cgroups: Mapping[str, str], *, frozen: bool) -> bool:
     """Freeze or thaw, and return once it is done; False on failure or timeout.
 
-    `cgroups` are directories by controller, "" for the single cgroup of v2. Blocks for at most
+    `cgroups` maps controllers to directories; the key "" is for cgroup v2. Blocks for at most
     a second. If freezing fails, the cgroup is thawed again.
     """
     if directory := cgroups.get("freezer"):

@@ -16,7 +16,7 @@ from contextlib import suppress
 from engine.adapters.runtime.pidfd import resolve_future
 
 TIMEOUT_S = 2.0
-# The default capacity of a pipe: one read empties it.
+# The default maximum capacity of a pipe, so that a single read drains it.
 _PIPE_BYTES = 1 << 20
 _STDOUT = 1
 
@@ -67,18 +67,18 @@ class LateOutput:
                 self._loop.remove_reader(descriptor)
 
 
-def open_output_pipes(monitor_pid: int, others: Collection[int], *, stdin: bool) -> list[int]:
+def open_output_pipes(monitor_pid: int, daemon_pipes: Collection[int], *, stdin: bool) -> list[int]:
     """Open the pipes that a monitor created for a command without a terminal: stdout, stderr.
 
-    The monitor has created its pipes in the order stdin, stdout, stderr, and has no others except
-    those that we gave it (`others`). Returns [] if its descriptors look different: late output is
-    lost then.
+    The monitor creates its pipes in the order stdin, stdout, stderr. Its only other pipes are the
+    ones it inherited from the daemon (`daemon_pipes`). If its descriptors do not match this layout,
+    return []; late output is then lost.
     """
-    inherited = {os.fstat(descriptor).st_ino for descriptor in others}
-    device = os.fstat(next(iter(others))).st_dev
+    inherited = {os.fstat(descriptor).st_ino for descriptor in daemon_pipes}
+    device = os.fstat(next(iter(daemon_pipes))).st_dev
     pipes: dict[int, str] = {}
     for path in _descriptors(monitor_pid):
-        # The monitor continues meanwhile, and closes the command's ends.
+        # The monitor may concurrently close the command's ends of the pipes.
         with suppress(FileNotFoundError):
             info = os.stat(path)
             if (

@@ -1,7 +1,7 @@
 """Move monitors to a separate cgroup, so that they outlive the daemon's cgroup.
 
-Kubernetes kills all processes in a pod's cgroup with the pod; systemd, with KillMode=process, does
-not.
+This is needed under Kubernetes, which kills every process in a pod's cgroup when the pod stops. It
+is not needed under systemd with KillMode=process.
 """
 
 from __future__ import annotations

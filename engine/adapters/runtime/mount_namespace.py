@@ -26,9 +26,9 @@ class ContainerGone(OSError):
 
 @dataclass(frozen=True, slots=True)
 class OpenView:
-    """A rootfs with its mounts, held until closed.
+    """File descriptors that keep a rootfs and its mounts accessible until `close`.
 
-    `user` is the user namespace of a running container, if it has its own.
+    `user` refers to the user namespace of a running container, if it has its own.
     """
 
     root: int
@@ -78,11 +78,11 @@ def _open_namespace(pid: int, kind: str) -> int:
 def _enter_running(view: RunningRootfs) -> None:
     """Copy a container's mounts into a private namespace, without the hidden ones.
 
-    Mounts from a user namespace are locked in the copy. Hidden ones are covered instead, by the
-    directory in the container's rootfs at that path.
+    Mounts from a user namespace are locked in the copy and cannot be unmounted. A hidden mount is
+    then overmounted with the directory that the rootfs has at that path.
     """
     device = os.stat(view.root).st_dev
-    covers = {path: _clone_mount(view.root, path) for path in view.hidden} if view.ids else {}
+    overmounts = {path: _clone_mount(view.root, path) for path in view.hidden} if view.ids else {}
     namespace = _open_namespace(view.pid, "mnt")
     try:
         linux.unshare(linux.CLONE_FS)
@@ -93,11 +93,11 @@ def _enter_running(view: RunningRootfs) -> None:
         # Another process has reused the container's pid.
         raise ContainerGone(errno.ESRCH, "the container is gone")
     unshare_mounts()
-    for path, cover in covers.items():
-        if cover is not None:
-            linux.move_mount(cover, path)
-            os.close(cover)
-    for path in view.hidden if not covers else ():
+    for path, overmount in overmounts.items():
+        if overmount is not None:
+            linux.move_mount(overmount, path)
+            os.close(overmount)
+    for path in view.hidden if not overmounts else ():
         try:
             linux.umount2(path, linux.MNT_DETACH | linux.UMOUNT_NOFOLLOW)
         except OSError as error:

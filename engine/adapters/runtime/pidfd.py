@@ -9,9 +9,9 @@ import select
 
 
 def start_time(pid: int) -> int | None:
-    """Return field 22 of /proc/PID/stat, clock ticks since boot; None without such a process.
+    """Return a process's start time in clock ticks since boot, or None if it does not exist.
 
-    A zombie does not count.
+    This is field 22 of /proc/PID/stat. A zombie counts as nonexistent.
     """
     fields = _stat(pid)
     return int(fields[19]) if fields else None
@@ -35,39 +35,39 @@ def _stat(pid: int) -> list[bytes]:
 
 
 def open_process(pid: int, started: int) -> int | None:
-    """Return a descriptor of the process with this pid and start time; None if it is gone."""
+    """Open a pidfd for the process with this pid and start time; None if it no longer exists."""
     try:
-        descriptor = os.pidfd_open(pid)
+        pidfd = os.pidfd_open(pid)
     except OSError:
         return None
-    if start_time(pid) != started and not has_exited(descriptor):
-        os.close(descriptor)
+    if start_time(pid) != started and not has_exited(pidfd):
+        os.close(pidfd)
         return None
-    return descriptor
+    return pidfd
 
 
-def has_exited(descriptor: int) -> bool:
+def has_exited(pidfd: int) -> bool:
     """Return whether the process has exited."""
     poller = select.poll()
-    poller.register(descriptor, select.POLLIN)
+    poller.register(pidfd, select.POLLIN)
     return bool(poller.poll(0))
 
 
-async def wait_and_reap(descriptor: int) -> None:
+async def wait_and_reap(pidfd: int) -> None:
     """Wait for the process to exit, and reap it if it is our child. The descriptor stays open."""
-    await wait_for_exit(descriptor)
-    reap(descriptor)
+    await wait_for_exit(pidfd)
+    reap(pidfd)
 
 
-async def wait_for_exit(descriptor: int) -> None:
+async def wait_for_exit(pidfd: int) -> None:
     """Wait for the process to exit, without reaping it."""
     loop = asyncio.get_running_loop()
     future: asyncio.Future[None] = loop.create_future()
-    loop.add_reader(descriptor, resolve_future, future)
+    loop.add_reader(pidfd, resolve_future, future)
     try:
         await future
     finally:
-        loop.remove_reader(descriptor)
+        loop.remove_reader(pidfd)
 
 
 def resolve_future(future: asyncio.Future[None]) -> None:
@@ -76,14 +76,14 @@ def resolve_future(future: asyncio.Future[None]) -> None:
         future.set_result(None)
 
 
-def exit_code(descriptor: int) -> int:
+def exit_code(pidfd: int) -> int:
     """Reap an exited child; return its exit code, or the negated signal that killed it."""
-    info = os.waitid(os.P_PIDFD, descriptor, os.WEXITED)
+    info = os.waitid(os.P_PIDFD, pidfd, os.WEXITED)
     assert info is not None
     return info.si_status if info.si_code == os.CLD_EXITED else -info.si_status
 
 
-def reap(descriptor: int) -> None:
+def reap(pidfd: int) -> None:
     """Reap an exited process, if it is our child."""
     with contextlib.suppress(ChildProcessError):
-        os.waitid(os.P_PIDFD, descriptor, os.WEXITED | os.WNOHANG)
+        os.waitid(os.P_PIDFD, pidfd, os.WEXITED | os.WNOHANG)

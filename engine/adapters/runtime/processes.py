@@ -1,4 +1,4 @@
-"""Process lists: membership by cgroup, columns by the host's `ps`."""
+"""List a container's processes for `docker top`: pids from its cgroup, columns from `ps`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _PS_TIMEOUT_S = 10.0
 _PROC = Path("/proc")
 _CGROUPS = Path("/sys/fs/cgroup")
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
-# each of these hierarchies of version 1 contains all processes of a container
+# Each of these cgroup v1 hierarchies contains all processes of a container.
 _V1_CONTROLLERS = ("pids", "devices", "memory", "cpu")
 
 
@@ -42,7 +42,7 @@ class HostProcesses:
                     "the host has no ps (package procps): only the default columns can be shown"
                 )
                 raise InvalidArgument(message) from None
-            return await asyncio.to_thread(_plain_listing)
+            return await asyncio.to_thread(_list_from_procfs)
 
 
 async def _run_ps(arguments: Sequence[str]) -> str:
@@ -58,7 +58,7 @@ async def _run_ps(arguments: Sequence[str]) -> str:
         async with asyncio.timeout(_PS_TIMEOUT_S):
             output, error_output = await process.communicate()
     except TimeoutError as error:
-        raise Expired(f"ps did not end within {_PS_TIMEOUT_S:g} s") from error
+        raise Expired(f"ps timed out after {_PS_TIMEOUT_S:g} s") from error
     finally:
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
@@ -73,7 +73,7 @@ async def _run_ps(arguments: Sequence[str]) -> str:
 
 
 def _list_pids(pid: int) -> frozenset[int]:
-    cgroup = _cgroup_of(pid)
+    cgroup = _find_cgroup(pid)
     if cgroup is None:
         return frozenset()
     pids: set[int] = set()
@@ -86,7 +86,7 @@ def _list_pids(pid: int) -> frozenset[int]:
     return frozenset(pids)
 
 
-def _cgroup_of(pid: int) -> Path | None:
+def _find_cgroup(pid: int) -> Path | None:
     """Return the directory of the cgroup of a process's container."""
     try:
         lines = (_PROC / str(pid) / "cgroup").read_text(encoding="utf-8").splitlines()
@@ -102,7 +102,7 @@ def _cgroup_of(pid: int) -> Path | None:
     return _CGROUPS / paths[""].lstrip("/") if "" in paths else None
 
 
-def _plain_listing() -> str:
+def _list_from_procfs() -> str:
     """Return the columns of `ps -ef`, read from /proc."""
     now_s = time.time()
     uptime_s = float((_PROC / "uptime").read_text(encoding="ascii").split()[0])
@@ -111,11 +111,11 @@ def _plain_listing() -> str:
         if entry.name.isdecimal():
             # a process may exit meanwhile
             with contextlib.suppress(OSError):
-                rows.append(" ".join(_plain_row(entry, now_s - uptime_s)))
+                rows.append(" ".join(_procfs_row(entry, now_s - uptime_s)))
     return "\n".join(rows)
 
 
-def _plain_row(process: Path, booted_s: float) -> Iterator[str]:
+def _procfs_row(process: Path, booted_s: float) -> Iterator[str]:
     stat = (process / "stat").read_text(encoding="utf-8", errors="replace")
     name = stat[stat.index("(") + 1 : stat.rindex(")")]
     fields = stat[stat.rindex(")") + 2 :].split()

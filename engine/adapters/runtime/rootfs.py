@@ -1,4 +1,4 @@
-"""Files in a container's rootfs; no symlink can lead outside (openat2, RESOLVE_IN_ROOT)."""
+"""Access files in a container's rootfs; openat2's RESOLVE_IN_ROOT keeps symlinks inside it."""
 
 from __future__ import annotations
 
@@ -38,16 +38,16 @@ class RootfsFiles:
 
 
 def _read(root: Path, path: str, limit: int) -> bytes:
-    base = os.open(root, _DIRECTORY | os.O_CLOEXEC)
+    root_fd = os.open(root, _DIRECTORY | os.O_CLOEXEC)
     try:
         # Non-blocking: if the path is a pipe, we must not wait for its writer.
-        opened = open_in_root(base, path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
+        opened = open_in_root(root_fd, path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
     except OSError as error:
         if error.errno in _ABSENT:
             return b""
         raise Internal(f"cannot read {path} of the container: {error.strerror}") from error
     finally:
-        os.close(base)
+        os.close(root_fd)
     with os.fdopen(opened, "rb") as file:
         if not stat.S_ISREG(os.fstat(opened).st_mode):
             return b""
@@ -55,20 +55,20 @@ def _read(root: Path, path: str, limit: int) -> bytes:
 
 
 def _make_directory(root: Path, path: str, owner: tuple[int, int]) -> None:
-    base = os.open(root, _DIRECTORY | os.O_CLOEXEC)
+    root_fd = os.open(root, _DIRECTORY | os.O_CLOEXEC)
     try:
-        os.close(_open_or_create_all(base, path, owner))
+        os.close(_open_or_create_all(root_fd, path, owner))
     finally:
-        os.close(base)
+        os.close(root_fd)
 
 
 def _make_mount_point(root: Path, path: str, owner: tuple[int, int], *, is_file: bool) -> None:
     if not is_file:
         _make_directory(root, path, owner)
         return
-    base = os.open(root, _DIRECTORY | os.O_CLOEXEC)
+    root_fd = os.open(root, _DIRECTORY | os.O_CLOEXEC)
     try:
-        parent = _open_or_create_all(base, posixpath.dirname(path), owner)
+        parent = _open_or_create_all(root_fd, posixpath.dirname(path), owner)
         try:
             flags = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC
             created = os.open(posixpath.basename(path), flags, 0o644, dir_fd=parent)
@@ -81,39 +81,41 @@ def _make_mount_point(root: Path, path: str, owner: tuple[int, int], *, is_file:
         finally:
             os.close(parent)
     finally:
-        os.close(base)
+        os.close(root_fd)
 
 
-def _open_or_create_all(base: int, path: str, owner: tuple[int, int]) -> int:
+def _open_or_create_all(root_fd: int, path: str, owner: tuple[int, int]) -> int:
     """Return a descriptor of the directory; create it and its parents if missing.
 
     Each step is resolved from the root again, so that a swapped symlink still resolves inside it.
     """
-    walked = "/"
-    current = open_in_root(base, walked, _DIRECTORY)
+    prefix = "/"
+    current = open_in_root(root_fd, prefix, _DIRECTORY)
     for name in filter(None, posixpath.normpath("/" + path).split("/")):
-        walked = posixpath.join(walked, name)
+        prefix = posixpath.join(prefix, name)
         try:
-            child = _open_or_create(base, current, walked, name, owner)
+            child = _open_or_create(root_fd, current, prefix, name, owner)
         except OSError as error:
             if error.errno in {errno.ENOTDIR, errno.EEXIST, errno.ELOOP}:
                 raise InvalidArgument(f"Cannot mkdir: {path} is not a directory") from error
-            raise Internal(f"cannot make {path} in the container: {error.strerror}") from error
+            raise Internal(f"cannot create {path} in the container: {error.strerror}") from error
         finally:
             os.close(current)
         current = child
     return current
 
 
-def _open_or_create(base: int, current: int, walked: str, name: str, owner: tuple[int, int]) -> int:
+def _open_or_create(
+    root_fd: int, current: int, prefix: str, name: str, owner: tuple[int, int]
+) -> int:
     try:
-        return open_in_root(base, walked, _DIRECTORY)
+        return open_in_root(root_fd, prefix, _DIRECTORY)
     except FileNotFoundError:
         try:
             os.mkdir(name, _MODE, dir_fd=current)
         except FileExistsError:
             # A dangling link: create its target, inside the root.
-            return _create_link_target(base, current, walked, name, owner)
+            return _create_link_target(root_fd, current, prefix, name, owner)
         created = os.open(
             name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=current
         )
@@ -123,12 +125,12 @@ def _open_or_create(base: int, current: int, walked: str, name: str, owner: tupl
 
 
 def _create_link_target(
-    base: int, current: int, walked: str, name: str, owner: tuple[int, int]
+    root_fd: int, current: int, prefix: str, name: str, owner: tuple[int, int]
 ) -> int:
     target = os.readlink(name, dir_fd=current)
     if not target.startswith("/"):
-        target = posixpath.join(posixpath.dirname(walked), target)
-    if posixpath.normpath(target) == walked:
-        raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), walked)
-    os.close(_open_or_create_all(base, target, owner))
-    return open_in_root(base, walked, _DIRECTORY)
+        target = posixpath.join(posixpath.dirname(prefix), target)
+    if posixpath.normpath(target) == prefix:
+        raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), prefix)
+    os.close(_open_or_create_all(root_fd, target, owner))
+    return open_in_root(root_fd, prefix, _DIRECTORY)

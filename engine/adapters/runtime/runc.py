@@ -1,8 +1,8 @@
-"""The OCI runtime's operations.
+"""Run the commands of the OCI runtime (runc or crun): start, delete, pause, resume and update.
 
-To start a container, runc reads a fifo; to delete one, it removes directories. Running it for that
-costs 7 ms and 15 ms of CPU. So both are done here if the runtime's state on disk has the expected
-form, and by `runc start` and `runc delete --force` otherwise, or if there are hooks to run.
+`runc start` only reads the exec fifo, and `runc delete` only removes directories, yet they cost
+7 ms and 15 ms of CPU. This module therefore does both directly. It falls back to the runtime if
+the state on disk has an unexpected format, or if there are hooks to run.
 """
 
 from __future__ import annotations
@@ -38,13 +38,13 @@ _START_TIMEOUT_S = 10.0
 
 
 class _Config(msgspec.Struct, frozen=True):
-    """The necessary part of the configuration in state.json: the hooks by name, null for none."""
+    """The `config` object of state.json; only its hooks are needed, and they may be null."""
 
     Hooks: dict[str, list[Any] | None] | None = None
 
 
 class _State(msgspec.Struct):
-    """The necessary part of the runtime's state.json."""
+    """The fields of the runtime's state.json that this module needs."""
 
     init_process_pid: int
     init_process_start: int
@@ -63,7 +63,7 @@ class Runc:
         self._settings = settings
 
     async def start(self, runtime: RuntimeBinary, container_id: str) -> None:
-        """Let a created container's process run. Errors: RuntimeFailed."""
+        """Start the process of a created container. Errors: RuntimeFailed."""
         directory = self._directory(runtime, container_id)
         if name_of(runtime) == "runc":
             state = _read_state(directory)
@@ -98,8 +98,8 @@ class Runc:
         with _memory_file(msgspec.json.encode(resources)) as path:
             await self._run(runtime, "update", "--resources", path, container_id)
         state = _read_state(self._directory(runtime, container_id))
-        if state is not None and (block := resources.get("blockIO")):
-            await finish_in_thread(_limit_devices, state.cgroup_paths, block)
+        if state is not None and (block_io := resources.get("blockIO")):
+            await finish_in_thread(_apply_block_io_limits, state.cgroup_paths, block_io)
 
     def signal(self, pid: int, number: int) -> None:
         """Send a signal to a container's init process, if it still exists."""
@@ -108,7 +108,7 @@ class Runc:
 
     def kill_group(self, pid: int) -> None:
         """Kill an exec's process and its children, if they exist."""
-        # The runtime makes it the leader of a session, and thus of a process group.
+        # The runtime makes the process a session leader, so its pid is also its process group id.
         for target in (-pid, pid):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(target, signal.SIGKILL)
@@ -143,7 +143,7 @@ class Runc:
             async with asyncio.timeout(_TIMEOUT_S):
                 _, error_output = await process.communicate()
         except TimeoutError as error:
-            raise Internal(f"{name_of(runtime)} {command[0]} did not end") from error
+            raise Internal(f"{name_of(runtime)} {command[0]} timed out") from error
         finally:
             if process.returncode is None:
                 with contextlib.suppress(ProcessLookupError):
@@ -158,7 +158,7 @@ class Runc:
 
 @contextlib.contextmanager
 def _memory_file(content: bytes) -> Iterator[str]:
-    """Yield the path of a file in memory that other processes can read."""
+    """Yield the path of a memfd with this content, which other processes can read."""
     descriptor = os.memfd_create("skep-resources")
     try:
         os.write(descriptor, content)
@@ -168,7 +168,7 @@ def _memory_file(content: bytes) -> Iterator[str]:
 
 
 async def _read_exec_fifo(fifo: Path) -> bool:
-    """Read the fifo at which a created container waits; return False if that did not start it."""
+    """Unblock a created container by reading its exec fifo; return False on failure."""
     try:
         descriptor = os.open(fifo, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     except OSError:
@@ -212,10 +212,10 @@ def _delete_directly(directory: Path) -> bool:
     return not directory.exists()
 
 
-def _limit_devices(paths: Mapping[str, str], block: Mapping[str, Any]) -> None:
+def _apply_block_io_limits(paths: Mapping[str, str], block_io: Mapping[str, Any]) -> None:
     """Set the limits of block devices, which runc before 1.2 does not update."""
     cgroup = Path(paths.get("blkio") or paths.get("", ""))
-    for name, line in cgroup_writes(block, unified="blkio" not in paths):
+    for name, line in cgroup_writes(block_io, unified="blkio" not in paths):
         try:
             (cgroup / name).write_text(line)
         except OSError as error:

@@ -30,7 +30,7 @@ def state_root(exec_root: Path, runtime: RuntimeBinary) -> Path:
 
 
 def global_arguments(exec_root: Path, runtime: RuntimeBinary, log: Path | None) -> list[str]:
-    """Return the arguments before the runtime's command; `log` gets errors as JSON lines."""
+    """Return the runtime's global options; `log` is the file for its JSON error log."""
     arguments = [*runtime.args, "--root", str(state_root(exec_root, runtime))]
     if log is not None:
         arguments += ["--log", str(log), "--log-format", "json"]

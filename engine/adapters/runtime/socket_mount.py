@@ -16,7 +16,7 @@ from process import linux
 def remount_socket(pid: int, source: str, destination: str, *, read_only: bool) -> None:
     """Mount the host's socket `source` at `destination` in the mount namespace of a process.
 
-    The calling thread stays in that namespace, so it must end afterwards.
+    The calling thread stays in that namespace, so it must not be reused.
     Errors:  OSError.
     """
     source_info = os.stat(source)
@@ -27,7 +27,7 @@ def remount_socket(pid: int, source: str, destination: str, *, read_only: bool) 
         current = os.stat(destination)
         if os.path.samestat(current, source_info):
             return
-        # The kernel mounts nothing on top of a deleted file.
+        # The kernel cannot mount over a deleted file, so unmount the stale socket first.
         if stat.S_ISSOCK(current.st_mode):
             detach(destination)
         linux.move_mount(tree, destination, linux.MOVE_MOUNT_T_SYMLINKS)
@@ -37,7 +37,7 @@ def remount_socket(pid: int, source: str, destination: str, *, read_only: bool) 
 
 
 def _enter_container(pid: int, descriptors: ExitStack) -> None:
-    """Move the thread into a process's mount namespace and root, which no link can leave."""
+    """Enter a process's mount namespace and chroot to its root, so symlinks cannot escape."""
     namespace = os.open(f"/proc/{pid}/ns/mnt", os.O_RDONLY | os.O_CLOEXEC)
     descriptors.callback(os.close, namespace)
     root = os.open(f"/proc/{pid}/root", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)

@@ -1,4 +1,4 @@
-"""Read the kernel's counters of many containers in one batch, in a thread."""
+"""Read the cgroup and procfs statistics of many containers in one batch, in a thread."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from engine.ports.stats import Counters, StatsTarget
 
 _CGROUPS = Path("/sys/fs/cgroup")
 _MAX_BYTES = 1 << 20
-# By the hierarchy that contains them.
+# The cgroup v1 statistics files of each controller.
 _V1_FILES = {
     "cpuacct": ("cpuacct.usage", "cpuacct.usage_percpu", "cpuacct.stat"),
     "cpu": ("cpu.stat",),

@@ -1,6 +1,7 @@
-"""Compare a container's writable layer with its lower layers, through directory descriptors.
+"""Diff a container's writable layer against its lower layers, for `docker diff` and `commit`.
 
-No path is ever resolved: the layers come from images and may contain symlinks to anywhere.
+The scan uses directory descriptors and never resolves a path, because the layers come from images
+and may contain symlinks to anywhere.
 Whiteouts are character devices 0/0; opaque directories have trusted.overlay.opaque=y
 (overlayfs.rst).
 """
@@ -21,6 +22,7 @@ class ChangeScanner:
     """Collects `changes` as (path, kind), parents first and names sorted.
 
     `included` also contains the parents of changed paths; `opaque` contains the opaque directories.
+    `placeholders` are the mount points that the engine created, which do not count as changes.
     Scanning more than `limit` entries raises `SizeLimitExceeded`; 0 means no limit.
     """
 
@@ -41,19 +43,21 @@ class ChangeScanner:
         self._scanned += len(entries)
         if self._limit and self._scanned > self._limit:
             raise SizeLimitExceeded
-        for item, info in entries:
-            below = path + b"/" + os.fsencode(item)
-            existing = _find_in_lowers(lowers, item)
+        for filename, info in entries:
+            child_path = path + b"/" + os.fsencode(filename)
+            existing = _find_in_lowers(lowers, filename)
             if is_whiteout(info):
                 if existing is not None:
-                    self._append(below, DELETED)
+                    self._append(child_path, DELETED)
                     has_new_entries = True
             elif stat.S_ISDIR(info.st_mode):
-                has_new_entries |= self._scan_directory(upper, lowers, item, below, existing, depth)
+                has_new_entries |= self._scan_directory(
+                    upper, lowers, filename, child_path, existing, depth
+                )
             elif existing is not None:
-                self._append(below, MODIFIED)
-            elif not self._is_placeholder(below, info):
-                self._append(below, ADDED)
+                self._append(child_path, MODIFIED)
+            elif not self._is_placeholder(child_path, info):
+                self._append(child_path, ADDED)
                 has_new_entries = True
         return has_new_entries
 
@@ -61,12 +65,12 @@ class ChangeScanner:
         self,
         upper: int,
         lowers: list[int],
-        item: str,
+        filename: str,
         path: bytes,
         existing: os.stat_result | None,
         depth: int,
     ) -> bool:
-        opened = open_if_present(item, DIRECTORY, upper)
+        opened = open_if_present(filename, DIRECTORY, upper)
         if opened is None:
             return False
         lower_children: list[int] = []
@@ -74,11 +78,11 @@ class ChangeScanner:
             info = os.fstat(opened)
             index = len(self.changes)
             if not is_opaque(opened):
-                lower_children = _open_in_lowers(lowers, item)
+                lower_children = _open_in_lowers(lowers, filename)
             elif existing is not None:
                 self.opaque.add(path)
             has_new_entries = self.scan(opened, lower_children, path, depth + 1)
-            changed_below = len(self.changes) > index
+            has_changed_descendants = len(self.changes) > index
             if existing is not None:
                 is_modified = _differs(info, existing) or path in self.opaque
                 is_modified |= (
@@ -87,10 +91,10 @@ class ChangeScanner:
                 )
                 if has_new_entries or is_modified:
                     self._insert(index, path, MODIFIED)
-                elif changed_below:
+                elif has_changed_descendants:
                     self.included.add(path)
                 return False
-            if path in self._placeholders and not changed_below:
+            if path in self._placeholders and not has_changed_descendants:
                 return False
             self._insert(index, path, ADDED)
             return True
@@ -117,67 +121,69 @@ class ChangeScanner:
 
 def pack_changes(packer: Packer, upper: int, scanner: ChangeScanner, path: bytes = b"") -> None:
     """Write a layer: the scanned changes, whiteouts and opaque marks as in the OCI image spec."""
-    for item, info in list_entries(upper):
-        below = path + b"/" + os.fsencode(item)
-        if below not in scanner.included:
+    for filename, info in list_entries(upper):
+        child_path = path + b"/" + os.fsencode(filename)
+        if child_path not in scanner.included:
             continue
-        name = below[1:]
+        name = child_path[1:]
         if is_whiteout(info):
             packer.add_whiteout(
-                path[1:] + (b"/" if path else b"") + b".wh." + os.fsencode(item), info
+                path[1:] + (b"/" if path else b"") + b".wh." + os.fsencode(filename), info
             )
         elif stat.S_ISDIR(info.st_mode):
-            opened = open_if_present(item, DIRECTORY, upper)
+            opened = open_if_present(filename, DIRECTORY, upper)
             if opened is None:
                 continue
             try:
                 packer.add_directory(opened, name + b"/")
-                if below in scanner.opaque:
+                if child_path in scanner.opaque:
                     packer.add_whiteout(name + b"/.wh..wh..opq", info)
-                pack_changes(packer, opened, scanner, below)
+                pack_changes(packer, opened, scanner, child_path)
             finally:
                 os.close(opened)
         else:
-            packer.add_leaf(upper, item, name, info)
+            packer.add_leaf(upper, filename, name, info)
 
 
 def is_whiteout(info: os.stat_result) -> bool:
-    """Return whether an entry of a writable layer only hides one of a lower layer."""
+    """Return whether an entry is an overlayfs whiteout, which marks a deletion."""
     return stat.S_ISCHR(info.st_mode) and info.st_rdev == 0
 
 
 def is_opaque(directory: int) -> bool:
-    """Return whether an open directory hides the directories below it completely."""
+    """Return whether an open directory is opaque: it hides the lower layers' content."""
     try:
         return os.getxattr(directory, "trusted.overlay.opaque") == b"y"
     except OSError:
         return False
 
 
-def _find_in_lowers(lowers: list[int], item: str) -> os.stat_result | None:
-    """Return the container's original entry: that of the topmost layer with this name."""
+def _find_in_lowers(lowers: list[int], filename: str) -> os.stat_result | None:
+    """Stat an entry in the topmost lower layer that has it; None if absent or whited out."""
     for lower in lowers:
         try:
-            info = os.stat(item, dir_fd=lower, follow_symlinks=False)
+            info = os.stat(filename, dir_fd=lower, follow_symlinks=False)
         except OSError:
             continue
         return None if is_whiteout(info) else info
     return None
 
 
-def _open_in_lowers(lowers: list[int], item: str) -> list[int]:
+def _open_in_lowers(lowers: list[int], filename: str) -> list[int]:
     """Open a directory in all visible layers, top first."""
     opened: list[int] = []
     for lower in lowers:
         try:
-            info = os.stat(item, dir_fd=lower, follow_symlinks=False)
+            info = os.stat(filename, dir_fd=lower, follow_symlinks=False)
         except OSError:
             continue
-        below = open_if_present(item, DIRECTORY, lower) if stat.S_ISDIR(info.st_mode) else None
-        if below is None:
+        directory = (
+            open_if_present(filename, DIRECTORY, lower) if stat.S_ISDIR(info.st_mode) else None
+        )
+        if directory is None:
             break
-        opened.append(below)
-        if is_opaque(below):
+        opened.append(directory)
+        if is_opaque(directory):
             break
     return opened
 

@@ -1,6 +1,6 @@
 """Extract a tar into a container's directory, with the rules of `docker cp`.
 
-The process is chrooted to the container's rootfs, so no path, link or `..` leads out of it.
+The process is chrooted to the container's rootfs, so no path, symlink or `..` can escape it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Write a tree as a tar, through open directories and without following links.
+"""Write a directory tree as a tar, using directory descriptors and never following symlinks.
 
 Entries that vanish or change their type meanwhile are skipped: the container may be running.
 """
@@ -24,7 +24,7 @@ _RACE_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO,
 
 
 class Packer:
-    """Writes entries of trees; a hard-linked file's content is written only once.
+    """Adds files and directories to a tar; a hard-linked file's content is written only once.
 
     With `ids`, owners are written as ids inside a user namespace with these maps.
     """
@@ -34,36 +34,36 @@ class Packer:
         self._ids = ids
         self._links: dict[tuple[int, int], bytes] = {}
 
-    def path(self, path: str, name: bytes) -> None:
-        """Write a path without following a link at its end; entries begin with `name`."""
+    def add_path(self, path: str, name: bytes) -> None:
+        """Write a path without following a final symlink; its tar entries are rooted at `name`."""
         info = os.lstat(path)
         is_directory = stat.S_ISDIR(info.st_mode)
-        parent_path, _, item = path.rpartition("/")
+        parent_path, _, filename = path.rpartition("/")
         opened = os.open(path if is_directory else parent_path or "/", _DIRECTORY_FOLLOW)
         try:
             if is_directory:
-                self.tree(opened, name if name.endswith(b"/") else name + b"/")
+                self.add_tree(opened, name if name.endswith(b"/") else name + b"/")
             else:
-                self.add_leaf(opened, item, name, info)
+                self.add_leaf(opened, filename, name, info)
         finally:
             os.close(opened)
 
-    def tree(self, directory: int, name: bytes, depth: int = 0) -> None:
-        """Write a directory and its content; `name` ends with a slash, or is "" for no entry."""
+    def add_tree(self, directory: int, name: bytes, depth: int = 0) -> None:
+        """Write a directory recursively; `name` ends with "/", or is "" to omit its own entry."""
         if depth > _MAX_DEPTH:
             raise OSError(errno.ELOOP, "directories nest too deep", name[:200])
         if name:
             self.add_directory(directory, name)
-        for item, info in list_entries(directory):
+        for filename, info in list_entries(directory):
             if not stat.S_ISDIR(info.st_mode):
-                self.add_leaf(directory, item, name + os.fsencode(item), info)
+                self.add_leaf(directory, filename, name + os.fsencode(filename), info)
                 continue
-            below = open_if_present(item, DIRECTORY, directory)
-            if below is not None:
+            subdirectory = open_if_present(filename, DIRECTORY, directory)
+            if subdirectory is not None:
                 try:
-                    self.tree(below, name + os.fsencode(item) + b"/", depth + 1)
+                    self.add_tree(subdirectory, name + os.fsencode(filename) + b"/", depth + 1)
                 finally:
-                    os.close(below)
+                    os.close(subdirectory)
 
     def add_directory(self, directory: int, name: bytes) -> None:
         """Write the entry of an open directory."""
@@ -71,7 +71,7 @@ class Packer:
         member.xattrs = self._xattrs(directory)
         self._output.add(member)
 
-    def add_leaf(self, parent: int, item: str, name: bytes, info: os.stat_result) -> None:
+    def add_leaf(self, parent: int, filename: str, name: bytes, info: os.stat_result) -> None:
         """Write an entry other than a directory; sockets are skipped, as by tar."""
         kind = stat.S_IFMT(info.st_mode)
         if kind == stat.S_IFSOCK:
@@ -85,9 +85,9 @@ class Packer:
                 self._output.add(member)
                 return
         if kind == stat.S_IFREG:
-            self._add_file(parent, item, name)
+            self._add_file(parent, filename, name)
         else:
-            self._add_special(parent, item, name, info)
+            self._add_special(parent, filename, name, info)
 
     def add_whiteout(self, name: bytes, info: os.stat_result) -> None:
         """Write an empty file that marks an entry of a lower layer as deleted."""
@@ -95,8 +95,8 @@ class Packer:
         member.mode = 0
         self._output.add(member)
 
-    def _add_file(self, parent: int, item: str, name: bytes) -> None:
-        opened = open_if_present(item, _READ, parent)
+    def _add_file(self, parent: int, filename: str, name: bytes) -> None:
+        opened = open_if_present(filename, _READ, parent)
         if opened is None:
             return
         try:
@@ -109,11 +109,11 @@ class Packer:
         finally:
             os.close(opened)
 
-    def _add_special(self, parent: int, item: str, name: bytes, info: os.stat_result) -> None:
+    def _add_special(self, parent: int, filename: str, name: bytes, info: os.stat_result) -> None:
         if stat.S_ISLNK(info.st_mode):
             member = self._member(name, tarwriter.SYMLINK, info)
             try:
-                member.link = os.fsencode(os.readlink(item, dir_fd=parent))
+                member.link = os.fsencode(os.readlink(filename, dir_fd=parent))
             except OSError:
                 return
         elif stat.S_ISFIFO(info.st_mode):
@@ -132,7 +132,7 @@ class Packer:
         return member
 
     def _xattrs(self, descriptor: int) -> dict[str, bytes]:
-        xattrs = _attributes(descriptor)
+        xattrs = _read_xattrs(descriptor)
         if self._ids is not None and _CAPABILITY in xattrs:
             xattrs[_CAPABILITY] = capability_to_container(xattrs[_CAPABILITY], self._ids.root[0])
         return xattrs
@@ -151,18 +151,18 @@ def list_entries(directory: int) -> list[tuple[str, os.stat_result]]:
     return entries
 
 
-def open_if_present(item: str, flags: int, parent: int) -> int | None:
+def open_if_present(filename: str, flags: int, parent: int) -> int | None:
     """Open an entry; return None if it is gone or has changed its type."""
     try:
-        return os.open(item, flags, dir_fd=parent)
+        return os.open(filename, flags, dir_fd=parent)
     except OSError as error:
         if error.errno in _RACE_ERRNOS:
             return None
         raise
 
 
-def _attributes(descriptor: int) -> dict[str, bytes]:
-    """Return the extended attributes to include: capabilities and the users' own."""
+def _read_xattrs(descriptor: int) -> dict[str, bytes]:
+    """Return the extended attributes to archive: file capabilities and user attributes."""
     try:
         names = os.listxattr(descriptor)
     except OSError:

@@ -1,6 +1,6 @@
 """Write a tar: ustar headers, with PAX records only for values that do not fit.
 
-The same tree gives the same bytes: whole seconds, no user names, numbers of fixed width.
+The output is reproducible: whole seconds, no user names, numbers of fixed width.
 Source:  POSIX.1-2008 pax; SCHILY.xattr records as all container tools read them.
 """
 
@@ -121,7 +121,7 @@ class SizeLimitExceeded(Exception):
 
 
 class TarOutput:
-    """Writes members to a descriptor; collects small ones, and writes large files directly."""
+    """Writes tar members to a descriptor; buffers small ones, and uses sendfile for large files."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
@@ -136,7 +136,7 @@ class TarOutput:
     def add_file(self, member: TarMember, descriptor: int) -> None:
         """Write a member with the content of an open file: always `member.size` bytes.
 
-        A file that shrinks meanwhile is filled with zeros, one that grows is cut.
+        If the file changes size meanwhile, its content is padded with zeros or truncated.
         """
         self.add(member)
         size = member.size
@@ -153,12 +153,12 @@ class TarOutput:
             self.flush()
 
     def finish(self) -> None:
-        """Write the end of the tar."""
+        """Write the end-of-archive marker, and flush."""
         self._buffer += bytes(2 * BLOCK)
         self.flush()
 
     def flush(self) -> None:
-        """Write the collected members."""
+        """Write the buffered members."""
         view = memoryview(self._buffer)
         while view:
             view = view[os.write(self._descriptor, view) :]
@@ -174,19 +174,19 @@ class TarOutput:
             except OSError:
                 count = self._copy(descriptor, sent, size - sent)
             if count == 0:
-                self._fill(size - sent)
+                self._write_zeros(size - sent)
                 return
             sent += count
 
     def _copy(self, descriptor: int, offset: int, limit: int) -> int:
-        """Copy a piece through memory, for file systems without splice."""
+        """Copy a chunk through memory, for file systems that do not support sendfile."""
         content = memoryview(os.pread(descriptor, min(limit, 1 << 20), offset))
         count = len(content)
         while content:
             content = content[os.write(self._descriptor, content) :]
         return count
 
-    def _fill(self, size: int) -> None:
+    def _write_zeros(self, size: int) -> None:
         zeros = bytes(min(size, 1 << 20))
         while size:
             size -= os.write(self._descriptor, zeros[: min(size, len(zeros))])
@@ -207,7 +207,7 @@ class MemoryOutput(TarOutput):
         super().add_file(member, descriptor)
 
     def flush(self) -> None:
-        """Append the collected members."""
+        """Move the buffered members to the in-memory tar."""
         self._written += self._buffer
         self._buffer = bytearray()
         if len(self._written) > self._limit:

@@ -1,15 +1,25 @@
-"""The worker that reads or writes one rootfs: `archive OPERATION ARGUMENT...`.
+"""The archive worker process, which reads or writes one rootfs: `archive OPERATION ARGUMENT...`.
 
-The operations and their arguments:
-  pack IDS ROOT PATH NAME             the tar of one path on stdout, its entries beginning with NAME
-  tree IDS ROOT                       the tar of the whole tree on stdout
-  place IDS ROOT PATH KEEP OWNER ZSTD unpack the tar on stdin into PATH; OWNER is uid:gid or ""
-  changes PLACEHOLDERS UPPER LOWER... changes on stdout: kind, path, NUL
-  layer IDS PLACEHOLDERS UPPER LOWER...  a layer's tar of the changes on stdout
-IDS is the text of the maps of the tree's user namespace, "" for the host's; for `place` it may be
-ns:N, the descriptor of that namespace, which the process enters as its root. ROOT is a descriptor
-of the directory to chroot into.
-All modules are loaded before the process leaves the host's file system.
+Operations:
+
+  pack IDS ROOT PATH NAME
+      Write a tar of PATH to stdout, with its entries rooted at NAME.
+  tree IDS ROOT
+      Write a tar of the whole rootfs to stdout.
+  place IDS ROOT PATH NO_OVERWRITE OWNER ZSTD
+      Extract the tar on stdin into PATH. NO_OVERWRITE is 1 for `noOverwriteDirNonDir`, OWNER is
+      uid:gid or "", and ZSTD is the import path of the zstandard package.
+  changes PLACEHOLDERS UPPER LOWER...
+      Write the changes of the layer UPPER to stdout, each as kind, path and NUL.
+  layer IDS PLACEHOLDERS UPPER LOWER...
+      Write these changes to stdout as a layer tar.
+
+IDS holds the serialized ID maps of the container's user namespace, or "" for the host's. For
+`place` it may instead be ns:N, where N is a descriptor of the namespace, which the process enters
+as root. ROOT is a descriptor of the directory to chroot into. PLACEHOLDERS lists the mount points
+that the engine created, one per line.
+
+All modules are imported before the chroot.
 """
 
 from __future__ import annotations
@@ -18,13 +28,13 @@ import errno
 import os
 import sys
 
-TYPE_CHECKING = False  # the module typing costs milliseconds
+TYPE_CHECKING = False  # `typing` is slow to import
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-NAMESPACE = "ns:"
+NAMESPACE_PREFIX = "ns:"
 _MAX_MEMORY_BYTES = 1 << 30
-_KINDS = {
+_ERROR_KINDS = {
     errno.ENOENT: "missing",
     errno.EROFS: "readonly",
     errno.ENOSPC: "space",
@@ -59,7 +69,7 @@ def _pack(ids: str, root: str, path: str, name: str) -> None:
 
     chroot_into(int(root))
     output = TarOutput(1)
-    Packer(output, IdMaps.from_text(ids)).path(path, os.fsencode(name))
+    Packer(output, IdMaps.from_text(ids)).add_path(path, os.fsencode(name))
     output.finish()
 
 
@@ -70,7 +80,7 @@ def _pack_rootfs(ids: str, root: str) -> None:
 
     chroot_into(int(root))
     output = TarOutput(1)
-    Packer(output, IdMaps.from_text(ids)).tree(os.open("/", os.O_RDONLY | os.O_DIRECTORY), b"")
+    Packer(output, IdMaps.from_text(ids)).add_tree(os.open("/", os.O_RDONLY | os.O_DIRECTORY), b"")
     output.finish()
 
 
@@ -86,8 +96,8 @@ def _extract(ids: str, root: str, path: str, no_overwrite: str, owner: str, zstd
         head += more
     source.load_decompressor(source.compression(head), zstd)
     resource.setrlimit(resource.RLIMIT_DATA, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
-    if ids.startswith(NAMESPACE):
-        _become_root_of(int(ids.removeprefix(NAMESPACE)))
+    if ids.startswith(NAMESPACE_PREFIX):
+        _become_root_of(int(ids.removeprefix(NAMESPACE_PREFIX)))
         ids = ""
     chroot_into(int(root))
     rest = iter((head,))
@@ -133,10 +143,10 @@ def _pack_layer(ids: str, placeholders: str, upper: str, *lowers: str) -> None:
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
 
     scanner = changes.ChangeScanner(_parse_placeholders(placeholders))
-    root, below = _open_all(upper, lowers)
-    scanner.scan(root, below)
+    upper_fd, lower_fds = _open_all(upper, lowers)
+    scanner.scan(upper_fd, lower_fds)
     output = TarOutput(1)
-    changes.pack_changes(Packer(output, IdMaps.from_text(ids)), root, scanner)
+    changes.pack_changes(Packer(output, IdMaps.from_text(ids)), upper_fd, scanner)
     output.finish()
 
 
@@ -165,7 +175,7 @@ def format_error(error: Exception) -> str:
         return "invalid the tar needs too much memory to unpack"
     if not isinstance(error, OSError):
         return f"invalid {error}"
-    return f"{_KINDS.get(error.errno or 0, 'io')} {_error_text(error)}"
+    return f"{_ERROR_KINDS.get(error.errno or 0, 'io')} {_error_text(error)}"
 
 
 def _error_text(error: OSError) -> str:

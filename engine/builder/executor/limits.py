@@ -13,7 +13,7 @@ from api.errors import Expired
 from api.types.containers import HostConfig
 from engine.builder.env import BuildEnv
 from engine.builder.executor.cgroup_limits import CgroupLimits
-from engine.containers.host_checks import cgroup_of
+from engine.containers.host_checks import resolve_cgroups_path
 
 
 @asynccontextmanager
@@ -26,7 +26,7 @@ async def limit_resources(env: BuildEnv, host_config: HostConfig) -> AsyncIterat
     if limits == CgroupLimits():
         yield host_config
         return
-    path = cgroup_of(env.containers, host_config, f"build-{secrets.token_hex(16)}")
+    path = resolve_cgroups_path(env.containers, host_config, f"build-{secrets.token_hex(16)}")
     async with env.cgroups.create(path, limits):
         yield replace(host_config, CgroupParent=path)
 

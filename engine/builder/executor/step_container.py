@@ -18,8 +18,8 @@ from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import RunCommand
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import resolv_conf_text
-from engine.containers.host_checks import check_host, default_cgroupns_mode
-from engine.containers.oci_spec import MountedRootfs, spec_input
+from engine.containers.host_checks import check_host_config, default_cgroupns_mode
+from engine.containers.oci_spec import MountedRootfs, gather_spec_input
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import LifecycleState
 from engine.core.containers.etc_files import hosts_file
@@ -64,7 +64,7 @@ def host_config_of(env: ContainersEnv, options: BuildOptions) -> HostConfig:
         Ulimits=ulimits,
         Init=False,
     )
-    validated, _ = check_host(env, host)
+    validated, _ = check_host_config(env, host)
     return validated
 
 
@@ -87,7 +87,7 @@ def container_of(
     if command.is_privileged:
         # Recompute the masked paths: a privileged container has none.
         host = replace(host, Privileged=True, MaskedPaths=None, ReadonlyPaths=None)
-        host, _ = check_host(env, host)
+        host, _ = check_host_config(env, host)
     mode = host.NetworkMode
     endpoints = {} if mode in {"none", "host"} else {mode: EndpointSettings()}
     config = ContainerConfig(
@@ -113,7 +113,7 @@ async def spec_of(
     mounts: Sequence[SpecMount],
 ) -> dict[str, Any]:
     """Return the container's OCI runtime spec. Errors: InvalidArgument, SliceNotActive."""
-    inputs = await spec_input(env, container, rootfs, sandbox, list(mounts))
+    inputs = await gather_spec_input(env, container, rootfs, sandbox, list(mounts))
     return build_spec(dataclasses.replace(inputs, files={}))
 
 

@@ -1,4 +1,4 @@
-"""Filters of containers for list and prune.
+"""Container filters of `docker ps --filter` and `docker container prune --filter`.
 
 Source: Engine API 1.56, GET /containers/json and POST /containers/prune.
 """
@@ -53,7 +53,7 @@ class ResolvedFilters:
     images: Collection[str] = field(default=())
 
 
-def check_list(filters: ContainerFilters) -> None:
+def check_list_filters(filters: ContainerFilters) -> None:
     """Validate the filters of GET /containers/json. Errors: InvalidFilter, InvalidArgument."""
     _check_keys(filters, _ORDER_KEYS | _PORT_KEYS | _PREDICATES.keys())
     for value in filters.get("status", ()):
@@ -73,7 +73,7 @@ def check_list(filters: ContainerFilters) -> None:
     _parse_is_task(filters.get("is-task", ()))
 
 
-def check_prune(filters: ContainerFilters) -> None:
+def check_prune_filters(filters: ContainerFilters) -> None:
     """Validate the filters of POST /containers/prune. Errors: InvalidFilter."""
     _check_keys(filters, _PRUNE_KEYS)
     if len(filters.get("until", ())) > 1:
@@ -88,7 +88,7 @@ def includes_stopped(filters: ContainerFilters) -> bool:
 def matches(
     container: FilterAttributes, filters: ContainerFilters, resolved: ResolvedFilters
 ) -> bool:
-    """Return whether a container matches every key: any value of it, but all values of labels.
+    """Return whether a container matches all filters; values are ORed, but labels are ANDed.
 
     As in Docker, `expose` and `publish` count as one key. The caller compares `before` and `since`,
     since it knows the times.
@@ -117,7 +117,7 @@ def _matches_name(container: FilterAttributes, patterns: Collection[str]) -> boo
 
 
 def _matches_id(container_id: str, values: Collection[str]) -> bool:
-    """Match a prefix or a pattern; plain digits must not select an id by its middle."""
+    """Match an id prefix or a regular expression; an alphanumeric value is only a prefix."""
     patterns = [value for value in values if value and not value.isalnum()]
     return _has_prefix([container_id], values) or matches_any(container_id, patterns)
 

@@ -12,6 +12,7 @@ from msgspec import Struct
 from api.errors import Forbidden, InvalidArgument, NotFound
 from engine.core.timestamps import format_utc
 
+# The bits of Go's os.FileMode.
 _DIRECTORY, _SYMLINK, _DEVICE, _PIPE, _SOCKET = 1 << 31, 1 << 27, 1 << 26, 1 << 25, 1 << 24
 _SETUID, _SETGID, _CHAR, _STICKY = 1 << 23, 1 << 22, 1 << 21, 1 << 20
 _KINDS = {
@@ -71,9 +72,9 @@ class PathStat(Struct, frozen=True):
 
 
 def absolute_path(path: str) -> str:
-    """Return a path from the root, cleaned, with its last `/` or `/.` kept.
+    """Return the normalized absolute path, preserving a trailing `/` or `/.`.
 
-    Errors:  InvalidArgument if it is empty or contains a zero byte.
+    Errors:  InvalidArgument if it is empty or contains a NUL byte.
     """
     if not path:
         raise InvalidArgument("missing parameter in request: path")

@@ -65,7 +65,7 @@ class LifecycleState(Struct, frozen=True, kw_only=True):
 
     @property
     def is_running(self) -> bool:
-        """Return the field Running of inspect: a process exists, or a restart is pending."""
+        """The `Running` field of inspect: a process exists, or a restart is pending."""
         return self.status in _RUNNING
 
     @property
@@ -82,7 +82,7 @@ class NotRunning(Conflict):
 
 
 class AlreadyStarted(NotModified):
-    """The container runs already: 304."""
+    """The container is already running (HTTP 304)."""
 
     def __init__(self, container_id: str) -> None:
         super().__init__(f"container {container_id} is already running")
@@ -128,11 +128,11 @@ def next_status(status: Status, event: LifecycleEvent, container_id: str) -> Sta
 def apply_event(
     state: LifecycleState, event: LifecycleEvent, container_id: str, **fields: object
 ) -> LifecycleState:
-    """Return the state after the event, with other fields changed. Errors: as `next_status`."""
+    """Return the state after the event, with `fields` replaced. Errors: as `next_status`."""
     return replace(state, status=next_status(state.status, event, container_id), **fields)
 
 
-def transition_error(  # noqa: PLR0911  (one row of a table each)
+def transition_error(  # noqa: PLR0911  (one return per case)
     status: Status, event: LifecycleEvent, container_id: str
 ) -> Conflict | NotModified:
     """Return the error that explains why the event is impossible in this status."""

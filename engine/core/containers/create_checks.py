@@ -9,7 +9,7 @@ from api.errors import InvalidArgument
 from api.types.containers import ContainerConfig, HostConfig
 from engine.core.containers import restart
 from engine.core.containers.signals import parse_signal
-from engine.core.logs.log_options import check_log
+from engine.core.logs.log_options import check_log_config
 
 _MAX_HOSTNAME_BYTES = 64  # sethostname(2)
 # Bounded because every entry is parsed on the event loop.
@@ -25,7 +25,7 @@ def network_mode(host_config: HostConfig) -> str:
 
 
 def joined_container(mode: str) -> str | None:
-    """Return the container that a mode "container:X" names, None for other modes."""
+    """Return X for the mode "container:X", or None for other modes."""
     kind, colon, ref = mode.partition(":")
     return ref if kind == "container" and colon else None
 
@@ -43,7 +43,7 @@ def check(config: ContainerConfig, host_config: HostConfig) -> None:
         raise InvalidArgument(
             "invalid Annotations: the empty string is not permitted as an annotation key"
         )
-    check_log(host_config.LogConfig)
+    check_log_config(host_config.LogConfig)
 
 
 def _check_counts(host_config: HostConfig) -> None:
@@ -56,8 +56,8 @@ def _check_counts(host_config: HostConfig) -> None:
             raise InvalidArgument(f"{count} {noun} are too many: the limit is {limit}")
 
 
-def check_remapped(host_config: HostConfig) -> None:
-    """Reject options that are impossible in a container's own user namespace.
+def check_userns_remap(host_config: HostConfig) -> None:
+    """Reject options that are incompatible with user namespace remapping.
 
     Errors:  InvalidArgument.
     """
@@ -97,7 +97,7 @@ def _check_config(config: ContainerConfig) -> None:
         if "\0" in variable:
             raise InvalidArgument("invalid environment variable: it contains a NUL character")
     if any("\0" in arg for arg in [*(config.Entrypoint or []), *(config.Cmd or [])]):
-        raise InvalidArgument("invalid command: a word contains a NUL character")
+        raise InvalidArgument("invalid command: an argument contains a NUL character")
     if config.StopSignal:
         parse_signal(config.StopSignal)
     _check_hostname(config)

@@ -20,12 +20,12 @@ RECURSIVE_READ_ONLY_SINCE = (1, 44)
 _PRIVATE_IPC_SINCE = (1, 40)
 _STRICT_MOUNTS_SINCE = (1, 42)
 _CONSOLE_SIZE_SINCE = (1, 42)
-_ENDPOINTS_SINCE = (1, 44)
+_MULTIPLE_ENDPOINTS_SINCE = (1, 44)
 _SUBPATH_SINCE = (1, 45)
 _IMAGE_MOUNTS_SINCE = (1, 48)
 _WARNS_OF_VOLUME_DRIVER_SINCE = (1, 48)
 _WARNS_OF_EMPTY_BINDINGS_SINCE = (1, 52)
-_ADDED = {
+_FIELDS_ADDED_IN = {
     "HostConfig.AutoRemove": (1, 25),
     "HostConfig.Mounts.BindOptions.NonRecursive": (1, 40),
     "HostConfig.Mounts.BindOptions.CreateMountpoint": (1, 42),
@@ -39,12 +39,12 @@ _ADDED = {
 def upgrade_request(
     request: ContainerCreateRequest, version: Version
 ) -> tuple[ContainerCreateRequest, list[str]]:
-    """Return the request in the form of the newest version, and warnings.
+    """Convert a request from an older API version to the current one; also return warnings.
 
     Errors:  InvalidArgument for newer features that cannot be ignored safely.
     """
     _check_endpoints(request, version)
-    request, warnings = without_newer_fields(request, version, _ADDED)
+    request, warnings = without_newer_fields(request, version, _FIELDS_ADDED_IN)
     host = request.HostConfig or HostConfig()
     if version < _PRIVATE_IPC_SINCE:
         host = replace(host, IpcMode=host.IpcMode or "shareable")
@@ -63,7 +63,7 @@ def _check_endpoints(request: ContainerCreateRequest, version: Version) -> None:
     networking, host = request.NetworkingConfig, request.HostConfig or HostConfig()
     endpoints = (networking.EndpointsConfig if networking else None) or {}
     mode = network_mode(host)
-    if version >= _ENDPOINTS_SINCE:
+    if version >= _MULTIPLE_ENDPOINTS_SINCE:
         primary = endpoints.get(mode)
         addresses = {request.MacAddress or "", primary.MacAddress if primary else ""} - {""}
         if len({address.lower() for address in addresses}) > 1:
@@ -98,7 +98,7 @@ def _deprecation_warnings(
     request: ContainerCreateRequest, host: HostConfig, version: Version
 ) -> list[str]:
     warnings = []
-    if request.MacAddress and version >= _ENDPOINTS_SINCE:
+    if request.MacAddress and version >= _MULTIPLE_ENDPOINTS_SINCE:
         warnings.append(
             "The container-wide MacAddress field is now deprecated. "
             "It should be specified in EndpointsConfig instead."
@@ -121,7 +121,7 @@ def _is_volume_without_driver(mount: Mount) -> bool:
 
 
 def _without_foreign_options(mount: Mount) -> Mount:
-    """Return a mount without the options of other types, which old versions ignored."""
+    """Drop the options of other mount types, which older API versions ignored."""
     return replace(
         mount,
         BindOptions=mount.BindOptions if mount.Type == "bind" else UNSET,

@@ -36,10 +36,9 @@ def parse_detach_keys(text: str) -> bytes:
 
 
 class DetachFilter:
-    """Searches one terminal's input for the sequence, however the input is split.
+    """Detects the detach sequence in a terminal's input, even across chunk boundaries.
 
-    A partial match is held back until more input decides it, so the process never sees the detach
-    keys.
+    A partial match is buffered until more input arrives, so the process never sees the sequence.
     """
 
     def __init__(self, sequence: bytes) -> None:
@@ -59,7 +58,7 @@ class DetachFilter:
         return data[: len(data) - prefix_length], False
 
     def finish(self) -> bytes:
-        """Return the input held back so far, at its end."""
+        """Return the buffered input; call this at EOF."""
         held, self._pending = self._pending, b""
         return held
 

@@ -1,4 +1,4 @@
-"""The text of a container's hosts, resolv.conf and hostname files."""
+"""Generate the content of a container's /etc/hosts and /etc/resolv.conf."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def hosts_file(
     extra_hosts: Sequence[str] = (),
     gateway: str = "",
 ) -> str:
-    """Return /etc/hosts: loopback names, the user's own lines, then the container's addresses.
+    """Return /etc/hosts: loopback names, `--add-host` entries, then the container's addresses.
 
     `extra_hosts` are "name:address" or "name=address"; the address host-gateway stands for
     `gateway`.
@@ -48,14 +48,14 @@ def hosts_file(
 
 
 def with_addresses(text: str, hostname: str, domainname: str, addresses: Iterable[str]) -> str:
-    """Return a hosts file with the container's names under more addresses."""
+    """Append a line with the container's names to a hosts file for each of `addresses`."""
     names = _own_names(hostname, domainname)
-    start = text if not text or text.endswith("\n") else f"{text}\n"
-    return start + "".join(f"{address}\t{names}\n" for address in addresses if address)
+    existing = text if not text or text.endswith("\n") else f"{text}\n"
+    return existing + "".join(f"{address}\t{names}\n" for address in addresses if address)
 
 
 def _own_names(hostname: str, domainname: str) -> str:
-    """Return the full name, the hostname, and its first label, each once."""
+    """Return the FQDN, the hostname and its first label, without duplicates."""
     full = f"{hostname}.{domainname}" if domainname else hostname
     return " ".join(dict.fromkeys([full, hostname, hostname.partition(".")[0]]))
 
@@ -87,7 +87,7 @@ def parse_extra_host(entry: str) -> tuple[str, str]:
 
 
 def check_etc_entries(extra_hosts: Sequence[str], dns: Sequence[str]) -> None:
-    """Reject entries that are invalid, or would add words or lines to their file.
+    """Reject entries that are invalid, or would inject fields or lines into the file.
 
     Errors:  InvalidArgument.
     """
@@ -103,9 +103,10 @@ def check_etc_entries(extra_hosts: Sequence[str], dns: Sequence[str]) -> None:
 def uses_only_systemd_stub(host_text: str) -> bool:
     """Return whether systemd-resolved, on its loopback address, is the host's only resolver.
 
-    Source:  systemd-resolved.service(8): it lists its own upstream servers in another file.
+    Source:  systemd-resolved.service(8): the upstream servers are listed in another file.
     """
-    return _parse_resolv_conf(host_text)[0] == [_SYSTEMD_STUB]
+    servers, _, _ = _parse_resolv_conf(host_text)
+    return servers == [_SYSTEMD_STUB]
 
 
 def resolv_conf(
@@ -117,10 +118,10 @@ def resolv_conf(
     in_host_mode: bool = False,
     resolver: str = "",
 ) -> str:
-    """Return /etc/resolv.conf: the host's, with requested settings in place of its own.
+    """Return /etc/resolv.conf: the host's file, overridden by the requested settings.
 
     A container with its own network cannot reach a resolver on the host's loopback or in a
-    link-local zone: these are omitted, and if none is left, Docker's public defaults are used.
+    link-local zone. Such servers are omitted; if none is left, Docker's public defaults are used.
     The search domain "." means none. `resolver` is the embedded DNS server: it is then the only
     server in the file, forwards to the others (`nameservers`), and needs ndots:0.
     """
@@ -143,7 +144,7 @@ def resolv_conf(
 
 
 def nameservers(host_text: str, dns: Sequence[str] = ()) -> tuple[str, ...]:
-    """Return the upstream servers of the engine's resolver: the requested ones, or the host's.
+    """Return the embedded DNS server's upstream servers: `dns` if given, otherwise the host's.
 
     These may be on the host's loopback. Addresses with a zone and invalid entries are omitted.
     """

@@ -49,8 +49,8 @@ def advance(
 ) -> ExecState:
     """Return the state after an event.
 
-    Errors:  Conflict for a second start; AssertionError for an event that the engine itself must
-             not cause.
+    Errors:  Conflict for a second start; AssertionError for any other invalid transition, which
+             is a bug in the engine.
     """
     phase = _TRANSITIONS.get((state.phase, event))
     if phase is None:

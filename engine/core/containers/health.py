@@ -1,4 +1,4 @@
-"""The health of a container: its probe command, and the status that follows from the results.
+"""`HEALTHCHECK` rules: build a container's probe, and derive its health from the probe results.
 
 Source:  Engine API 1.56, HealthConfig and Health; defaults and rules are Docker's.
 """
@@ -25,7 +25,7 @@ _SHELL = ("/bin/sh", "-c")
 
 
 class HealthStatus(StrEnum):
-    """Result of the probes; `starting` until the first of them decides."""
+    """A container's health; `starting` until a probe succeeds or the retries are exhausted."""
 
     STARTING = "starting"
     HEALTHY = "healthy"
@@ -33,7 +33,7 @@ class HealthStatus(StrEnum):
 
 
 class Probe(Struct, frozen=True, kw_only=True):
-    """The probe of a container; durations in nanoseconds, including defaults."""
+    """A container's health check, with defaults applied; durations are in nanoseconds."""
 
     command: list[str]
     interval_ns: int = _INTERVAL_NS
@@ -61,7 +61,7 @@ class HealthState(Struct, frozen=True, kw_only=True):
 
 
 def probe_of(config: ContainerConfig) -> Probe | None:
-    """Return a container's probe; None without a check, for NONE and for unknown kinds."""
+    """Return a container's probe; None if the test is missing, `NONE` or of an unknown type."""
     check = config.Healthcheck
     command = _command(check.Test or [], config.Shell or _SHELL) if check else []
     if not check or not command:
@@ -86,9 +86,9 @@ def _command(test: Sequence[str], shell: Sequence[str]) -> list[str]:
             return []
 
 
-def delay_ns(state: HealthState, probe: Probe, ran_ns: int) -> int:
-    """Return the time until the next probe of a container that has run for `ran_ns`."""
-    if state.status is HealthStatus.STARTING and ran_ns < probe.start_period_ns:
+def delay_ns(state: HealthState, probe: Probe, uptime_ns: int) -> int:
+    """Return the time until the next probe of a container that has run for `uptime_ns`."""
+    if state.status is HealthStatus.STARTING and uptime_ns < probe.start_period_ns:
         return probe.start_interval_ns
     return probe.interval_ns
 
@@ -122,13 +122,13 @@ def health_after_exit(state: HealthState | None) -> HealthState | None:
 
 
 def truncate_output(output: bytes) -> str:
-    """Return the stored part of a probe's output: 4096 bytes, with dots if there was more."""
+    """Truncate a probe's output to 4096 bytes, appending "..." if it was longer."""
     text = output[:_OUTPUT_LIMIT].decode(errors="replace")
     return f"{text}..." if len(output) > _OUTPUT_LIMIT else text
 
 
 def timeout_message(probe: Probe, output: bytes) -> str:
-    """Return the stored text of a probe that timed out."""
+    """Return the output to record for a probe that timed out."""
     text = f"Health check exceeded timeout ({format_duration(probe.timeout_ns)})"
     return f"{text}: {truncate_output(output)}" if output else text
 

@@ -1,4 +1,4 @@
-"""Legacy links on the default bridge: another container's address and ports as variables.
+"""Legacy `--link` on the default bridge: parse links, and build their environment variables.
 
 A link also has a name, which consists of its owner and its alias: `web/db`.
 """
@@ -27,19 +27,19 @@ def links_of(host_config: HostConfig) -> list[tuple[str, str]]:
     return [parse_link(text) for text in host_config.Links or []]
 
 
-def split_name(ref: str) -> tuple[str, str]:
+def split_link_name(ref: str) -> tuple[str, str]:
     """Return (owner, alias) of a link's name, "web/db" or "/web/db"; ("", "") for other names."""
     owner, _, alias = ref.removeprefix("/").rpartition("/")
     return (owner, alias) if owner else ("", "")
 
 
 def without_link(host_config: HostConfig, alias: str) -> list[str]:
-    """Return the links except those with an alias, in the form of the host configuration."""
+    """Return `HostConfig.Links` without the link that has this alias."""
     return [text for text in host_config.Links or [] if parse_link(text)[1] != alias]
 
 
-def with_renamed(host_config: HostConfig, old: str, new: str) -> list[str]:
-    """Return the links after another container was renamed."""
+def with_renamed_target(host_config: HostConfig, old: str, new: str) -> list[str]:
+    """Return `HostConfig.Links` with the target container `old` renamed to `new`."""
     pairs = [(text, *parse_link(text)) for text in host_config.Links or []]
     return [f"{new}:{alias}" if target == old else text for text, target, alias in pairs]
 

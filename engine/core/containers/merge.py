@@ -1,4 +1,4 @@
-"""Merge the image's configuration into a request; the request wins."""
+"""Merge the image's configuration into a create request; the request takes precedence."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from api.types.containers import ContainerConfig, HealthConfig
 
 
 class NoCommand(InvalidArgument):
-    """Neither image nor request name a command."""
+    """Neither the image nor the request specifies a command."""
 
     def __init__(self) -> None:
         super().__init__("no command specified")
 
 
 def merge(request: ContainerConfig, image: ContainerConfig) -> ContainerConfig:
-    """Return the request completed by the image.
+    """Return the request with its unset fields filled in from the image.
 
-    The image's command is dropped if the request has an entrypoint; the entrypoint [""] removes the
-    image's. The request's variables come first, then the image's with other names.
+    The image's command is dropped if the request has an entrypoint; the entrypoint [""] clears the
+    image's entrypoint. Environment variables of the request override those of the image.
     Errors:  NoCommand.
     """
     entrypoint, command = _merge_command(request, image)
@@ -54,7 +54,7 @@ def command_line(config: ContainerConfig) -> tuple[str, list[str]]:
 
 
 def merge_env(own: list[str], inherited: list[str]) -> list[str]:
-    """Return own variables, then the inherited ones with other names."""
+    """Return `own`, followed by the `inherited` variables that it does not override."""
     names = {variable.partition("=")[0] for variable in own}
     return [*own, *(variable for variable in inherited if variable.partition("=")[0] not in names)]
 

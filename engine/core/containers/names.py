@@ -51,7 +51,7 @@ def check_name(name: str) -> str:
 
 
 def random_name(randbelow: Callable[[int], int], attempt: int = 0) -> str:
-    """Return adjective_noun; after some attempts with a digit, since all pairs may be taken.
+    """Return a random "adjective_noun"; from the fourth attempt on, append a number.
 
     `randbelow(n)` returns a number from 0 to n-1.
     """

@@ -12,7 +12,7 @@ PLAIN_TITLES = ("UID", "PID", "PPID", "C", "STIME", "TTY", "TIME", "CMD")
 
 
 class ProcessTable(Struct, frozen=True):
-    """Column titles, and one row per process with as many cells."""
+    """The output of `docker top`: column titles, and one row per process."""
 
     titles: list[str]
     rows: list[list[str]]
@@ -26,8 +26,8 @@ def check_ps_arguments(arguments: list[str]) -> None:
     """
     for argument in arguments:
         for column in argument.replace(" ", ",").split(","):
-            name, renamed, title = column.partition("=")
-            if renamed and name.lower().lstrip("-o") == "pid" and title != "PID":
+            name, equals, title = column.partition("=")
+            if equals and name.lower().lstrip("-o") == "pid" and title != "PID":
                 raise InvalidArgument(f'specifying "{argument}" is not allowed')
 
 

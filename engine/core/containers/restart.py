@@ -35,7 +35,7 @@ def check(policy: RestartPolicy, *, auto_remove: bool) -> None:
 def should_restart(
     policy: RestartPolicy, *, exit_code: int, failures: int, stop_requested: bool
 ) -> bool:
-    """Return whether the policy demands a restart after an exit; `failures` includes this one."""
+    """Return whether to restart after an exit; `failures` includes this exit."""
     if stop_requested:
         return False
     match policy.Name:
@@ -51,7 +51,7 @@ def should_restart(
 def should_restart_at_boot(
     policy: RestartPolicy, *, exit_code: int, failures: int, stop_requested: bool
 ) -> bool:
-    """Return whether an exited container starts with the daemon: `always` even after a stop."""
+    """Return whether to start an exited container at daemon startup; `always` ignores a stop."""
     stays_stopped = stop_requested and policy.Name != "always"
     return should_restart(
         policy, exit_code=exit_code, failures=failures, stop_requested=stays_stopped
@@ -59,10 +59,10 @@ def should_restart_at_boot(
 
 
 def back_off_s(attempt: int) -> float:
-    """Return the seconds to wait before successive restart number `attempt`, counted from 0."""
+    """Return the exponential back-off before a restart; `attempt` counts from 0."""
     return min(_INITIAL_DELAY_S * 2.0 ** min(attempt, 16), _MAX_DELAY_S)
 
 
-def resets_back_off(ran_ns: int) -> bool:
+def resets_back_off(uptime_ns: int) -> bool:
     """Return whether a container ran long enough to reset its back-off."""
-    return ran_ns >= _RESET_AFTER_NS
+    return uptime_ns >= _RESET_AFTER_NS

@@ -49,20 +49,22 @@ def parse_sample(
     host_memory_bytes: int,
 ) -> Sample:
     """Return a sample from the texts of the kernel's files; missing values count as 0."""
-    cpu, memory, blkio = (_cpu_v2, _memory_v2, _blkio_v2) if version == 2 else _V1
-    system_ns, online = _host_cpu(cpu_stat)
-    usage, throttled = cpu(files)
+    parse_cpu, parse_memory, parse_blkio = (
+        (_cpu_v2, _memory_v2, _blkio_v2) if version == 2 else _V1_PARSERS
+    )
+    system_ns, online_cpus = _host_cpu(cpu_stat)
+    usage, throttled = parse_cpu(files)
     return Sample(
         read_ns=read_ns,
         cpu=CpuStats(
             cpu_usage=usage,
             system_cpu_usage=system_ns,
-            online_cpus=online,
+            online_cpus=online_cpus,
             throttling_data=throttled,
         ),
-        memory=memory(files, host_memory_bytes),
+        memory=parse_memory(files, host_memory_bytes),
         pids=_pids(files, version),
-        blkio=blkio(files),
+        blkio=parse_blkio(files),
         networks=parse_net_dev(net_dev),
     )
 
@@ -97,7 +99,7 @@ def _host_cpu(text: str) -> tuple[int, int]:
 
 
 def _pids(files: Mapping[str, str], version: int) -> PidsStats:
-    """Return process counts; without a limit, cgroup v1 has none and v2 the system's maximum."""
+    """Return the PID count and limit; "max" is omitted under cgroup v1, and is 2^64-1 under v2."""
     limit = files.get("pids.max", "max").strip()
     no_limit = _NO_LIMIT if version == 2 else UNSET
     return PidsStats(
@@ -175,7 +177,7 @@ def _blkio_v1(files: Mapping[str, str]) -> BlkioStats:
 
 
 def _entries_v1(text: str) -> list[BlkioStatEntry]:
-    """Return the rows "8:0 Read 4096", without the last line, which is a total of all devices."""
+    """Parse rows such as "8:0 Read 4096", skipping the final "Total" line."""
     rows = (line.split() for line in text.splitlines())
     return [
         BlkioStatEntry(*_parse_device(device), op, int(value))
@@ -184,7 +186,7 @@ def _entries_v1(text: str) -> list[BlkioStatEntry]:
 
 
 def _blkio_v2(files: Mapping[str, str]) -> BlkioStats:
-    """Return the rows "8:0 rbytes=4096 wbytes=0 …"."""
+    """Parse the rows of io.stat, such as "8:0 rbytes=4096 wbytes=0 …"."""
     entries = []
     for line in files.get("io.stat", "").splitlines():
         device, *fields = line.split()
@@ -203,7 +205,7 @@ def _parse_device(text: str) -> tuple[int, int]:
 
 
 def parse_flat_keyed(text: str) -> dict[str, int]:
-    """Return the numbers of a file whose lines consist of a name and a number."""
+    """Parse a flat-keyed cgroup file, whose lines consist of a name and a number."""
     return dict(_parse_pairs(text.splitlines()))
 
 
@@ -219,4 +221,4 @@ def _read_int(files: Mapping[str, str], name: str) -> int:
     return int(text) if text.isdecimal() else 0
 
 
-_V1 = (_cpu_v1, _memory_v1, _blkio_v1)
+_V1_PARSERS = (_cpu_v1, _memory_v1, _blkio_v1)

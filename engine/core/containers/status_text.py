@@ -7,10 +7,10 @@ from engine.core.containers.container_state import LifecycleState, Status
 _SECOND_NS = 1_000_000_000
 
 
-def status_text(  # noqa: PLR0911  (one row of a table each)
+def status_text(  # noqa: PLR0911  (one return per case)
     state: LifecycleState, health: str, now_ns: int
 ) -> str:
-    """Return the text; `health` is "" for a container without a check."""
+    """Return the STATUS column; `health` is "" for a container without a health check."""
     match state.status:
         case Status.RUNNING:
             up = f"Up {duration_text(now_ns - state.started_ns)}"
@@ -33,7 +33,7 @@ def status_text(  # noqa: PLR0911  (one row of a table each)
             return f"Exited ({state.exit_code}) {ago} ago"
 
 
-def duration_text(duration_ns: int) -> str:  # noqa: PLR0911  (one row of a table each)
+def duration_text(duration_ns: int) -> str:  # noqa: PLR0911  (one return per case)
     """Return a duration in one unit, like "5 minutes"."""
     seconds = max(duration_ns, 0) // _SECOND_NS
     if seconds < 1:

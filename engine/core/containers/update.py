@@ -1,4 +1,4 @@
-"""Apply an update of limits to a host configuration.
+"""Apply a `docker update` request to a `HostConfig`.
 
 Messages are Docker's, since clients display them.
 """
@@ -66,7 +66,7 @@ def apply_update(host: HostConfig, request: ContainerUpdateRequest) -> HostConfi
     if request.PidsLimit is not None:
         changes["PidsLimit"] = max(request.PidsLimit, 0)
     if request.NanoCpus:
-        # They are stored as period and quota, which must not look like the user's own settings.
+        # NanoCpus is converted to a period and a quota, which must not appear as user settings.
         changes |= {"CpuPeriod": 0, "CpuQuota": 0}
     if request.RestartPolicy.Name:
         if host.AutoRemove and request.RestartPolicy.Name != "no":

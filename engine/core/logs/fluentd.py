@@ -37,13 +37,13 @@ OPTIONS = frozenset(_BOOL_OPTIONS + _DURATION_OPTIONS) | {
     "fluentd-address", "fluentd-buffer-limit", "fluentd-max-retries",
 }  # fmt: skip
 
-_DEFAULT = "tcp://127.0.0.1:24224"
-_PORT = 24224
+_DEFAULT_ADDRESS = "tcp://127.0.0.1:24224"
+_DEFAULT_PORT = 24224
 _NETWORKS = frozenset({"tcp", "tcp+tls", "unix"})
-_NS = 1_000_000_000
-_EVENT_TIME = 0
+_SECOND_NS = 1_000_000_000
+_EVENT_TIME_EXT_TYPE = 0
 _CHUNK_ID_LENGTH = 24
-_REPLY_BYTES = len(msgpack.encode({"ack": "x" * _CHUNK_ID_LENGTH}))
+_ACK_BYTES = len(msgpack.encode({"ack": "x" * _CHUNK_ID_LENGTH}))
 
 
 def check(options: Mapping[str, str]) -> None:
@@ -67,19 +67,19 @@ def check(options: Mapping[str, str]) -> None:
 
 
 def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
-    """Return the server of `host:port`, `tcp://`, `tls://`, `unix://`. Errors: InvalidArgument."""
-    address = options.get("fluentd-address") or _DEFAULT
+    """Parse `fluentd-address`: `host:port`, or a tcp, tls or unix URL. Errors: InvalidArgument."""
+    address = options.get("fluentd-address") or _DEFAULT_ADDRESS
     url = address if "://" in address else f"tcp://{address}"
     url = "tcp+" + url if url.startswith("tls://") else url
-    server = parse_address(url, _NETWORKS, _PORT)
+    server = parse_address(url, _NETWORKS, _DEFAULT_PORT)
     if server is None:
         raise InvalidArgument(f"invalid fluentd-address {address}")
     is_async = _parse_bool(options, "fluentd-async") or _parse_bool(
         options, "fluentd-async-connect"
     )
-    replies = _REPLY_BYTES if _parse_bool(options, "fluentd-request-ack") else 0
+    ack_bytes = _ACK_BYTES if _parse_bool(options, "fluentd-request-ack") else 0
     tls = TlsOptions() if url.startswith("tcp+tls:") else None
-    return (replace(server, tls=tls, is_optional=is_async, reply_bytes=replies),)
+    return (replace(server, tls=tls, is_optional=is_async, reply_bytes=ack_bytes),)
 
 
 def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine], list[bytes]]:
@@ -100,10 +100,10 @@ def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine],
         }
         if line.ordinal:
             record |= _partial_fields(source, line)
-        seconds, nanoseconds = divmod(parse_timestamp(line.timestamp.decode()), _NS)
+        seconds, nanoseconds = divmod(parse_timestamp(line.timestamp.decode()), _SECOND_NS)
         event_time: object = seconds
         if is_precise:
-            event_time = msgpack.Ext(_EVENT_TIME, struct.pack(">II", seconds, nanoseconds))
+            event_time = msgpack.Ext(_EVENT_TIME_EXT_TYPE, struct.pack(">II", seconds, nanoseconds))
         # The id only has to differ from those of other messages on the same connection.
         chunk = line_id(source, line)[:_CHUNK_ID_LENGTH]
         option = {"chunk": chunk} if is_acknowledged else {}

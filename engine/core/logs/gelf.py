@@ -18,8 +18,8 @@ from engine.core.logs.log_server import LogServer, parse_address
 from engine.core.logs.log_source import LogSource
 from engine.core.timestamps import parse_timestamp
 
-_RETRIES = frozenset({"gelf-tcp-max-reconnect", "gelf-tcp-reconnect-delay"})
-OPTIONS = _RETRIES | {
+_RECONNECT_OPTIONS = frozenset({"gelf-tcp-max-reconnect", "gelf-tcp-reconnect-delay"})
+OPTIONS = _RECONNECT_OPTIONS | {
     "tag", "labels", "labels-regex", "env", "env-regex",
     "gelf-address", "gelf-compression-type", "gelf-compression-level",
 }  # fmt: skip
@@ -30,9 +30,9 @@ _COMPRESSORS: Mapping[str, Callable[[bytes, int], bytes]] = {
     "zlib": zlib.compress,
     "none": lambda data, _: data,
 }
-_FASTEST = "1"
+_DEFAULT_COMPRESSION_LEVEL = "1"
 _COMPRESSION_LEVELS = frozenset(map(str, range(-1, 10)))
-_MS = 1_000_000
+_MILLISECOND_NS = 1_000_000
 
 # The size of a chunk includes its header.
 _CHUNK_BYTES = 1420
@@ -56,7 +56,7 @@ def check(options: Mapping[str, str]) -> None:
         if value not in allowed:
             message_text = f'unknown value "{value}" for log opt "{key}" for gelf log driver'
             raise InvalidArgument(message_text)
-    for key in sorted(_RETRIES & options.keys()):
+    for key in sorted(_RECONNECT_OPTIONS & options.keys()):
         if network != "tcp":
             raise InvalidArgument(f'"{key}" is only valid for TCP')
         if not options[key].isdecimal():
@@ -64,7 +64,7 @@ def check(options: Mapping[str, str]) -> None:
 
 
 def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
-    """Return the server. Errors: InvalidArgument."""
+    """Parse `gelf-address`. Errors: InvalidArgument."""
     address = options.get("gelf-address", "")
     if not address:
         raise InvalidArgument("gelf-address is a required parameter")
@@ -90,12 +90,12 @@ def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine],
     }
     is_udp = options["gelf-address"].startswith("udp:")
     compressor = _COMPRESSORS[options.get("gelf-compression-type", "gzip")]
-    level = int(options.get("gelf-compression-level", _FASTEST))
+    level = int(options.get("gelf-compression-level", _DEFAULT_COMPRESSION_LEVEL))
 
     def write(line: LogLine) -> list[bytes]:
         if not line.text:
             return []
-        time_ms = parse_timestamp(line.timestamp.decode()) // _MS
+        time_ms = parse_timestamp(line.timestamp.decode()) // _MILLISECOND_NS
         message = msgspec.json.encode(
             {
                 "version": "1.1",

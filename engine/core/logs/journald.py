@@ -1,6 +1,6 @@
 """The log driver `journald`: lines in the journal's native protocol.
 
-Shape of a message:  `KEY=value` and a newline for each field; a value with newlines is written as
+Message format:       `KEY=value` and a newline for each field; a value with newlines is written as
                      KEY, newline, its length (uint64, little-endian), value, newline.
 Source:              systemd, "Native Journal Protocol"; Docker's field names.
 """
@@ -62,7 +62,7 @@ def _partial_fields(source: LogSource, line: LogLine) -> bytes:
 
 
 def _field_name(name: str) -> str:
-    """Return the name of a label or variable as the journal allows it: `com.x` is COM_X."""
+    """Convert a label or variable name to a valid journal field name: `com.x` becomes COM_X."""
     return re.sub(r"[^A-Z0-9]", "_", name.upper()).lstrip("_")
 
 

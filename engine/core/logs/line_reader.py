@@ -1,7 +1,7 @@
 """Reassemble the monitor's records into lines for remote log drivers.
 
 The monitor splits a line wherever its buffer ends. The parts are joined up to 16 KiB; a longer line
-is sent as numbered partial messages, as in Docker.
+is sent as numbered partial messages, as in Docker. `log_renderer` describes the record format.
 """
 
 from __future__ import annotations

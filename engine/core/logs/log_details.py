@@ -18,7 +18,7 @@ def log_details(
     variables: Sequence[str],
     tag: str = "",
 ) -> bytes:
-    """Return `key=value,key=value `, sorted, percent-encoded; a single space when none is chosen.
+    """Return the prefix `key=value,key=value `, sorted and percent-encoded; " " if it is empty.
 
     `options` are the log driver's: labels, labels-regex, env, env-regex. `variables` are the
     container's NAME=value; `tag` is the expanded `tag` option.
@@ -56,7 +56,7 @@ def _select(values: Mapping[str, str], names: str, expression: str) -> dict[str,
 
 
 def compile_pattern(expression: str) -> Callable[[str], object]:
-    """Return the search for a pattern in Go's syntax, which takes linear time.
+    """Compile a pattern in Go's syntax (RE2, linear time), and return its search function.
 
     Earlier releases accepted Python's syntax, such as lookaheads, so that is the fallback.
     Errors:  InvalidArgument.

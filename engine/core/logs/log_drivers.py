@@ -1,4 +1,4 @@
-"""The log drivers that send lines to a server, in one table."""
+"""The registry of remote log drivers, which send log lines to a server."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ LineWriter = Callable[[LogLine], list[bytes]]
 class LogDriver:
     """A remote log driver: its options, its servers in the order to try them, and its encoder.
 
-    `check` raises InvalidArgument for invalid values; the other two assume valid options.
+    `check` raises InvalidArgument for invalid values; `servers` and `writer` assume valid options.
     """
 
     options: frozenset[str]

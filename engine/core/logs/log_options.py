@@ -1,4 +1,4 @@
-"""Validate and interpret log driver options.
+"""Validate and parse `--log-driver` and `--log-opt`.
 
 Source:  Docker's json-file and local drivers: names, defaults and messages.
 """
@@ -17,16 +17,19 @@ from engine.core.logs.log_details import compile_pattern
 from engine.core.logs.log_drivers import REMOTE_DRIVERS
 from engine.core.logs.log_tag import check_tag
 
-_DELIVERY = frozenset({"mode", "max-buffer-size"})
-_FILES = frozenset({"max-size", "max-file", "compress"})
-_DETAILS = frozenset({"labels", "labels-regex", "env", "env-regex", "tag"})
+_MODE_OPTIONS = frozenset({"mode", "max-buffer-size"})
+_ROTATION_OPTIONS = frozenset({"max-size", "max-file", "compress"})
+_DETAILS_OPTIONS = frozenset({"labels", "labels-regex", "env", "env-regex", "tag"})
 # Options of the local cache that `docker logs` reads (dual logging); local drivers ignore them.
-_CACHE = frozenset({"cache-disabled", *(f"cache-{key}" for key in _FILES)})
+_CACHE_OPTIONS = frozenset({"cache-disabled", *(f"cache-{key}" for key in _ROTATION_OPTIONS)})
 _OPTIONS: Mapping[str, frozenset[str]] = {
-    "json-file": _FILES | _DETAILS | _DELIVERY | _CACHE,
-    "local": _FILES | _DELIVERY | _CACHE,
+    "json-file": _ROTATION_OPTIONS | _DETAILS_OPTIONS | _MODE_OPTIONS | _CACHE_OPTIONS,
+    "local": _ROTATION_OPTIONS | _MODE_OPTIONS | _CACHE_OPTIONS,
     "none": frozenset(),
-    **{name: driver.options | _DELIVERY | _CACHE for name, driver in REMOTE_DRIVERS.items()},
+    **{
+        name: driver.options | _MODE_OPTIONS | _CACHE_OPTIONS
+        for name, driver in REMOTE_DRIVERS.items()
+    },
 }
 DRIVERS = frozenset(_OPTIONS)
 _UNSUPPORTED_DRIVERS = frozenset({"awslogs", "etwlogs", "gcplogs", "splunk"})
@@ -49,7 +52,7 @@ class InvalidLogOption(InvalidArgument):
         super().__init__(f"failed to initialize logging driver: {reason}")
 
 
-def check_log(config: LogConfig) -> None:
+def check_log_config(config: LogConfig) -> None:
     """Reject unknown drivers, unknown options and invalid values.
 
     Errors:  InvalidArgument.
@@ -67,7 +70,7 @@ def check_log(config: LogConfig) -> None:
             raise InvalidArgument(_unknown_option_message(key, driver))
     if driver in REMOTE_DRIVERS:
         REMOTE_DRIVERS[driver].check(options)
-        is_readable(config)
+        is_readable(config)  # validates `cache-disabled`
     rotation_of(config)
     for key in ("labels-regex", "env-regex"):
         _check_pattern(options.get(key, ""))

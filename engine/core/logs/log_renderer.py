@@ -1,12 +1,13 @@
-"""Parse the monitor's log, and render it for clients.
+"""Parse the log file that the monitor (conmon) writes, and render it for `docker logs`.
 
-Shape of a record:  `2024-01-01T00:00:00.000000000+00:00 stdout F text` and a newline: 35 bytes
-                    of time, a space, the stream, a space, F or P, a space, text of any bytes but
-                    newlines. P marks a partial line, continued in the stream's next record.
-Source:             Kubernetes' CRI log format; conmon's `k8s-file`.
+Record format:  `2024-01-01T00:00:00.000000000+00:00 stdout F text` and a newline. The fields are
+                separated by spaces: a 35-byte timestamp, the stream, F or P, and the text, which
+                may contain any byte except a newline. F marks a full line; P marks a partial line,
+                which continues in the stream's next record.
+Source:         Kubernetes' CRI log format; conmon's `k8s-file`.
 
-Reading must keep up with disks, so a block is rendered as a whole unless single lines need a
-decision.
+For speed, a fast path renders a whole block at once. The slow path handles one record at a time,
+for blocks that need filtering or contain partial lines.
 """
 
 from __future__ import annotations
@@ -54,15 +55,15 @@ class LogQuery(Struct, frozen=True, kw_only=True):
 
 
 class _Headers(dict[int, bytes]):
-    """Frame headers by the length of the record (without its newline)."""
+    """A cache of stream frame headers, keyed by the record's length without its newline."""
 
     def __init__(self, stream: Stream, prefix_bytes: int = 0) -> None:
         super().__init__()
         self._stream = stream
-        self._rest_bytes = PREFIX_BYTES - prefix_bytes - 1
+        self._overhead_bytes = PREFIX_BYTES - prefix_bytes - 1
 
     def __missing__(self, record_bytes: int) -> bytes:
-        header = HEADER.pack(self._stream, record_bytes - self._rest_bytes)
+        header = HEADER.pack(self._stream, record_bytes - self._overhead_bytes)
         self[record_bytes] = header
         return header
 
@@ -87,8 +88,8 @@ class LogRenderer:
         self._since = format_utc(query.since_ns).encode() if query.since_ns else b""
         self._until = format_utc(query.until_ns).encode() if query.until_ns else b""
         self._skip = query.skip
-        self._last = b""
-        self._last_count = 0
+        self._last_timestamp = b""
+        self._last_timestamp_count = 0
         self._carry = b""
         self._midline = {Stream.STDOUT: False, Stream.STDERR: False}
         self._headers = {kind: _Headers(stream) for kind, stream in _FULL.items()}
@@ -97,7 +98,7 @@ class LogRenderer:
             for kind, stream in _FULL.items()
         }
         self._joiner = PartialLineJoiner() if query.details and not query.raw else None
-        self._render_block = self._block_renderer()
+        self._fast_path = self._select_fast_path()
 
     def feed(self, block: bytes) -> bytes:
         """Render the records of a block; an incomplete record is buffered until the next.
@@ -115,11 +116,11 @@ class LogRenderer:
         if not records:
             return b""
         self._update_position(records)
-        if self._render_block is not None and self._is_block_in_range(records[0], records[-1]):
-            rendered = self._render_block(records)
+        if self._fast_path is not None and self._is_block_in_range(records[0], records[-1]):
+            rendered = self._fast_path(records)
             if rendered is not None:
                 return rendered
-        return self._render_each(records)
+        return self._render_record_by_record(records)
 
     def flush(self) -> bytes:
         """Render the buffered unterminated lines, at the end of the log."""
@@ -132,10 +133,10 @@ class LogRenderer:
     def position(self) -> LogPosition | None:
         """How far the log was read; None if nothing was read or the last record is malformed."""
         try:
-            time_ns = parse_timestamp(self._last.decode("ascii", "replace"))
+            time_ns = parse_timestamp(self._last_timestamp.decode("ascii", "replace"))
         except InvalidArgument:
             return None
-        return LogPosition(time_ns, self._last_count)
+        return LogPosition(time_ns, self._last_timestamp_count)
 
     def _update_position(self, records: list[bytes]) -> None:
         """Store the last record's timestamp, and how many consecutive records share it."""
@@ -145,10 +146,13 @@ class LogRenderer:
             if not record.startswith(last):
                 break
             count += 1
-        is_same = count == len(records) and last == self._last
-        self._last, self._last_count = last, count + (self._last_count if is_same else 0)
+        is_same = count == len(records) and last == self._last_timestamp
+        self._last_timestamp, self._last_timestamp_count = (
+            last,
+            count + (self._last_timestamp_count if is_same else 0),
+        )
 
-    def _block_renderer(self) -> Callable[[list[bytes]], bytes | None] | None:
+    def _select_fast_path(self) -> Callable[[list[bytes]], bytes | None] | None:
         query = self._query
         if query.details or len(self._streams) < 2:
             return None
@@ -201,7 +205,7 @@ class LogRenderer:
         texts.append(b"")
         return b"\n".join(texts)
 
-    def _render_each(self, records: list[bytes]) -> bytes:
+    def _render_record_by_record(self, records: list[bytes]) -> bytes:
         parts: list[bytes] = []
         for record in records:
             kind = record[_KIND]

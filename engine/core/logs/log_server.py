@@ -43,7 +43,7 @@ class LogServer:
 def parse_address(text: str, networks: frozenset[str], default_port: int) -> LogServer | None:
     """Parse an address such as `udp://host:514` or `unix:///dev/log`; None if it is invalid.
 
-    `tcp+tls` gives a tcp server without TLS files: the caller adds them.
+    For `tcp+tls`, the result is a plain tcp server; the caller adds the TLS options.
     """
     try:
         url = urlsplit(text)

@@ -18,7 +18,7 @@ from api.templates.log_functions import LOG_FUNCTIONS
 from api.templates.time_record import time_record
 from api.templates.values import Function, Record, encode_map
 
-# Every line that is sent repeats the tag.
+# The tag is limited because every log message includes it.
 TAG_LIMIT_BYTES = 4096
 TEMPLATE_LIMIT_BYTES = 64 << 10
 

@@ -1,4 +1,4 @@
-"""Find the start of the last N lines of a log, reading backwards from its end."""
+"""Find the start of the last N lines of a log for `--tail`, reading backwards from its end."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from engine.core.logs.log_renderer import PREFIX_BYTES
 
 BLOCK_BYTES = 1 << 18
-_FLAG = PREFIX_BYTES - 2
+_FLAG_OFFSET = PREFIX_BYTES - 2
 
 
 def tail_offset(
@@ -47,6 +47,6 @@ def _records_backwards(
         position = len(block)
         while position > first:
             begin = max(block.rfind(b"\n", 0, position - 1) + 1, first)
-            yield start + begin, block[begin + _FLAG : begin + _FLAG + 1] == b"P"
+            yield start + begin, block[begin + _FLAG_OFFSET : begin + _FLAG_OFFSET + 1] == b"P"
             position = begin
         end, rest = start, block[:first] if first else block if start else b""

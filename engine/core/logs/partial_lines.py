@@ -16,9 +16,9 @@ _PARTIAL_KINDS = (b"stdout P ", b"stderr P ")
 
 
 class PartialLineJoiner:
-    """Merges the parts of each line into one record, with the position and time of the last.
+    """Merges the parts of each line into one record, with the timestamp of the last part.
 
-    A line of more than 256 KiB becomes several. `log_renderer` describes the record format.
+    A line longer than 256 KiB is split. `log_renderer` describes the record format.
     """
 
     def __init__(self) -> None:

@@ -14,18 +14,18 @@ from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer, TlsOptions, parse_address
 from engine.core.logs.log_source import LogSource
 
-_TLS = frozenset(
+_TLS_OPTIONS = frozenset(
     {"syslog-tls-ca-cert", "syslog-tls-cert", "syslog-tls-key", "syslog-tls-skip-verify"}
 )
-OPTIONS = _TLS | {
+OPTIONS = _TLS_OPTIONS | {
     "tag", "labels", "labels-regex", "env", "env-regex",
     "syslog-address", "syslog-facility", "syslog-format",
 }  # fmt: skip
 
 _NETWORKS = frozenset({"tcp", "tcp+tls", "udp", "unix", "unixgram"})
-_PORT = 514
+_DEFAULT_PORT = 514
 # Sockets of the local syslog daemon.
-_LOCAL = ("/dev/log", "/var/run/syslog", "/var/run/log")
+_LOCAL_SOCKETS = ("/dev/log", "/var/run/syslog", "/var/run/log")
 
 _FACILITIES = (
     "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv",
@@ -55,19 +55,18 @@ def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
         return tuple(
             LogServer(network=network, path=path)
             for network in ("unixgram", "unix")
-            for path in _LOCAL
+            for path in _LOCAL_SOCKETS
         )
-    server = parse_address(address, _NETWORKS, _PORT)
+    server = parse_address(address, _NETWORKS, _DEFAULT_PORT)
     if server is None:
         raise InvalidArgument(
             f"syslog-address should be in form proto://address, got {address} "
             f"(proto: {', '.join(sorted(_NETWORKS))})"
         )
-    if (
-        server.network == "unix"
-    ):  # Most servers take datagrams there; Docker needs unixgram for that.
+    if server.network == "unix":
+        # Most syslog sockets are datagram sockets, so try that first. Docker requires `unixgram`.
         return (replace(server, network="unixgram"), server)
-    return (replace(server, tls=_tls(options)) if _has_tls(options) else server,)
+    return (replace(server, tls=_parse_tls_options(options)) if _has_tls(options) else server,)
 
 
 def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine], list[bytes]]:
@@ -125,7 +124,7 @@ _HEADER_FORMATS: Mapping[str, _HeaderFormat] = {
 
 
 def _parse_facility(text: str) -> int:
-    """Return the number of a facility: its name, or the number itself. Errors: InvalidArgument."""
+    """Parse a facility, given by name or number. Errors: InvalidArgument."""
     name = text or "daemon"
     if name in _FACILITIES:
         return _FACILITIES.index(name)
@@ -146,7 +145,7 @@ def _skips_verification(options: Mapping[str, str]) -> bool:
     return skips and text is not None
 
 
-def _tls(options: Mapping[str, str]) -> TlsOptions:
+def _parse_tls_options(options: Mapping[str, str]) -> TlsOptions:
     return TlsOptions(
         ca=options.get("syslog-tls-ca-cert", ""),
         cert=options.get("syslog-tls-cert", ""),

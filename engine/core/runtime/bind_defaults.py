@@ -11,16 +11,16 @@ from engine.core.runtime.mount_points import MountRecord
 
 
 def with_data_root_propagation(mount: MountRecord, data_root: str) -> MountRecord:
-    """Return a mount that does not keep other containers' file systems mounted.
+    """Default the propagation to rslave if a bind mount overlaps the daemon's data root.
 
-    A private bind of the data root would hold copies of the mounts in it, so its default is rslave.
+    A private bind would hold copies of other containers' mounts, and so keep them mounted.
     """
     is_affected = mount.default_propagation and _overlaps(mount, data_root)
     return replace(mount, propagation="rslave") if is_affected else mount
 
 
 def check_data_root_propagation(mount: MountRecord, data_root: str) -> None:
-    """Reject a bind of the data root that misses the host's unmounts. Errors: InvalidArgument."""
+    """Require rslave or rshared for a bind that overlaps the data root. Errors: InvalidArgument."""
     if _overlaps(mount, data_root) and mount.propagation not in {"rslave", "rshared"}:
         raise InvalidArgument(
             'invalid mount config: must use either propagation mode "rslave" or "rshared" when '

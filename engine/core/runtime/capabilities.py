@@ -1,4 +1,4 @@
-"""Capabilities of a container's process."""
+"""Compute a container's Linux capabilities from `--cap-add`, `--cap-drop` and `--privileged`."""
 
 from __future__ import annotations
 
@@ -22,23 +22,23 @@ DEFAULT = tuple(f"CAP_{name}" for name in _DEFAULT_NAMES.split())
 
 
 def normalize(names: Iterable[str], field: str) -> list[str]:
-    """Return names in their full form (CAP_NET_ADMIN); ALL stays.
+    """Return the names in their canonical form, such as CAP_NET_ADMIN; ALL is kept as is.
 
     Errors:  InvalidArgument naming the request field and the unknown capability.
     """
-    full = []
+    normalized = []
     for name in names:
         upper = name.upper()
         if upper != "ALL" and not upper.startswith("CAP_"):
             upper = f"CAP_{upper}"
         if upper != "ALL" and upper not in ALL:
             raise InvalidArgument(f'invalid {field}: unknown capability: "{upper}"')
-        full.append(upper)
-    return full
+        normalized.append(upper)
+    return normalized
 
 
 def check_available(add: Iterable[str], available: frozenset[str]) -> None:
-    """Reject capabilities that this process cannot pass on. Errors: InvalidArgument."""
+    """Reject capabilities that the daemon cannot grant. Errors: InvalidArgument."""
     for name in normalize(add, "CapAdd"):
         if name != "ALL" and name not in available:
             raise InvalidArgument(
@@ -56,9 +56,9 @@ def resolve(
 ) -> list[str]:
     """Return the bounding set of a container, in a fixed order.
 
-    `available` are the capabilities that this process may pass on: ALL and privileged mean these. A
-    capability requested by name stays in the set even if unavailable, so that the runtime reports
-    it. A name in both lists is added, unless ALL is added.
+    `available` are the capabilities that the daemon can grant; ALL and `privileged` expand to this
+    set. A capability added by name is kept even if unavailable, so that the runtime reports the
+    error. A capability that is both added and dropped is granted, unless ALL is added.
     Errors:  InvalidArgument for an unknown name.
     """
     added = normalize(add or [], "CapAdd")

@@ -1,7 +1,7 @@
-"""Devices of the Container Device Interface: select them for a request, and apply their edits.
+"""Container Device Interface (CDI): select the devices for `--gpus` or `--device`, apply edits.
 
 A vendor's specification lists devices of a kind ("nvidia.com/gpu"), each with the edits that a
-container needs: nodes, mounts, variables, hooks.
+container needs: device nodes, mounts, environment variables and hooks.
 Source:  Container Device Interface specification 0.8.
 """
 
@@ -134,8 +134,8 @@ def _select_gpus(request: DeviceRequest, names: Sequence[str]) -> list[str]:
         return list(request.DeviceIDs)
     if request.Count < 0 and _ALL in names:
         return [_ALL]
-    single = [name for name in dict.fromkeys(names) if name != _ALL]
-    numbered = [name for name in single if name.isdecimal()] or single
+    individual = [name for name in dict.fromkeys(names) if name != _ALL]
+    numbered = [name for name in individual if name.isdecimal()] or individual
     if request.Count > len(numbered):
         raise InvalidArgument(
             f"CDI device injection failed: {request.Count} GPUs were requested, "
@@ -150,7 +150,7 @@ def _format_capabilities(capabilities: Sequence[Sequence[str]]) -> str:
     return f"[{' '.join(f'[{text}]' for text in lists)}]"
 
 
-def edits_of(devices: Sequence[tuple[CdiSpec, CdiDevice]]) -> list[Edits]:
+def collect_edits(devices: Sequence[tuple[CdiSpec, CdiDevice]]) -> list[Edits]:
     """Return the edits for devices: each specification's own edits once, then each device's."""
     specs: list[CdiSpec] = []
     for spec, _ in devices:

@@ -20,7 +20,7 @@ def is_docker_socket(mount: MountRecord) -> bool:
 def may_be_socket(mount: MountRecord, api_sockets: Sequence[str]) -> bool:
     """Return whether a mount's source is named like an API socket.
 
-    Only such sources are examined at the daemon's start, which a dead file server must not block.
+    The daemon stats only these sources at startup, so that a hung NFS mount cannot block it.
     """
     name = PurePosixPath(mount.source).name
     names = {PurePosixPath(path).name for path in api_sockets}

@@ -1,6 +1,6 @@
 """Maps between user and group ids inside a user namespace and on the host.
 
-Helper processes load this file, so it imports only modules that load fast.
+Worker processes import this module, so it avoids modules that are slow to import.
 Source:  user_namespaces(7).
 """
 
@@ -18,7 +18,7 @@ class NotMapped(ValueError):
 
 
 class IdMap:
-    """Ranges (first id inside, first id outside, length), as in uid_map."""
+    """A uid_map or gid_map: ranges of (first container id, first host id, length)."""
 
     __slots__ = ("ranges",)
 
@@ -27,12 +27,12 @@ class IdMap:
 
     @classmethod
     def of_subordinates(cls, ranges: list[tuple[int, int]]) -> IdMap:
-        """Return the map that places ranges of host ids (first, length) one after another."""
+        """Map the subuid or subgid ranges (first, length) to consecutive container ids from 0."""
         mapped = []
-        inside = 0
+        container_id = 0
         for first, count in ranges:
-            mapped.append((inside, first, count))
-            inside += count
+            mapped.append((container_id, first, count))
+            container_id += count
         return cls(tuple(mapped))
 
     def __eq__(self, other: object) -> bool:
@@ -45,21 +45,21 @@ class IdMap:
 
     @property
     def count(self) -> int:
-        """The number of ids inside; they start at 0."""
+        """The number of mapped container ids, which start at 0."""
         return sum(count for _, _, count in self.ranges)
 
     def to_host(self, number: int) -> int:
-        """Return the host id for an id inside. Errors: NotMapped."""
-        for inside, outside, count in self.ranges:
-            if inside <= number < inside + count:
-                return outside + number - inside
+        """Return the host id for a container id. Errors: NotMapped."""
+        for container_id, host_id, count in self.ranges:
+            if container_id <= number < container_id + count:
+                return host_id + number - container_id
         raise NotMapped(number)
 
     def to_container(self, number: int) -> int | None:
-        """Return the id inside for a host id, None if it is not mapped."""
-        for inside, outside, count in self.ranges:
-            if outside <= number < outside + count:
-                return inside + number - outside
+        """Return the container id for a host id, or None if it is not mapped."""
+        for container_id, host_id, count in self.ranges:
+            if host_id <= number < host_id + count:
+                return container_id + number - host_id
         return None
 
     def table(self) -> str:
@@ -68,10 +68,10 @@ class IdMap:
 
 
 class IdMaps:
-    """The maps of a namespace's users and groups.
+    """The uid map and the gid map of a user namespace.
 
     `keeps_unmapped` leaves host ids that are not mapped into the namespace unchanged. Otherwise
-    they become the overflow id, which the namespace's own processes see.
+    they become the overflow id, as they would for a process in the namespace.
     """
 
     __slots__ = ("groups", "keeps_unmapped", "users")
@@ -107,7 +107,7 @@ class IdMaps:
         return IdMaps(self.users, self.groups, keeps_unmapped=True)
 
     def text(self) -> str:
-        """Return the maps as one argument, for a command line."""
+        """Serialize the maps as a single command-line argument."""
         parts = [
             ",".join("{}:{}:{}".format(*entry) for entry in id_map.ranges)
             for id_map in (self.users, self.groups)
@@ -132,6 +132,6 @@ class IdMaps:
 def _parse_map(text: str) -> IdMap:
     ranges = []
     for entry in filter(None, text.split(",")):
-        inside, outside, count = entry.split(":")
-        ranges.append((int(inside), int(outside), int(count)))
+        container_id, host_id, count = entry.split(":")
+        ranges.append((int(container_id), int(host_id), int(count)))
     return IdMap(tuple(ranges))

@@ -23,13 +23,13 @@ class KernelFeatures:
     """Features of the kernel; memory in bytes.
 
     `controllers` are cgroup controllers by their v1 names (cpu, cpuset, memory, pids, blkio,
-    hugetlb, devices, freezer); `capabilities` are those that this process may pass on, with CAP_.
-    `architecture` is the kernel's name (x86_64). `may_raise_limits`: this process has
+    hugetlb, devices, freezer); `capabilities` are the CAP_* names that the daemon can grant.
+    `architecture` is as in `uname -m` (x86_64). `may_raise_limits`: the daemon has
     CAP_SYS_RESOURCE, without which hard limits cannot be raised nor oom_score_adj lowered.
     `has_systemd_cgroups`: systemd manages the cgroups (paths are then slices).
     `has_x32`: programs of x86's x32 ABI can run.
     `online_cpus`, `online_mems` are the numbers allowed in a cpuset; `thermal_cpus` the CPUs with
-    throttle counters.
+    thermal throttle counters in sysfs.
     """
 
     cgroup_version: int

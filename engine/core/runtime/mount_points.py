@@ -1,7 +1,8 @@
-"""Parse and merge a container's mounts from the five ways to request them.
+"""Parse and merge a container's mounts.
 
-Binds ("src:dst:opts"), mounts (typed), tmpfs, the volumes of image and request, and other
-containers' mounts. Rules and messages are those of Engine API 1.56 and of Docker.
+Mounts come from five sources: `Binds` (`-v src:dst:opts`), `Mounts` (`--mount`), `Tmpfs`, the
+`Volumes` of the image and the request, and `VolumesFrom`. Rules and messages are those of Engine
+API 1.56 and of Docker.
 """
 
 from __future__ import annotations
@@ -35,16 +36,21 @@ _MODES: Mapping[str, str] = {
 
 
 class MountRecord(Struct, frozen=True, kw_only=True):
-    """A mount of a container, resolved at create.
+    """A mount of a container, resolved when the container is created.
 
-    `kind` is bind, volume, tmpfs or image; `source` a host path (bind), an image's reference, or
-    ""; `volume` the volume's name or "" (anonymous, until it is created); `subpath` inside the
-    volume or image; `options` for tmpfs (as for mount(8)). `image_id` and `chain_ids` (base first)
-    are those of the reference at create. A read-only mount includes all mounts inside it if the
-    kernel can (5.12): `shallow_read_only` excludes them, `deep_read_only` requires them.
-    `copy_up`: an empty volume gets the image's files. `make_source`: a missing host directory is
-    created, as for -v. `hidden`: Skep's own mount, which inspect does not show.
-    `default_propagation`: the request named no propagation.
+    kind:                 bind, volume, tmpfs or image.
+    source:               the host path of a bind, or the reference of an image; otherwise "".
+    volume:               the volume's name; "" for an anonymous volume that has no name yet.
+    subpath:              a path inside the volume or image.
+    image_id, chain_ids:  the image that `source` resolved to, and its layers, base first.
+    read_only:            applies to submounts too, if the kernel supports that (Linux 5.12).
+    shallow_read_only:    submounts stay writable (`ReadOnlyNonRecursive`).
+    deep_read_only:       submounts must be read-only (`ReadOnlyForceRecursive`).
+    options:              tmpfs options, as for mount(8).
+    copy_up:              populate an empty volume with the image's files.
+    make_source:          create a missing host directory, as `-v` does.
+    hidden:               an internal mount of Skep, which inspect does not show.
+    default_propagation:  the request did not specify a propagation mode.
     """
 
     kind: str
@@ -81,21 +87,22 @@ class DuplicateMount(InvalidArgument):
 def plan_mounts(
     host_config: HostConfig,
     volumes: Mapping[str, Any] | None,
-    others: Mapping[str, Sequence[MountRecord]],
+    volumes_from: Mapping[str, Sequence[MountRecord]],
     adjust: Callable[[MountRecord], MountRecord] = lambda mount: mount,
 ) -> list[MountRecord]:
-    """Return the mounts of a container, outer before inner.
+    """Return the mounts of a container, parent directories first.
 
-    `volumes` are those of the merged configuration; `others` are the mounts of the containers in
-    VolumesFrom, by the name used there. The container's own mounts override those of other
-    containers; the image's volumes only fill paths that are still free. `adjust` changes or refuses
-    each of the container's own mounts.
+    `volumes` is the `Volumes` field of the merged configuration. `volumes_from` maps each name in
+    `VolumesFrom` to that container's mounts. The container's own mounts override inherited mounts;
+    `volumes` only applies to destinations that are still free. `adjust` may change or reject each
+    of the container's own mounts.
+
     Errors:  InvalidArgument, DuplicateMount.
     """
     by_destination: dict[str, MountRecord] = {}
     for text in host_config.VolumesFrom or []:
         by_destination.update(
-            (mount.destination, mount) for mount in _parse_volumes_from(text, others)
+            (mount.destination, mount) for mount in _parse_volumes_from(text, volumes_from)
         )
     requested = [
         *(parse_bind(text, host_config.VolumeDriver) for text in host_config.Binds or []),
@@ -112,7 +119,7 @@ def plan_mounts(
 
 
 def with_hidden_files(mounts: Sequence[MountRecord], files: Mapping[str, str]) -> list[MountRecord]:
-    """Return the mounts with files of the host among them, given by their path in the container.
+    """Add hidden read-only bind mounts; `files` maps container paths to host paths.
 
     Errors:  InvalidArgument for a path that is not absolute, DuplicateMount.
     """
@@ -287,7 +294,7 @@ def _parse_subpath(mount: Mount, text: str) -> str:
 
 
 def _parse_volumes_from(
-    text: str, others: Mapping[str, Sequence[MountRecord]]
+    text: str, volumes_from: Mapping[str, Sequence[MountRecord]]
 ) -> list[MountRecord]:
     name, _, mode = text.partition(":")
     if not name:
@@ -297,7 +304,7 @@ def _parse_volumes_from(
     read_only = "ro" in mode.split(",")
     return [
         replace(mount, read_only=mount.read_only or read_only, copy_up=False)
-        for mount in others[name]
+        for mount in volumes_from[name]
         if mount.kind != "tmpfs"
     ]
 
@@ -388,7 +395,7 @@ def _check_destination(path: str, text: str, reason: str = "") -> str:
 
 
 def clean_path(path: str) -> str:
-    """Return a path from the root without `.`, `..` and needless slashes."""
+    """Return the normalized absolute path, without `.`, `..` or redundant slashes."""
     # normpath keeps a leading "//", which POSIX allows and the kernel reads as "/".
     return "/" + posixpath.normpath(f"/{path}").lstrip("/")
 

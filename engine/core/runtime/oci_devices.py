@@ -10,7 +10,8 @@ from api.errors import InvalidArgument
 from api.types.containers import DeviceMapping
 from engine.core.runtime.kernel_features import Device
 
-# null zero full random urandom tty, console, ptmx and the terminals; any node may be created.
+# Allow mknod of any device, and access to /dev/null, zero, full, random, urandom, tty, console,
+# ptmx and pts/*.
 _DEFAULT_RULES = (
     ("c", None, None, "m"),
     ("b", None, None, "m"),
@@ -24,7 +25,7 @@ _RULE = re.compile(r"([acb]) ([0-9]{1,10}|\*):([0-9]{1,10}|\*) ([rwm]{1,3})")
 
 
 def device_nodes(devices: Iterable[Device]) -> list[dict[str, Any]]:
-    """Return nodes in the runtime's format."""
+    """Return the `linux.devices` entries of the OCI spec."""
     return [
         {
             "path": device.path,
@@ -41,10 +42,10 @@ def device_nodes(devices: Iterable[Device]) -> list[dict[str, Any]]:
 
 def map_devices(mapping: DeviceMapping, devices: Sequence[Device]) -> list[Device]:
     """Return the devices of a mapping at their paths inside the container."""
-    inside = mapping.PathInContainer or mapping.PathOnHost
+    container_path = mapping.PathInContainer or mapping.PathOnHost
     return [
         Device(
-            inside + device.path.removeprefix(mapping.PathOnHost),
+            container_path + device.path.removeprefix(mapping.PathOnHost),
             device.kind,
             device.major,
             device.minor,
@@ -59,7 +60,7 @@ def map_devices(mapping: DeviceMapping, devices: Sequence[Device]) -> list[Devic
 def device_rules(
     mapped: Iterable[tuple[DeviceMapping, Sequence[Device]]], extra: Sequence[str] | None
 ) -> list[dict[str, Any]]:
-    """Return the rules of an unprivileged container: default devices, and requested ones."""
+    """Return the device cgroup rules of an unprivileged container: default and requested ones."""
     rules = [{"allow": False, "access": "rwm"}]
     rules += [_allow(*rule) for rule in _DEFAULT_RULES]
     for mapping, devices in mapped:

@@ -42,7 +42,7 @@ _ULIMITS = frozenset(
     ]
 )
 _CPUSET = re.compile(r"(\d{1,10}(-\d{1,10})?)?(,(\d{1,10}(-\d{1,10})?)?)*")
-_MISSING = "Your kernel does not support {}. {} discarded."
+_UNSUPPORTED_WARNING = "Your kernel does not support {}. {} discarded."
 
 
 def check_limits(host: HostConfig, features: KernelFeatures) -> tuple[HostConfig, list[str]]:
@@ -113,7 +113,7 @@ def _check_memory(host: HostConfig, features: KernelFeatures, warnings: list[str
             )
     if host.OomKillDisable:
         if not features.has_oom_kill_disable:
-            warnings.append(_MISSING.format("OomKillDisable", "OomKillDisable"))
+            warnings.append(_UNSUPPORTED_WARNING.format("OomKillDisable", "OomKillDisable"))
             host = replace(host, OomKillDisable=None)
         elif not host.Memory:
             warnings.append(
@@ -235,9 +235,9 @@ def _check_cpuset(text: str, available: frozenset[int], kind: str, noun: str) ->
 
 
 def parse_cpuset(text: str) -> frozenset[int] | None:
-    """Return the numbers of a list like "0-2,7"; None when malformed or beyond 8191.
+    """Parse a cpuset list such as "0-2,7"; return None if it is malformed or exceeds 8191.
 
-    Ranges are bounded before they are expanded: "0-4294967295" costs nothing (CVE-2018-20699).
+    Ranges are validated before expansion, so "0-4294967295" cannot exhaust memory (CVE-2018-20699).
     """
     if len(text) > 4096 or not _CPUSET.fullmatch(text):
         return None
@@ -265,9 +265,9 @@ def format_cpuset(numbers: frozenset[int]) -> str:
 def build_resources(
     host: HostConfig, features: KernelFeatures, block_devices: Mapping[str, Device]
 ) -> dict[str, Any]:
-    """Return the limits in the runtime's format, without those that are 0 or unset.
+    """Return `linux.resources` of the OCI spec, omitting limits that are 0 or unset.
 
-    `block_devices` has the device of every path in the block limits.
+    `block_devices` maps each path in the block I/O limits to its device.
     """
     return {
         name: part
@@ -313,7 +313,7 @@ def _cpu(host: HostConfig) -> dict[str, Any]:
 
 
 def _period_and_quota(nano_cpus: int) -> tuple[int, int]:
-    """Return the share as (period, quota) in microseconds; a tiny one needs the longest period."""
+    """Convert NanoCpus to a CFS period and quota in µs; tiny values need the longest period."""
     period = _PERIOD_US
     if nano_cpus * period < _MIN_QUOTA_US * _NANO:
         period = _MAX_PERIOD_US
@@ -327,7 +327,7 @@ def _pids(host: HostConfig) -> dict[str, Any]:
 
 
 def block_device_paths(host: HostConfig) -> list[str]:
-    """Return the paths of devices with block limits."""
+    """Return the paths of the devices that have block I/O limits."""
     weighted = [device.Path for device in host.BlkioWeightDevice or []]
     return [*weighted, *(device.Path for device in _throttle_devices(host))]
 

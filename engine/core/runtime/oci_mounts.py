@@ -1,4 +1,4 @@
-"""Mounts of a container in the runtime's format: the system's own, and the requested ones."""
+"""Build the `mounts` list of the OCI spec from the system mounts and the requested mounts."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SpecMount:
-    """A requested mount. `source` "" is a tmpfs with `options` (as for mount(8)).
+    """A requested mount. An empty `source` means a tmpfs with `options`, as for mount(8).
 
     `is_recursive_read_only` also makes submounts read-only (kernel 5.12).
-    `propagation` is a mode of mount(8); with "" the mount receives the host's mounts.
+    `propagation` is a mode of mount(8); with "", mounts on the host propagate into the mount.
     """
 
     destination: str
@@ -24,7 +24,7 @@ class SpecMount:
     options: Sequence[str] = ()
 
 
-TERMINALS_GID = 5
+TTY_GID = 5
 _TMPFS_DEFAULTS = ("noexec", "nosuid", "nodev")
 _OPPOSITES = {"exec": "noexec", "suid": "nosuid", "dev": "nodev", "rw": "ro"}
 
@@ -38,42 +38,42 @@ def system_mounts(
     writable_sys: bool,
     writable_cgroups: bool,
     has_mqueue: bool = True,
-    terminals_gid: int | None = TERMINALS_GID,
+    tty_gid: int | None = TTY_GID,
 ) -> list[dict[str, Any]]:
-    """Return the mounts of every container: /proc, /dev, /sys and those below them.
+    """Return the mounts of every container: /proc, /dev, /sys and their submounts.
 
     `shm_source` is a host directory for /dev/shm, "" for a private tmpfs of `shm_size` bytes.
-    `no_ipc` leaves /dev/shm out. `has_mqueue` is False if /dev/mqueue cannot be mounted: the host's
-    queues in a user namespace.
+    `no_ipc` omits /dev/shm. `has_mqueue` must be False if the container has a user namespace but
+    uses the host's IPC namespace, because /dev/mqueue cannot be mounted then.
     """
     access = [] if writable_sys else ["ro"]
     cgroup_access = [] if writable_cgroups else ["ro"]
-    safe = ["nosuid", "noexec", "nodev"]
-    terminals = [] if terminals_gid is None else [f"gid={terminals_gid}"]
+    hardening = ["nosuid", "noexec", "nodev"]
+    gid_options = [] if tty_gid is None else [f"gid={tty_gid}"]
     mounts = [
-        _mount("/proc", "proc", "proc", safe),
+        _mount("/proc", "proc", "proc", hardening),
         _mount("/dev", "tmpfs", "tmpfs", ["nosuid", "strictatime", "mode=755", "size=65536k"]),
         _mount(
             "/dev/pts",
             "devpts",
             "devpts",
-            ["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", *terminals],
+            ["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", *gid_options],
         ),
-        _mount("/sys", "sysfs", "sysfs", [*safe, *access]),
-        _mount("/sys/fs/cgroup", "cgroup", "cgroup", [*safe, *cgroup_access]),
+        _mount("/sys", "sysfs", "sysfs", [*hardening, *access]),
+        _mount("/sys/fs/cgroup", "cgroup", "cgroup", [*hardening, *cgroup_access]),
     ]
     if has_mqueue:
         # A new mount shows the queues of the namespace in which it is created, even the host's.
-        mounts.append(_mount("/dev/mqueue", "mqueue", "mqueue", safe))
+        mounts.append(_mount("/dev/mqueue", "mqueue", "mqueue", hardening))
     if no_ipc:
         return mounts
     if host_ipc:
         shm_source = shm_source or "/dev/shm"  # noqa: S108  (the host's, as requested)
     shm = "/dev/shm"  # noqa: S108  (a mount point inside the container)
     if shm_source:
-        mounts.append(_mount(shm, "bind", shm_source, ["rbind", "rprivate", *safe]))
+        mounts.append(_mount(shm, "bind", shm_source, ["rbind", "rprivate", *hardening]))
     else:
-        options = [*safe, "mode=1777", f"size={shm_size}"]
+        options = [*hardening, "mode=1777", f"size={shm_size}"]
         mounts.append(_mount(shm, "tmpfs", "shm", options))
     return mounts
 
@@ -85,11 +85,11 @@ def merge_mounts(
     *,
     read_only_files: bool = False,
 ) -> list[dict[str, Any]]:
-    """Return all mounts in the order of mounting: outer before inner.
+    """Return all mounts in mount order, parent directories first.
 
-    A requested mount replaces a system mount at the same path, and one at /dev also those below
-    it. `files` are host files by their path in the container (/etc/hosts), bound unless a
-    requested mount is there.
+    A requested mount replaces the system mount at the same path; a mount at /dev also replaces the
+    system mounts below /dev. `files` maps container paths such as /etc/hosts to host files, which
+    are bind-mounted unless a requested mount has the same destination.
     """
     destinations = {mount.destination for mount in requested}
     system_entries = [
@@ -110,7 +110,7 @@ def merge_mounts(
 
 
 def root_propagation(requested: Sequence[SpecMount]) -> str:
-    """Return the propagation that the root mount needs for that of the mounts; "" by default."""
+    """Return the `rootfsPropagation` that the mounts' propagation modes require, or ""."""
     modes = {mount.propagation for mount in requested}
     if modes & {"shared", "rshared"}:
         return "shared"

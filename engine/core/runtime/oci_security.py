@@ -1,4 +1,4 @@
-"""The effect of `SecurityOpt`, `Privileged` and the path masks on a container's privileges."""
+"""Parse `--security-opt`, and compute a container's masked and read-only paths."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ READONLY_PATHS = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysr
 
 @dataclass(frozen=True, slots=True)
 class SecurityOptions:
-    """`seccomp` is "" (default profile), "unconfined" or a profile's JSON text."""
+    """Parsed security options. `seccomp` is "" (default), "unconfined" or a JSON profile."""
 
     no_new_privileges: bool = False
     seccomp: str = ""

@@ -1,4 +1,4 @@
-"""The OCI runtime configuration of a container, and of a process executed in one.
+"""Build the OCI runtime spec (config.json) of a container, and the process spec of an exec.
 
 Source:  OCI runtime specification 1.0.2; defaults as Docker's.
 """
@@ -19,7 +19,7 @@ from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_devices import device_nodes, device_rules, map_devices
 from engine.core.runtime.oci_limits import build_resources
 from engine.core.runtime.oci_mounts import (
-    TERMINALS_GID,
+    TTY_GID,
     SpecMount,
     merge_mounts,
     root_propagation,
@@ -44,9 +44,9 @@ _DESCRIPTOR_PATH = re.compile(r"/proc/(self|thread-self|[0-9]+)(/task/[0-9]+)?/(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Namespaces:
-    """Per kind: "" for a new one, "host" for the host's, or a path (/proc/PID/ns/ipc) to join.
+    """A container's namespaces: each is "" (new), "host", or a path to join (/proc/PID/ns/ipc).
 
-    The runtime never creates the user namespace: the network namespace was already created in it.
+    The runtime never creates the user namespace, which must already own the network namespace.
     """
 
     network: str = ""
@@ -142,7 +142,8 @@ def build_exec_process(
 ) -> dict[str, Any]:
     """Return the OCI process object of a command in a running container.
 
-    It has the container's limits, seccomp filter and variables; `cwd` "" is the container's own.
+    The process inherits the container's limits, seccomp filter and environment. An empty `cwd`
+    means the container's working directory.
     Errors:  InvalidArgument.
     """
     host, config = container.host_config, container.config
@@ -186,7 +187,7 @@ def _process(inputs: SpecInput, options: SecurityOptions, bounding: list[str]) -
         "noNewPrivileges": options.no_new_privileges,
         "rlimits": _rlimits(host.Ulimits, inputs.default_ulimits),
     }
-    # Without the privilege to lower it, the inherited value is kept unless another was requested.
+    # Lowering oom_score_adj needs CAP_SYS_RESOURCE. Without it, inherit the value by default.
     if host.OomScoreAdj or inputs.features.may_raise_limits:
         process["oomScoreAdj"] = host.OomScoreAdj
     _set_profiles(process, host, options, inputs.features)
@@ -195,7 +196,7 @@ def _process(inputs: SpecInput, options: SecurityOptions, bounding: list[str]) -
 
 
 def build_env(variables: Iterable[str] | None, *, hostname: str, tty: bool) -> list[str]:
-    """Return a process's variables: the engine's, overridden by the configuration's."""
+    """Return a process's environment: the engine's defaults, overridden by `variables`."""
     engine_env = [f"PATH={DEFAULT_PATH}", f"HOSTNAME={hostname}"]
     if tty:
         engine_env.append("TERM=xterm")
@@ -203,7 +204,7 @@ def build_env(variables: Iterable[str] | None, *, hostname: str, tty: bool) -> l
 
 
 def merge_env(base: Iterable[str], overrides: Iterable[str]) -> list[str]:
-    """Apply `overrides` to `base`: replace equal names in place, and remove names without "="."""
+    """Apply `overrides` to `base`, keeping the order; an override without "=" unsets the name."""
     merged = {text.partition("=")[0]: text for text in base}
     for text in overrides:
         name, has_value, _ = text.partition("=")
@@ -215,10 +216,10 @@ def merge_env(base: Iterable[str], overrides: Iterable[str]) -> list[str]:
 
 
 def check_cwd(path: str) -> str:
-    """Return a working directory, cleaned.
+    """Validate a working directory, and return it normalized.
 
     Errors:  InvalidArgument for a relative path, or a path through a file descriptor
-             (CVE-2024-21626: a leaked descriptor would lead to the host).
+             (CVE-2024-21626: a leaked descriptor would give access to the host).
     """
     if not path.startswith("/"):
         raise InvalidArgument(
@@ -237,7 +238,7 @@ def check_cwd(path: str) -> str:
 def cgroups_path(parent: str, container_id: str, *, systemd: bool) -> str:
     """Return a container's cgroup in the runtime's format.
 
-    `parent` "" is the engine's own. Under systemd it must be a slice.
+    An empty `parent` selects the default. With the systemd cgroup driver, it must be a slice.
     Errors:  InvalidArgument.
     """
     if systemd:
@@ -266,7 +267,7 @@ def _system_mounts(inputs: SpecInput, options: SecurityOptions) -> list[dict[str
         host_ipc=inputs.namespaces.ipc == HOST,
         no_ipc=inputs.host_config.IpcMode == "none",
         has_mqueue=inputs.namespaces.ipc != HOST or inputs.ids is None,
-        terminals_gid=_terminals_gid(inputs.ids),
+        tty_gid=_tty_gid(inputs.ids),
         writable_sys=privileged,
         writable_cgroups=privileged or options.writable_cgroups,
     )
@@ -351,19 +352,19 @@ def _namespaces(namespaces: Namespaces) -> list[dict[str, str]]:
 
 def _mappings(ids: IdMap) -> list[dict[str, int]]:
     return [
-        {"containerID": inside, "hostID": outside, "size": count}
-        for inside, outside, count in ids.ranges
+        {"containerID": container_id, "hostID": host_id, "size": count}
+        for container_id, host_id, count in ids.ranges
     ]
 
 
-def _terminals_gid(ids: IdMaps | None) -> int | None:
-    """Return the group of terminals (tty in every image), None if it is not mapped."""
+def _tty_gid(ids: IdMaps | None) -> int | None:
+    """Return the gid of the `tty` group, or None if the user namespace does not map it."""
     try:
         if ids is not None:
-            ids.groups.to_host(TERMINALS_GID)
+            ids.groups.to_host(TTY_GID)
     except NotMapped:
         return None
-    return TERMINALS_GID
+    return TTY_GID
 
 
 def _user(user: User) -> dict[str, Any]:
@@ -371,10 +372,10 @@ def _user(user: User) -> dict[str, Any]:
 
 
 def _capability_sets(bounding: list[str]) -> dict[str, list[str]]:
-    """Return the sets before execve, which clears them for users other than root.
+    """Return the capability sets before execve, which clears them for non-root users.
 
-    Those users need them too: under no-new-privileges, a program gets its file capabilities only if
-    the process had them before. Inheritable and ambient stay empty (CVE-2022-24769).
+    Non-root users need them too: with no-new-privileges, a binary gets its file capabilities only
+    if the process had them before. Inheritable and ambient stay empty (CVE-2022-24769).
     """
     return {"bounding": bounding, "effective": bounding, "permitted": bounding}
 
@@ -404,5 +405,5 @@ def _set_profiles(
 
 
 def _set_console(process: dict[str, Any], size: Sequence[int] | None, *, tty: bool) -> None:
-    if tty and size and len(size) == 2 and all(0 < side < 65536 for side in size):
+    if tty and size and len(size) == 2 and all(0 < dimension < 65536 for dimension in size):
         process["consoleSize"] = {"height": size[0], "width": size[1]}

@@ -35,7 +35,7 @@ def exit_code_of(message: str) -> int:
     return 128
 
 
-def create_failure(message: str, runtime: str) -> str:
+def format_create_error(message: str, runtime: str) -> str:
     """Return the message for clients when a container could not be created."""
     return (
         "failed to create task for container: failed to create shim task: "
@@ -43,7 +43,7 @@ def create_failure(message: str, runtime: str) -> str:
     )
 
 
-def exec_failure(message: str, runtime: str) -> str:
+def format_exec_error(message: str, runtime: str) -> str:
     """Return the message for clients when a process could not be executed in a container."""
     message = message.removeprefix("exec failed: ").removeprefix(f"{runtime} exec failed: ")
     return f"OCI runtime exec failed: exec failed: {message}: unknown"

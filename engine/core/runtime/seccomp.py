@@ -16,7 +16,7 @@ from api.errors import InvalidArgument
 from api.go_json import decode_like_go
 from engine.core.runtime import seccomp_syscalls as calls
 
-# Kernel's architecture name -> (name in profiles, the architectures of its filter, its own first).
+# Maps `uname -m` to the architecture's name in profiles and its seccomp ABIs, the native ABI first.
 _ARCHITECTURES: Mapping[str, tuple[str, tuple[str, ...]]] = {
     "x86_64": ("amd64", ("SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32")),
     "aarch64": ("arm64", ("SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM")),
@@ -32,17 +32,17 @@ _X32 = "SCMP_ARCH_X32"
 _EPERM, _ENOSYS = 1, 38
 _PERSONALITIES = (0x0, 0x8, 0x20000, 0x20008, 0xFFFFFFFF)
 _NAMESPACE_FLAGS = 0x7E020000
-_WORD = 0xFFFFFFFF
-# The address families from 0 to 47 without AF_ALG (38) and AF_VSOCK (40), as (mask, value). Masks,
-# not comparisons: the kernel reads 32 bits of the argument, a comparison would read 64.
+_MASK_32 = 0xFFFFFFFF
+# The address families from 0 to 47 without AF_ALG (38) and AF_VSOCK (40), as (mask, value).
+# Masks are needed because the kernel reads only 32 bits of the argument; a comparison reads all 64.
 _FAMILIES = (
-    (_WORD ^ 31, 0),
-    (_WORD ^ 3, 32),
-    (_WORD ^ 1, 36),
-    (_WORD, 39),
-    (_WORD, 41),
-    (_WORD ^ 1, 42),
-    (_WORD ^ 3, 44),
+    (_MASK_32 ^ 31, 0),
+    (_MASK_32 ^ 3, 32),
+    (_MASK_32 ^ 1, 36),
+    (_MASK_32, 39),
+    (_MASK_32, 41),
+    (_MASK_32 ^ 1, 42),
+    (_MASK_32 ^ 3, 44),
 )
 
 
@@ -52,9 +52,9 @@ def default_filter(
 ) -> Mapping[str, Any]:
     """Return the default seccomp filter of containers.
 
-    `architecture` is the kernel's name (x86_64). Without `x32` that ABI is omitted, for kernels
-    that cannot run it: the runtime compiles every ABI for every process, a few ms each.
-    The result is shared: do not change it.
+    `architecture` is as in `uname -m`. With `x32` False, that ABI is omitted: the runtime spends a
+    few milliseconds compiling each ABI at every process start. The result is cached, so callers
+    must not modify it.
     """
     name, filter_architectures = _ARCHITECTURES.get(architecture, (architecture, ()))
     if not x32:
@@ -70,8 +70,8 @@ def default_filter(
     if "CAP_SYS_ADMIN" not in capabilities:
         # New namespaces need the capability. clone3 keeps its flags in memory, which a filter
         # cannot read; programs fall back to clone if the kernel seems to lack it.
-        flags = 1 if name == "s390x" else 0
-        rules.append(_rule(["clone"], _masked(flags, _NAMESPACE_FLAGS, 0)))
+        flags_index = 1 if name == "s390x" else 0
+        rules.append(_rule(["clone"], _masked(flags_index, _NAMESPACE_FLAGS, 0)))
         rules.append({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": _ENOSYS})
     return {
         "defaultAction": "SCMP_ACT_ERRNO",
@@ -84,7 +84,7 @@ def default_filter(
 def parse_profile(
     text: str, capabilities: frozenset[str], architecture: str, kernel: tuple[int, int]
 ) -> dict[str, Any]:
-    """Return the filter of a profile that a user wrote (Docker's JSON form).
+    """Convert a custom profile in Docker's JSON format to the OCI format.
 
     Errors:  InvalidArgument `Decoding seccomp profile failed: …`.
     """

@@ -1,6 +1,6 @@
 """Paths of systemd's slices in the cgroup hierarchy.
 
-Source:  systemd.slice(5): a dash leads one level down, `-.slice` is the root.
+Source:  systemd.slice(5): dashes separate the levels of the hierarchy; `-.slice` is the root.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ class SliceNotActive(InvalidArgument):
 
     def __init__(self, name: str) -> None:
         super().__init__(
-            f"cgroup-parent: the slice {name} is not active, and its limits would not hold: "
-            f"start it (systemctl start {name}), also at boot, or name another"
+            f"cgroup-parent: the slice {name} is not active, so its limits would not apply: "
+            f"start it (systemctl start {name}), also at boot, or choose another slice"
         )
 
 
 def is_slice(parent: str) -> bool:
-    """Return whether a parent is the name of a slice, and not a path."""
+    """Return whether a cgroup parent is a systemd slice name rather than a path."""
     return parent.endswith(_SUFFIX) and "/" not in parent
 
 

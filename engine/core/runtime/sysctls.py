@@ -1,4 +1,4 @@
-"""Kernel parameters of a container: only those of its own namespaces are allowed."""
+"""Validate `--sysctl`: a container may set only the parameters of its own namespaces."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ def resolve_sysctls(
     """Return the parameters to set, defaults included.
 
     `max_gid` is the highest group id in the container's user namespace.
-    Errors:  InvalidArgument for a parameter of the host: outside any namespace, or of a namespace
-    that the container shares.
+    Errors:  InvalidArgument for a parameter that is not namespaced, or whose namespace the
+             container shares.
     """
     values = _network_defaults(max_gid) if own_network else {}
     if domain and own_uts:
@@ -41,7 +41,7 @@ def resolve_sysctls(
 
 
 def _network_defaults(max_gid: int) -> dict[str, str]:
-    """Permit ports below 1024 and ping for everybody: the network is the container's own."""
+    """Let unprivileged users bind ports below 1024 and ping in the container's own network."""
     return {
         "net.ipv4.ip_unprivileged_port_start": "0",
         "net.ipv4.ping_group_range": f"0 {min(max_gid, _MAX_GID)}",
@@ -49,7 +49,7 @@ def _network_defaults(max_gid: int) -> dict[str, str]:
 
 
 def check_sysctl(name: str, *, own_network: bool, own_ipc: bool, own_uts: bool) -> None:
-    """Raise InvalidArgument unless the parameter is the container's own."""
+    """Raise InvalidArgument unless the parameter is in one of the container's own namespaces."""
     if name.startswith("net."):
         if not own_network:
             raise InvalidArgument(f"sysctl '{name}' not allowed in host network namespace")
@@ -66,8 +66,8 @@ def check_sysctl(name: str, *, own_network: bool, own_ipc: bool, own_uts: bool) 
 def endpoint_sysctls(driver_options: Mapping[str, str], link: str) -> tuple[tuple[str, str], ...]:
     """Return (path under /proc/sys, value) for an endpoint's sysctl option.
 
-    The option lists name=value separated by commas; IFNAME stands for the interface, also in lower
-    case, in which the docker CLI sends it.
+    The option is a comma-separated list of name=value pairs. IFNAME is a placeholder for the
+    interface name; the docker CLI sends it in lower case, which is also accepted.
     Errors:  InvalidArgument.
     """
     sysctls = []

@@ -12,7 +12,7 @@ _MAX_ID = 2**31 - 1
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """Numeric identity; `groups` are the supplementary ones, without duplicates."""
+    """A process's uid, gid and supplementary groups, without duplicates."""
 
     uid: int = 0
     gid: int = 0
@@ -34,7 +34,7 @@ class NoSuchGroup(InvalidArgument):
 
 
 class IdOutOfRange(InvalidArgument):
-    """A numeric id that system tools would interpret as another one."""
+    """A numeric id is negative or above 2^31-1, so system tools could misinterpret it."""
 
     def __init__(self) -> None:
         super().__init__("uids and gids must be in range 0-2147483647")

@@ -28,7 +28,7 @@ async def test_migration_warmup_does_not_change_our_cgroups() -> None:
 
     warmup.prepare()
     async with asyncio.timeout(5 * TIMEOUT_SCALE):
-        await warmup.done()
+        await warmup.wait()
 
     assert read_own_cgroups() == before
 
@@ -42,7 +42,7 @@ async def test_migration_warmup_tolerates_a_host_without_cgroups(
     warmup.prepare()
 
     async with asyncio.timeout(5 * TIMEOUT_SCALE):
-        await warmup.done()
+        await warmup.wait()
 
 
 @pytest.fixture

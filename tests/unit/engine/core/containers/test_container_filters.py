@@ -8,8 +8,8 @@ from api.errors import InvalidArgument
 from engine.core.containers.container_filters import (
     FilterAttributes,
     ResolvedFilters,
-    check_list,
-    check_prune,
+    check_list_filters,
+    check_prune_filters,
     matches,
 )
 from engine.core.containers.container_state import Status
@@ -65,11 +65,11 @@ def test_ancestor_compares_resolved_images(images: set[str], fits: bool) -> None
 def test_invalid_filters_are_refused(filters: dict[str, list[str]]) -> None:
     """An error is better than a plausible but wrong list."""
     with pytest.raises(InvalidArgument):
-        check_list(filters)
+        check_list_filters(filters)
 
 
 def test_prune_accepts_only_label_and_until_filters() -> None:
-    check_prune({"until": ["1h"], "label": ["a"], "label!": ["b"]})
+    check_prune_filters({"until": ["1h"], "label": ["a"], "label!": ["b"]})
 
     with pytest.raises(InvalidArgument):
-        check_prune({"name": ["a"]})
+        check_prune_filters({"name": ["a"]})

@@ -9,8 +9,8 @@ from engine.core.containers.links import (
     link_environment,
     links_of,
     parse_link,
-    split_name,
-    with_renamed,
+    split_link_name,
+    with_renamed_target,
     without_link,
 )
 
@@ -50,7 +50,7 @@ def test_only_the_default_bridge_has_links(mode: str, links: list[tuple[str, str
     [("web/sql", ("web", "sql")), ("/web/sql", ("web", "sql")), ("/web", ("", "")), ("", ("", ""))],
 )
 def test_link_name_is_split_into_owner_and_alias(ref: str, parts: tuple[str, str]) -> None:
-    assert parts == split_name(ref)
+    assert parts == split_link_name(ref)
 
 
 def test_links_are_removed_by_alias_and_follow_a_rename() -> None:
@@ -58,4 +58,4 @@ def test_links_are_removed_by_alias_and_follow_a_rename() -> None:
     host = HostConfig(Links=["db", "cache:c"])
 
     assert ["cache:c"] == without_link(host, "db")
-    assert ["store:db", "cache:c"] == with_renamed(host, "db", "store")
+    assert ["store:db", "cache:c"] == with_renamed_target(host, "db", "store")

@@ -14,7 +14,7 @@ from api.errors import InvalidArgument
 from api.types.containers import LogConfig
 from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_drivers import REMOTE_DRIVERS
-from engine.core.logs.log_options import check_log
+from engine.core.logs.log_options import check_log_config
 from engine.core.logs.log_server import LogServer, TlsOptions
 from engine.core.logs.log_source import LogSource
 
@@ -230,7 +230,7 @@ def test_docker_address_forms_are_parsed(driver: str, address: str, expected: Lo
 
 
 def test_fluentd_accepts_a_reconnect_interval() -> None:
-    check_log(LogConfig("fluentd", {"fluentd-async-reconnect-interval": "5s"}))
+    check_log_config(LogConfig("fluentd", {"fluentd-async-reconnect-interval": "5s"}))
 
 
 def test_syslog_sends_no_empty_line() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from api.errors import InvalidArgument
 from api.types.containers import LogConfig
-from engine.core.logs.log_options import Rotation, check_log, rotation_of
+from engine.core.logs.log_options import Rotation, check_log_config, rotation_of
 
 
 @pytest.mark.parametrize(
@@ -82,6 +82,6 @@ def test_invalid_options_are_refused_with_dockers_message(
     driver: str, options: dict[str, str], message: str
 ) -> None:
     with pytest.raises(InvalidArgument) as refusal:
-        check_log(LogConfig(driver, options))
+        check_log_config(LogConfig(driver, options))
 
     assert message in refusal.value.message

@@ -9,7 +9,7 @@ import pytest
 
 from api.errors import InvalidArgument
 from api.types.containers import DeviceRequest
-from engine.core.runtime.cdi import CdiSpec, apply_edits, edits_of, is_valid, select_devices
+from engine.core.runtime.cdi import CdiSpec, apply_edits, collect_edits, is_valid, select_devices
 
 SPEC = msgspec.json.decode(
     b"""{
@@ -96,7 +96,7 @@ def test_edits_apply_env_groups_mounts_hooks_and_devices() -> None:
     }
 
     chosen = select_devices([DeviceRequest(Driver="cdi", DeviceIDs=["nvidia.com/gpu=0"])], [SPEC])
-    apply_edits(spec, edits_of(chosen))
+    apply_edits(spec, collect_edits(chosen))
 
     assert spec["process"]["env"] == ["A=1", "DRIVER=1", "GPU=0"]
     assert spec["process"]["user"]["additionalGids"] == [44]
