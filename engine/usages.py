@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from api.types.system import BuildCache
 from engine.builder.cache.core.usage import CacheUsage
-from engine.builder.cache.usage import usage as build_usage
+from engine.builder.cache.usage import list_cache_usage as build_usage
 from engine.builder.env import BuildEnv
 from engine.containers.env import ContainersEnv
 from engine.containers.list import list_containers

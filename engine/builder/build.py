@@ -31,10 +31,10 @@ from process.tasks import run_to_completion
 async def build(
     env: BuildEnv, request: BuildRequest, client: BuildClient, journal: ProgressJournal
 ) -> BuildResult:
-    """Build the requested target. The result's layers are held until `release`.
+    """Build the requested target. The result's layers are protected from pruning until `release`.
 
-    Cancellation stops the steps that no other build is waiting for. The journal stays open, because
-    an export follows.
+    Cancellation stops the steps that no other build is waiting for. The progress journal stays
+    open, because the export also reports to it.
 
     Errors:  DockerfileError, StepFailed, and errors of the client, registries and the disk.
     """
@@ -47,11 +47,12 @@ async def build(
     finally:
         sources.close()
         env.live.spawn(collect_garbage(env), f"build:{request.ref}")
+    platform_count = len(request.options.platforms) or 1
     cache_to = tuple(entry for entry in request.cache_to if entry.kind != INLINE)
     return BuildResult(
         dockerfile=definition.dockerfile,
-        images=images[: len(request.options.platforms) or 1],
-        stages=images[len(request.options.platforms) or 1 :],
+        images=images[:platform_count],
+        stages=images[platform_count:],
         is_multi_platform=is_enabled(request.options.build_args, MULTI_PLATFORM),
         cache_to=cache_to,
         attestations=request.attestations,
@@ -75,8 +76,8 @@ async def _build(
     async def open_source(source: Source) -> FileTree:
         assert not isinstance(source, StepFiles)
         if isinstance(source, LocalFiles):
-            return await local_contexts.tree(source.name)
-        return await sources.tree(source)
+            return await local_contexts.wait_for_files(source.name)
+        return await sources.fetch_source(source)
 
     try:
         linter = await asyncio.to_thread(
@@ -120,7 +121,7 @@ async def _build(
 
 
 def _wants_inline_cache(request: BuildRequest) -> bool:
-    """Return whether `--cache-to type=inline` or the older build arg requests an inline cache."""
+    """Return whether `--cache-to type=inline` or BUILDKIT_INLINE_CACHE was requested."""
     return is_enabled(request.options.build_args, INLINE_CACHE) or any(
         entry.kind == INLINE for entry in request.cache_to
     )

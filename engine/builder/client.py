@@ -19,20 +19,20 @@ SMALL_FILE_BYTES = 16 << 20
 class RegistryCredentials:
     """Credentials for a registry. If `username` is empty, `secret` is an identity token.
 
-    With a `keeper` both are empty, because the client does not reveal them. `identity` is the same
-    for equal credentials.
+    If `provider` is set, both are empty: the client fetches tokens itself and does not reveal its
+    credentials. `identity` is then an opaque key that is equal for equal credentials.
     """
 
     username: str
     secret: str
-    keeper: AuthProvider | None = None
+    provider: AuthProvider | None = None
     identity: str = ""
 
     @property
     def auth(self) -> AuthConfig:
         """The credentials in the form that `Registry` accepts."""
-        if self.keeper is not None:
-            return DelegatedAuth(provider=self.keeper, identity=self.identity)
+        if self.provider is not None:
+            return DelegatedAuth(provider=self.provider, identity=self.identity)
         if self.username:
             return AuthConfig(username=self.username, password=self.secret)
         return AuthConfig(identitytoken=self.secret)
@@ -40,7 +40,7 @@ class RegistryCredentials:
 
 @dataclass(frozen=True, slots=True)
 class LocalFilesRequest:
-    """Files of a local context: the paths in `follow` (() for all), minus `exclude`.
+    """A request for files of a local context: the paths in `follow` (() for all), minus `exclude`.
 
     Symlinks in `follow` are followed.
     """
@@ -62,9 +62,9 @@ class BuildClient(Protocol):
         """Provide a directory with the requested files, unchanged until the block exits.
 
         `progress` receives the number of bytes received so far. Owners are 0:0; times, modes and
-        links are the client's. An unchanged file keeps its inode from build to build. A change of
-        content, mode or time replaces the file through a rename: layers share these files by hard
-        links, and the cached hash of a directory is valid until its ctime changes.
+        links are the client's. An unchanged file keeps its inode from build to build. A file
+        whose content, mode or time changed must be replaced, never modified in place: layers
+        hard-link these files, and a directory's cached hash is valid until its ctime changes.
         Errors:  NotFound (the client offers no such context), InvalidArgument (bad paths),
                  Unavailable.
         """
@@ -90,7 +90,7 @@ class BuildClient(Protocol):
         """Send a directory's files to the client's output directory, or to a new `subdir` of it."""
 
     def content_store(self, name: str) -> Registry:
-        """Return a content store of the client, which names it `local:DIR` or `oci:ID`.
+        """Return one of the client's content stores; `name` is `local:DIR` or `oci:ID`.
 
-        References to it are resolved by their digests alone. Errors: Unsupported.
+        The store resolves references by digest only. Errors: Unsupported.
         """

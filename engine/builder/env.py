@@ -60,7 +60,7 @@ class BuildEnv:
     history_dir: Path
 
     @property
-    def packed_ids(self) -> IdMaps | None:
+    def export_id_maps(self) -> IdMaps | None:
         """The ID maps that translate file owners on disk to owners in an archive."""
         return export_id_maps(self.containers)
 

@@ -1,4 +1,4 @@
-"""Host-side sources of `RUN --mount`: secrets on tmpfs, SSH agent sockets, cache directories.
+"""The host side of `RUN --mount=type=secret` (tmpfs), `type=ssh` (socket) and `type=cache`.
 
 <data root>/build/folders/<name>/tree   a cache directory
 """
@@ -31,12 +31,12 @@ _SOCKET = "agent"
 _ConnectionHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
-Exchange = Callable[[AsyncIterator[bytes]], Awaitable[AsyncIterator[bytes]]]
+Forwarder = Callable[[AsyncIterator[bytes]], Awaitable[AsyncIterator[bytes]]]
 """Handles one socket connection: takes the received bytes, and returns the bytes to send."""
 
 
 @dataclass(frozen=True, slots=True)
-class FileAccess:
+class FilePermissions:
     """The owner and permission bits of a file. The IDs are those inside the container."""
 
     uid: int = 0
@@ -54,7 +54,7 @@ class StepMounts:
         self._trash.sweep()
 
     async def write_secrets(
-        self, directory: Path, secrets: Sequence[tuple[bytes, FileAccess]]
+        self, directory: Path, secrets: Sequence[tuple[bytes, FilePermissions]]
     ) -> list[Path]:
         """Mount a tmpfs on an empty directory and write the secrets there, never to disk.
 
@@ -63,21 +63,21 @@ class StepMounts:
         try:
             return await finish_in_thread(self._write_secrets, directory, secrets)
         except OSError as error:
-            raise Internal(f"cannot keep secrets in memory: {error.strerror}") from error
+            raise Internal(f"cannot write secrets to tmpfs: {error.strerror}") from error
 
     @asynccontextmanager
     async def listen(
-        self, directory: Path, access: FileAccess, exchange: Exchange
+        self, directory: Path, permissions: FilePermissions, forward: Forwarder
     ) -> AsyncIterator[Path]:
         """Serve a unix socket in an empty directory, and yield the socket's path."""
         directory_fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             # Bind through /proc/self/fd: the real path may be too long for a socket address.
             server = await asyncio.start_unix_server(
-                _create_handler(exchange), f"/proc/self/fd/{directory_fd}/{_SOCKET}"
+                _create_handler(forward), f"/proc/self/fd/{directory_fd}/{_SOCKET}"
             )
             try:
-                self._set_access(directory / _SOCKET, access)
+                self._set_permissions(directory / _SOCKET, permissions)
                 yield directory / _SOCKET
             finally:
                 server.close()
@@ -85,15 +85,15 @@ class StepMounts:
         finally:
             os.close(directory_fd)
 
-    async def create_cache_dir(self, name: str, access: FileAccess) -> Path:
+    async def create_cache_dir(self, name: str, permissions: FilePermissions) -> Path:
         """Create an empty cache directory. Errors: Internal."""
         path = self.cache_dir(name)
         try:
             path.parent.mkdir(mode=0o711, parents=True)
             path.mkdir(mode=0o700)
-            self._set_access(path, access)
+            self._set_permissions(path, permissions)
         except OSError as error:
-            raise Internal(f"cannot make the cache directory {path}: {error.strerror}") from error
+            raise Internal(f"cannot create the cache directory {path}: {error.strerror}") from error
         return path
 
     def cache_dir(self, name: str) -> Path:
@@ -120,7 +120,7 @@ class StepMounts:
         self._trash.close()
 
     def _write_secrets(
-        self, directory: Path, secrets: Sequence[tuple[bytes, FileAccess]]
+        self, directory: Path, secrets: Sequence[tuple[bytes, FilePermissions]]
     ) -> list[Path]:
         try:
             mount("tmpfs", directory, "tmpfs", _MOUNT_FLAGS, "mode=700,noswap")
@@ -129,23 +129,23 @@ class StepMounts:
                 raise
             mount("tmpfs", directory, "tmpfs", _MOUNT_FLAGS, "mode=700")
         paths = []
-        for number, (content, access) in enumerate(secrets):
+        for number, (content, permissions) in enumerate(secrets):
             path = directory / str(number)
             path.write_bytes(content)
-            self._set_access(path, access)
+            self._set_permissions(path, permissions)
             paths.append(path)
         return paths
 
-    def _set_access(self, path: Path, access: FileAccess) -> None:
-        owner = access.uid, access.gid
+    def _set_permissions(self, path: Path, permissions: FilePermissions) -> None:
+        owner = permissions.uid, permissions.gid
         os.chown(path, *(self._ids.to_host(*owner) if self._ids else owner))
-        path.chmod(access.mode)
+        path.chmod(permissions.mode)
 
 
-def _create_handler(exchange: Exchange) -> _ConnectionHandler:
+def _create_handler(forward: Forwarder) -> _ConnectionHandler:
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
-            async for chunk in await exchange(_read_chunks(reader)):
+            async for chunk in await forward(_read_chunks(reader)):
                 await send(writer, chunk)
         except (OSError, SkepError) as error:
             log.info("build.agent_connection_lost", reason=str(error))

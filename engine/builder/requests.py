@@ -28,7 +28,7 @@ class CacheEntry:
 class Export:
     """An exporter, of kind `moby` (the image store), `image`, `docker`, `oci`, `tar` or `local`.
 
-    `index` is its position in the client's list; the client finds the destination by it.
+    `index` is its position in the client's list; the client uses it to look up the destination.
     """
 
     kind: str
@@ -44,8 +44,8 @@ class BuildRequest:
     dockerfile: a path in the client's local directory named `dockerfile_dir`. If that name is
         "context", the Dockerfile is part of the build context.
     context: the URL of a remote context, or "" for the client's local directory "context".
-    inputs: results of other builds by KEY, which named contexts refer to as `input:KEY`. They are
-        held while this build runs.
+    inputs: results of other builds by KEY, which named contexts refer to as `input:KEY`. Their
+        layers are kept while this build runs.
     frontend, attributes: the request as the client sent it, for the provenance.
     parsed: the Dockerfile, if the caller has already parsed it.
     warnings: messages about options that have no effect.
@@ -87,7 +87,7 @@ class BuiltImage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuildResult:
-    """The result of a build: one image per platform. Its layers are held until it is released.
+    """The result of a build: one image per platform. Its layers are kept until `release`.
 
     is_multi_platform: the client wants the images keyed by platform, even if there is only one.
     stages: the stages before the target, if the build exports them.

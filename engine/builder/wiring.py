@@ -27,7 +27,7 @@ def create_build_env(
     """Create the builder's environment. Its adapters close when `resources` does."""
     settings = containers.settings.current
     root, clock = settings.data_root / "build", containers.clock
-    # Images and builds share one snapshotter, so that a step's layer becomes an image's by rename.
+    # Images and builds share one snapshotter, so exporting a step's layer only needs a rename.
     snapshotter = containers.images.snapshotter
     assert isinstance(snapshotter, StepSnapshotter)
     mounts = StepMounts(settings.data_root, settings.id_maps)

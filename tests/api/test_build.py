@@ -22,7 +22,7 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument, NotFound
 from api.http.app import Api
-from engine.builder.buildkit.deferred import Trace
+from engine.builder.buildkit.deferred import TraceEncoder
 from engine.builder.classic import build as classic_build
 from engine.builder.classic.active_builds import ActiveBuilds
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
@@ -82,7 +82,7 @@ class FakeSessions:
         folders = dict.fromkeys(["context", "dockerfile"], self.root)
         return FakeBuildClient(folders=folders, secrets={"s": b"secret"})
 
-    async def get_trace_encoder(self) -> Trace:
+    async def get_trace_encoder(self) -> TraceEncoder:
         return lambda events: [type(event).__name__.encode() for event in events]
 
 

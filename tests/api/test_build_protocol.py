@@ -116,7 +116,7 @@ async def test_duplicate_build_ref_is_rejected(harness: ProtocolHarness) -> None
         first = asyncio.create_task(harness.build())
         await harness.builder.is_sleeping.wait()
 
-        with pytest.raises(SkepError, match="exists already"):
+        with pytest.raises(SkepError, match="already exists"):
             await harness.build()
         first.cancel()
         await harness.builder.was_cancelled.wait()
@@ -228,7 +228,7 @@ async def test_solve_without_frontend_or_gateway_client_times_out(
 ) -> None:
     monkeypatch.setattr("engine.builder.buildkit.builds._GATEWAY_TIMEOUT_S", 0)
 
-    with pytest.raises(InvalidArgument, match="names no frontend"):
+    with pytest.raises(InvalidArgument, match="specifies no frontend"):
         await harness.build(Frontend="")
 
 

@@ -180,7 +180,7 @@ async def test_here_documents_are_files(sources: DiskSourceProvider) -> None:
     assert 0o755 == stat.S_IMODE((lease.tree.root / "EOF").stat().st_mode)
     lease.release()
     assert not lease.tree.root.exists()
-    with pytest.raises(InvalidArgument, match="invalid name"):
+    with pytest.raises(InvalidArgument, match="invalid here-document name"):
         await sources.inline(InlineFiles((("../x", b""),)))
 
 

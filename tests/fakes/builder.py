@@ -93,7 +93,7 @@ class FakeBuilder:
         monkeypatch.setattr(solver, "run_build", self.build)
         monkeypatch.setattr(solver, "export", self.export)
         monkeypatch.setattr(server, "release", self.release)
-        monkeypatch.setattr(control_service, "usage", self.usage)
+        monkeypatch.setattr(control_service, "list_cache_usage", self.usage)
         monkeypatch.setattr(control_service, "prune", self.prune)
         monkeypatch.setattr(worker, "list_supported_platforms", self.platforms)
         env = SimpleNamespace(

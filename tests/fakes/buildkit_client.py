@@ -11,7 +11,7 @@ from api.errors import SkepError
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.http2.client import GrpcClient
 from engine.builder.buildkit.http2.server import GrpcServer, Handler
-from engine.builder.buildkit.http2.status import code_of
+from engine.builder.buildkit.http2.status import to_grpc_code
 from engine.builder.buildkit.send_directory import send_directory
 from process.tasks import cancel
 from tests.fakes.carrier import SocketTransport
@@ -79,4 +79,4 @@ async def serve_session(
 
 
 def _describe(error: SkepError) -> tuple[int, str, bytes]:
-    return code_of(error), error.message, b""
+    return to_grpc_code(error), error.message, b""

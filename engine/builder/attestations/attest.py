@@ -1,4 +1,4 @@
-"""Create the attestations of a build result: provenance and SBOMs."""
+"""Create the attestations of a build result: `--provenance` and `--sbom`."""
 
 from __future__ import annotations
 
@@ -28,35 +28,35 @@ from engine.core.images.manifest import Descriptor
 from process.tasks import run_to_completion
 
 _PROVENANCE_FILE = "provenance.json"
-_MODE = 0o600
+_STATEMENT_MODE = 0o600
 
 
 def needs_attestations(
-    built: BuildResult, attributes: Mapping[str, str], *, include_default: bool
+    result: BuildResult, attributes: Mapping[str, str], *, include_default: bool
 ) -> bool:
     """Return whether an exported image gets attestations.
 
     `include_default` also counts the provenance that buildx requests by default. The exporter
     attribute `attestation-inline` overrides it.
     """
-    if is_explicitly_requested(built):
+    if is_explicitly_requested(result):
         return True
     inline = parse_bool_attribute(attributes, "attestation-inline")
-    return built.attestations.provenance is not None and (
+    return result.attestations.provenance is not None and (
         include_default if inline is None else inline
     )
 
 
-def is_explicitly_requested(built: BuildResult) -> bool:
+def is_explicitly_requested(result: BuildResult) -> bool:
     """Return whether the user requested attestations, as opposed to buildx's default."""
-    provenance = built.attestations.provenance
+    provenance = result.attestations.provenance
     is_explicit = provenance is not None and not provenance.is_inline_only
-    return is_explicit or bool(built.attestations.sbom_generator)
+    return is_explicit or bool(result.attestations.sbom_generator)
 
 
 async def create_attestations(
     env: BuildEnv,
-    built: BuildResult,
+    result: BuildResult,
     image: BuiltImage,
     *,
     is_inline: bool,
@@ -72,18 +72,18 @@ async def create_attestations(
         async with view_layers(env, image.sbom_layers) as files:
             sbom_files = await env.files.read_directory(files, SBOM_OUTPUT_DIR)
         attestations += await asyncio.to_thread(parse_sboms, sbom_files)
-    options = built.attestations.provenance
+    options = result.attestations.provenance
     if options and image.capture and (is_inline or not options.is_inline_only):
         now_ns = env.clock.now_ns()
         predicate = build_provenance(image.capture, image.target, options, now_ns, layers)
-        kind, content = predicate_type(options), msgspec.json.encode(predicate)
-        attestations.append(Attestation(_PROVENANCE_FILE, kind, content))
+        provenance_type, content = predicate_type(options), msgspec.json.encode(predicate)
+        attestations.append(Attestation(_PROVENANCE_FILE, provenance_type, content))
     return attestations
 
 
 @asynccontextmanager
 async def mount_with_attestations(
-    env: BuildEnv, built: BuildResult, image: BuiltImage, attributes: Mapping[str, str]
+    env: BuildEnv, result: BuildResult, image: BuiltImage, attributes: Mapping[str, str]
 ) -> AsyncIterator[FileTree]:
     """Yield an image's files, plus an in-toto statement about them for each attestation.
 
@@ -92,8 +92,10 @@ async def mount_with_attestations(
     """
     prefix = attributes.get("attestation-prefix", "")
     if "/" in prefix or "\0" in prefix:
-        raise InvalidArgument(f"invalid attestation-prefix {prefix[:200]!r}: it is part of a name")
-    attestations = await create_attestations(env, built, image, is_inline=False)
+        raise InvalidArgument(
+            f"invalid attestation-prefix {prefix[:200]!r}: must not contain / or NUL"
+        )
+    attestations = await create_attestations(env, result, image, is_inline=False)
     async with view_layers(env, image.layers) as files:
         if not attestations:
             yield files
@@ -108,7 +110,7 @@ async def mount_with_attestations(
             )
             for attestation in attestations
         ),
-        mode=_MODE,
+        mode=_STATEMENT_MODE,
     )
     snapshot_id = new_id()
     try:
@@ -125,7 +127,7 @@ async def _write_documents(env: BuildEnv, documents: InlineFiles, root_layer: Ne
     lease = await env.sources.inline(documents)
     try:
         copy = CopyFiles(parts=(CopyPart(source=documents),), destination="/")
-        ids = env.settings.current.id_maps
-        await env.files.copy([FileTree(lease.tree.root)], copy, root_layer, ids)
+        id_maps = env.settings.current.id_maps
+        await env.files.copy([FileTree(lease.tree.root)], copy, root_layer, id_maps)
     finally:
         lease.release()

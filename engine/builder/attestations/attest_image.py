@@ -1,4 +1,4 @@
-"""Attach attestations to an image: an index lists both."""
+"""Attach attestations to an image: an OCI index lists the image and its attestation manifest."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from api.errors import SkepError
 from api.references import Reference
 from engine.builder.attestations.attest import create_attestations, is_explicitly_requested
-from engine.builder.attestations.core.manifest import attestation_manifest, to_oci_manifest
+from engine.builder.attestations.core.manifest import create_attestation_manifest, to_oci_manifest
 from engine.builder.attestations.core.purl import image_purl
 from engine.builder.attestations.core.statement import to_subject
 from engine.builder.env import BuildEnv
@@ -34,13 +34,13 @@ _UNNAMED = "_"
 
 
 class Attester:
-    """Attests one built image, with identical statements for all of its names."""
+    """Creates the attestations of one built image. All of its tags share the same statements."""
 
     def __init__(
-        self, env: BuildEnv, built: BuildResult, image: BuiltImage, names: Sequence[Reference]
+        self, env: BuildEnv, result: BuildResult, image: BuiltImage, names: Sequence[Reference]
     ) -> None:
         self._env = env
-        self._built = built
+        self._result = result
         self._image = image
         self._names = names
         self._manifests: dict[str, tuple[Manifest, list[bytes]]] = {}
@@ -48,7 +48,7 @@ class Attester:
     async def _get_manifest(
         self, image: Descriptor, document: Manifest
     ) -> tuple[Manifest, list[bytes]]:
-        """Return the attestation manifest and its blobs, creating them at the first call.
+        """Return the attestation manifest and its blobs, creating them on the first call.
 
         `image` is the descriptor of the image manifest `document`.
         Errors:  InvalidArgument (invalid output of the SBOM generator).
@@ -57,21 +57,22 @@ class Attester:
             platform = self._image.target.platform
             names = [image_purl(str(name), platform) for name in self._names] or [_UNNAMED]
             attestations = await create_attestations(
-                self._env, self._built, self._image, is_inline=True, layers=document.layers
+                self._env, self._result, self._image, is_inline=True, layers=document.layers
             )
             subjects = [to_subject(name, image.digest) for name in names]
-            self._manifests[image.digest] = attestation_manifest(attestations, subjects)
+            self._manifests[image.digest] = create_attestation_manifest(attestations, subjects)
         return self._manifests[image.digest]
 
     async def push(self, target: PushTarget, document: bytes, media_type: str) -> tuple[bytes, str]:
         """Push the image manifest and the attestation manifest, and return their index.
 
-        A registry may reject them. That is an error only if the user requested attestations.
+        If the registry rejects attestations that the user did not explicitly request, the plain
+        image manifest is returned instead.
         """
         try:
             return await self._push(target, document, media_type)
         except SkepError:
-            if is_explicitly_requested(self._built):
+            if is_explicitly_requested(self._result):
                 raise
             return document, media_type
 
@@ -101,7 +102,7 @@ class Attester:
             await registry.put_manifest(reference, descriptor.mediaType, content, target.auth)
         return index, OCI_INDEX
 
-    async def store(self, image: ImageRecord, held: ExitStack) -> IndexEntry:
+    async def store(self, image: ImageRecord, leases: ExitStack) -> IndexEntry:
         """Store the attestations of a stored image, and return their index entry.
 
         Errors:  InvalidArgument, NoSpaceLeft, Internal.
@@ -112,5 +113,5 @@ class Attester:
         assert isinstance(manifest, Manifest)
         attestation, blobs = await self._get_manifest(image_descriptor, manifest)
         for blob in blobs:
-            await store_document(images, blob, held)
-        return await store_attestation(images, image_descriptor, attestation, held)
+            await store_document(images, blob, leases)
+        return await store_attestation(images, image_descriptor, attestation, leases)

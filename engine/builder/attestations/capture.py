@@ -23,7 +23,7 @@ def capture_provenance(
     sources: SourceFetcher,
     started_ns: int,
 ) -> ProvenanceCapture:
-    """Capture how the results of a plan are built."""
+    """Record the request, the plan and the resolved sources of a build for its provenance."""
     return ProvenanceCapture(
         ref=request.ref,
         frontend=request.frontend,
@@ -48,14 +48,14 @@ def capture_provenance(
 def warn_unsupported_options(
     request: BuildRequest, definition: BuildDefinition, journal: ProgressJournal
 ) -> None:
-    """Warn of the request's options that have no effect. Errors: InvalidArgument (a value)."""
+    """Warn about request options that have no effect. Errors: InvalidArgument (a bad value)."""
     warnings = [*request.warnings]
     warnings += [
-        f"attestation {name[:100]} is not known here and changes nothing"
+        f"attestation {name[:100]} is not supported and has no effect"
         for name in request.attestations.unknown
     ]
     warnings += check_build_args(request.options.build_args, definition.dockerfile)
     for cache in (*request.cache_from, *request.cache_to):
         warnings += check_cache(cache.kind, cache.attributes)
-    for text in dict.fromkeys(warnings):
-        journal.add(VertexWarning(step=definition.step, short=text))
+    for message in dict.fromkeys(warnings):
+        journal.add(VertexWarning(step=definition.step, short=message))

@@ -33,8 +33,8 @@ _FRONTEND_CAPS = (
     "readfile",
     "statfile",
 )
-# The first three tell clients that they may request attestations, several exporters, and cache
-# size limits. The others occur in LLB definitions of Git and HTTP sources.
+# The first three allow clients to request attestations, multiple exporters and cache size limits.
+# The remaining capabilities are used by the LLB definitions of Git and HTTP sources.
 _LLB_CAPS = (
     "exporter.image.attestations",
     "exporter.multiple",
@@ -110,8 +110,10 @@ class BridgeService:
         return wire.EvaluateResponse()
 
     async def _read_file(self, request: wire.ReadFileRequest, call: Call) -> wire.ReadFileResponse:
-        files, part = await self._find_readable_ref(request.Ref, call), request.Range
-        data = await asyncio.to_thread(files.read, request.FilePath, part.Offset, part.Length)
+        files, byte_range = await self._find_readable_ref(request.Ref, call), request.Range
+        data = await asyncio.to_thread(
+            files.read, request.FilePath, byte_range.Offset, byte_range.Length
+        )
         return wire.ReadFileResponse(Data=data)
 
     async def _stat_file(self, request: wire.StatFileRequest, call: Call) -> wire.StatFileResponse:
@@ -122,19 +124,19 @@ class BridgeService:
         """Return a remote source that the client has fetched. Errors: NotFound."""
         build = await self._find_build(call)
         if ref not in build.readable_refs:
-            raise NotFound(f"no such files: {ref[:200]}")
+            raise NotFound(f"no such ref: {ref[:200]}")
         return build.readable_refs[ref]
 
     async def _return(self, request: wire.ReturnRequest, call: Call) -> wire.ReturnResponse:
         """Accept the client's final result, which `Control.Solve` then exports."""
         build = await self._find_build(call)
         if build.returned.done():
-            raise InvalidArgument("the build has been returned already")
+            raise InvalidArgument("Return was already called for this build")
         build.returned.set_result(request)
         return wire.ReturnResponse()
 
     async def _find_build(self, call: Call) -> ClientBuild:
         """Return the build that a call belongs to. Errors: NotFound."""
         build = await self._builds.find(call.header(_BUILD_HEADER))
-        build.has_gateway.set()
+        build.gateway_connected.set()
         return build

@@ -1,7 +1,7 @@
-"""The builds of BuildKit clients, by the ref that the client chose.
+"""Track the builds of BuildKit clients by their ref, the build ID that the client chooses.
 
-One build consists of several calls, which arrive in any order. The first call creates the entry,
-and calls that arrive before `Control.Solve` wait for it.
+One build consists of several gRPC calls, which may arrive in any order. The first call creates the
+entry, and calls that arrive before `Control.Solve` wait for it.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 
 class ClientBuild:
-    """One build: its request, its progress, its results, and the result that the client returned.
+    """One build: its request, its progress, its results, and the result passed to `Return`.
 
     `readable_refs` are the remote sources that the client may read, by ref. `cleanup` releases them
     when the build ends.
@@ -39,13 +39,13 @@ class ClientBuild:
         self.request = SolveRequest()
         self.started_ns = 0
         self.started = asyncio.Event()
-        self.has_gateway = asyncio.Event()
+        self.gateway_connected = asyncio.Event()
         self.returned: asyncio.Future[ReturnRequest] = asyncio.get_running_loop().create_future()
         self.results: dict[str, tuple[BuildResult, BuiltImage]] = {}
         self.build_results: list[BuildResult] = []
         self.readable_refs: dict[str, ReadableRef] = {}
         self.cleanup = ExitStack()
-        self.has_ended = False
+        self.is_finished = False
         self.connections: set[int] = set()
         self._tasks: set[asyncio.Task[Any]] = set()
 
@@ -59,16 +59,16 @@ class ClientBuild:
         return result_ids
 
     async def wait_for_return(self) -> ReturnRequest:
-        """Return the result that the client chooses over LLBBridge.
+        """Wait for the client's `LLBBridge.Return` call, and return its request.
 
         Errors:  InvalidArgument if the client never calls that service.
         """
         try:
             async with asyncio.timeout(_GATEWAY_TIMEOUT_S):
-                await self.has_gateway.wait()
+                await self.gateway_connected.wait()
         except TimeoutError:
             raise InvalidArgument(
-                "the request names no frontend, and the client made no LLBBridge call within "
+                "the request specifies no frontend, and the client made no LLBBridge call within "
                 f"{_GATEWAY_TIMEOUT_S:.0f} s: use the frontend dockerfile.v0"
             ) from None
         return await self.returned
@@ -93,8 +93,8 @@ class ClientBuild:
 class BuildRegistry:
     """The current builds by ref.
 
-    A finished build stays until all connections that were open at its end have closed: its client
-    may still request its progress, and other builds may use its results as inputs.
+    A finished build is kept until all connections that were open when it finished have closed: its
+    client may still request its progress, and other builds may use its results as inputs.
     """
 
     def __init__(self, release: Callable[[BuildResult], None]) -> None:
@@ -102,20 +102,20 @@ class BuildRegistry:
         self._release = release
         self._builds: dict[str, ClientBuild] = {}
         self._connections: set[int] = set()
-        self._numbers = count()
+        self._connection_ids = count()
 
     @contextmanager
     def track_connection(self) -> Iterator[None]:
         """Track a client connection as open during the block."""
-        number = next(self._numbers)
-        self._connections.add(number)
+        connection_id = next(self._connection_ids)
+        self._connections.add(connection_id)
         try:
             yield
         finally:
-            self._connections.discard(number)
+            self._connections.discard(connection_id)
             for build in list(self._builds.values()):
-                build.connections.discard(number)
-                if build.has_ended and not build.connections:
+                build.connections.discard(connection_id)
+                if build.is_finished and not build.connections:
                     self._drop(build)
 
     def start(self, request: SolveRequest) -> ClientBuild:
@@ -124,18 +124,18 @@ class BuildRegistry:
             raise InvalidArgument("the build request has no ref")
         build = self._ensure_entry(request.Ref)
         if build.started.is_set():
-            raise Conflict(f"build {request.Ref} exists already")
+            raise Conflict(f"build {request.Ref} already exists")
         build.request = request
         build.started_ns = time.time_ns()
         build.started.set()
         return build
 
     def list_running(self) -> list[ClientBuild]:
-        """Return the unfinished builds, except the internal ones of clients."""
+        """Return the unfinished builds, except those that the client marked `Internal`."""
         return [
             build
             for build in self._builds.values()
-            if build.started.is_set() and not build.has_ended and not build.request.Internal
+            if build.started.is_set() and not build.is_finished and not build.request.Internal
         ]
 
     def __contains__(self, ref: str) -> bool:
@@ -155,7 +155,7 @@ class BuildRegistry:
 
     def finish(self, build: ClientBuild) -> None:
         """Mark a build as finished, and release the sources that it fetched."""
-        build.has_ended = True
+        build.is_finished = True
         build.journal.close()
         build.readable_refs.clear()
         build.cleanup.close()

@@ -28,7 +28,7 @@ from protos.buildkit.ssh_pb2 import CheckAgentRequest, CheckAgentResponse
 
 _FILE_SYNC = "/moby.filesync.v1.FileSync/DiffCopy"
 _FILE_SEND = "/moby.filesync.v1.FileSend/DiffCopy"
-_GET_SECRET = "/moby.buildkit.secrets.v1.Secrets/GetSecret"  # noqa: S105 a method
+_GET_SECRET = "/moby.buildkit.secrets.v1.Secrets/GetSecret"  # noqa: S105 not a secret
 _CHECK_AGENT = "/moby.sshforward.v1.SSH/CheckAgent"
 _FORWARD_AGENT = "/moby.sshforward.v1.SSH/ForwardAgent"
 _UPLOAD = "/moby.upload.v1.Upload/Pull"
@@ -40,9 +40,9 @@ _CHUNK_BYTES = 1 << 20
 class SessionClient:
     """Implements `BuildClient` over a session.
 
-    `uploaded` holds the context if the client sent it as a tar. By name of a local directory,
-    `other_sessions` has the session that serves it if that is another, and `shared_key_hints`
-    distinguishes directories of the same name.
+    `uploaded` holds the context if the client sent it as a tar. `other_sessions` maps the name of a
+    local directory to its session, if a different session serves it. `shared_key_hints` maps the
+    name to a key that distinguishes directories with the same name.
     """
 
     session: Session
@@ -69,14 +69,14 @@ class SessionClient:
             return
         # Builds that read different parts of a directory get separate copies. A sync deletes the
         # files that were not requested, so with one copy each build would transfer its files again.
-        shared_key = self._session_of(request.name).shared_key
-        names = (
+        shared_key = self._get_session(request.name).shared_key
+        key_parts = (
             request.name,
             self.shared_key_hints.get(request.name, ""),
             shared_key,
             *sorted(request.follow),
         )
-        key = "\0".join(names)
+        key = "\0".join(key_parts)
         async with self.cache_dirs.lease_local_copy(key) as root:
             async with self._open_file_sync(request) as call:
                 await receive_directory(call, root, progress)
@@ -153,7 +153,7 @@ class SessionClient:
                 for message in messages:
                     yield BytesMessage.FromString(message).data
 
-    def _session_of(self, name: str) -> Session:
+    def _get_session(self, name: str) -> Session:
         return self.other_sessions.get(name, self.session)
 
     @asynccontextmanager
@@ -163,13 +163,13 @@ class SessionClient:
             *encode_headers("followpaths", request.follow),
             *encode_headers("exclude-patterns", request.exclude),
         ]
-        async with self._session_of(request.name).call(_FILE_SYNC, headers) as call:
+        async with self._get_session(request.name).call(_FILE_SYNC, headers) as call:
             yield call
 
     @asynccontextmanager
     async def _open_file_send(self, exporter: int) -> AsyncIterator[Call]:
         if not self.session.supports(_FILE_SEND):
-            raise Unsupported("the client offers no destination for the build result")
+            raise Unsupported("the client's session does not accept exported files")
         headers = [("buildkit-attachable-exporter-id", str(exporter))]
         async with self.session.call(_FILE_SEND, headers) as call:
             yield call

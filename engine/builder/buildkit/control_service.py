@@ -1,4 +1,4 @@
-"""The Control service: solve, status, sessions, disk usage, prune, history and workers."""
+"""BuildKit's Control service: Solve, Status, Session, DiskUsage, Prune, history and workers."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from engine.builder.buildkit.http2.status import CANCELLED
 from engine.builder.buildkit.progress import to_responses
 from engine.builder.buildkit.solver import BuildKitSolver, parse_exporters
 from engine.builder.buildkit.tunnel import Tunnel
-from engine.builder.buildkit.usage import to_filters, to_record, to_rule
+from engine.builder.buildkit.usage import parse_filters, to_record, to_rule
 from engine.builder.buildkit.worker import builder_version, describe_worker
 from engine.builder.cache.core.usage import matches_filters
 from engine.builder.cache.prune import prune
-from engine.builder.cache.usage import usage
+from engine.builder.cache.usage import list_cache_usage
 from engine.builder.env import BuildEnv
 from engine.builder.plan.export_options import check_exporter
 from engine.builder.progress.events import CANCELED
@@ -51,7 +51,9 @@ class ControlService:
             "Session": self._session,
             "DiskUsage": unary_handler(wire.DiskUsageRequest, self._disk_usage),
             "Prune": server_streaming_handler(wire.PruneRequest, self._prune),
-            "ListenBuildHistory": server_streaming_handler(wire.BuildHistoryRequest, self._listen),
+            "ListenBuildHistory": server_streaming_handler(
+                wire.BuildHistoryRequest, self._listen_history
+            ),
             "UpdateBuildHistory": unary_handler(
                 wire.UpdateBuildHistoryRequest, self._update_history
             ),
@@ -109,7 +111,7 @@ class ControlService:
     async def _status(
         self, request: wire.StatusRequest, _: Call
     ) -> AsyncGenerator[wire.StatusResponse, None]:
-        """Stream a build's progress from its start, also if the build has finished."""
+        """Stream a build's vertexes and logs from the beginning, even if it has finished."""
         if request.Ref not in self._builds and await self._history.has(request.Ref):
             for response in to_responses(await self._history.read_events(request.Ref)):
                 yield response
@@ -124,8 +126,10 @@ class ControlService:
         await self._solver.sessions.serve(Tunnel(call), call.headers)
 
     async def _disk_usage(self, request: wire.DiskUsageRequest, _: Call) -> wire.DiskUsageResponse:
-        filters = to_filters(request.filter)
-        entries = [entry for entry in await usage(self._env) if matches_filters(entry, filters)]
+        filters = parse_filters(request.filter)
+        entries = [
+            entry for entry in await list_cache_usage(self._env) if matches_filters(entry, filters)
+        ]
         return wire.DiskUsageResponse(record=map(to_record, entries))
 
     async def _prune(
@@ -134,7 +138,7 @@ class ControlService:
         for entry in await prune(self._env, to_rule(request)):
             yield to_record(entry)
 
-    def _listen(
+    def _listen_history(
         self, request: wire.BuildHistoryRequest, _: Call
     ) -> AsyncGenerator[wire.BuildHistoryEvent, None]:
         return watch_history(self._history, self._builds, request)

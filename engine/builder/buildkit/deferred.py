@@ -1,4 +1,4 @@
-"""A proxy for the BuildKit server that imports the gRPC libraries only for the first client."""
+"""A lazy proxy for the BuildKit server, which imports the gRPC libraries on first use."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ if TYPE_CHECKING:
     from engine.builder.buildkit.server import BuildKitServer
 
 
-Trace = Callable[[Sequence[ProgressEvent]], Iterable[bytes]]
+TraceEncoder = Callable[[Sequence[ProgressEvent]], Iterable[bytes]]
 """Encodes progress events as serialized `StatusResponse` messages."""
 
 
 class DeferredBuildServer:
-    """Creates the `BuildKitServer` at the first call, and forwards all calls to it."""
+    """Creates the `BuildKitServer` on the first call, and forwards all calls to it."""
 
     def __init__(self, env: BuildEnv) -> None:
         self._env = env
@@ -34,7 +34,7 @@ class DeferredBuildServer:
     async def serve_session(self, client: Duplex, headers: Sequence[tuple[str, str]]) -> None:
         """Serve a session, through which builds get files and secrets, until it closes.
 
-        `headers` are those of the client's request, with lowercase names. They name the session.
+        `headers` are the HTTP request headers, with lowercase names; they carry the session ID.
         """
         await (await self._load_server()).serve_session(client, headers)
 
@@ -42,7 +42,7 @@ class DeferredBuildServer:
         """Implement `BuildSessions.find_client`."""
         return await (await self._load_server()).find_client(session_id)
 
-    async def get_trace_encoder(self) -> Trace:
+    async def get_trace_encoder(self) -> TraceEncoder:
         """Implement `BuildSessions.get_trace_encoder`."""
         return await (await self._load_server()).get_trace_encoder()
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from google.protobuf.any_pb2 import Any
 
 from api.errors import SkepError
-from engine.builder.buildkit.http2.status import UNKNOWN, code_of
+from engine.builder.buildkit.http2.status import UNKNOWN, to_grpc_code
 from engine.builder.buildkit.progress import to_ranges, to_source_info
 from engine.builder.dockerfile.errors import DockerfileError
 from protos.buildkit.errors_pb2 import Source
@@ -29,7 +29,7 @@ def to_status(error: SkepError) -> Status:
     if isinstance(error, ClientReportedError):
         return error.status
     if not isinstance(error, DockerfileError):
-        return Status(code=code_of(error), message=error.message)
+        return Status(code=to_grpc_code(error), message=error.message)
     status = Status(code=UNKNOWN, message=error.message)
     if error.lines and len(error.source) <= _MAX_SOURCE_BYTES:
         info = to_source_info(error.filename, error.source)

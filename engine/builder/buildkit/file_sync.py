@@ -24,7 +24,7 @@ _MAX_OPEN_FILES = 64
 _NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
-class BadListing(InvalidArgument):
+class InvalidFileList(InvalidArgument):
     """The client's file list is invalid: a path escapes the directory, or is out of order."""
 
     def __init__(self, path: bytes, reason: str) -> None:
@@ -41,9 +41,12 @@ class _PendingFile(NamedTuple):
 
 
 class _Directory:
-    """A directory that is being listed. `names` are the copy's entries not yet compared."""
+    """A directory that the client is listing.
 
-    __slots__ = ("last", "names", "prefix", "times")
+    `names` are the local copy's entries that have not been compared yet, in reverse order.
+    """
+
+    __slots__ = ("last_name", "names", "prefix", "times")
 
     def __init__(
         self, prefix: bytes, names: list[bytes], times: tuple[int, int] | None = None
@@ -51,15 +54,15 @@ class _Directory:
         self.prefix = prefix
         self.names = sorted(names, reverse=True)
         self.times = times
-        self.last = b""
+        self.last_name = b""
 
 
 class DirectorySync:
     """Applies the client's packets to `root`. The methods block, so call them in a thread.
 
-    All files belong to the owner of `root`, whatever the client sends. An unchanged file keeps its
-    inode. A changed file gets a new one, because layers may hard-link the old one. A file's mtime
-    is set last, so the next sync repairs an interrupted one.
+    All files belong to the owner of `root`, whatever owner the client sends. An unchanged file
+    keeps its inode. A changed file gets a new inode, because layers may hard-link the old file.
+    A file's mtime is set last, so the next sync detects and repairs an interrupted transfer.
     """
 
     def __init__(self, root: bytes) -> None:
@@ -70,11 +73,11 @@ class DirectorySync:
         self._owner = None if owner == (os.geteuid(), os.getegid()) else owner
         self._stack = [_Directory(b"", os.listdir(root))]
         self._next_id = 0
-        self._is_listed = False
+        self._is_list_complete = False
         self._pending: dict[int, _PendingFile] = {}
-        self._open: dict[int, int] = {}
-        self._links: list[tuple[bytes, bytes]] = []
-        self._times: list[tuple[bytes, tuple[int, int]]] = []
+        self._open_fds: dict[int, int] = {}
+        self._hard_links: list[tuple[bytes, bytes]] = []
+        self._directory_times: list[tuple[bytes, tuple[int, int]]] = []
         self.is_complete = False
         self.received = 0
 
@@ -91,7 +94,7 @@ class DirectorySync:
                 raise InvalidArgument(f"the client sent a malformed packet: {error}") from error
             match packet.type:
                 case Packet.PACKET_DATA:
-                    self._write(packet.ID, packet.data)
+                    self._write_chunk(packet.ID, packet.data)
                 case Packet.PACKET_STAT if packet.HasField("stat"):
                     if self._process_entry(packet.stat):
                         request = Packet(type=Packet.PACKET_REQ, ID=self._next_id)
@@ -99,11 +102,11 @@ class DirectorySync:
                     self._next_id += 1
                 case Packet.PACKET_STAT:
                     while self._stack:
-                        self._leave()
-                    self._is_listed = True
+                        self._leave_directory()
+                    self._is_list_complete = True
                 case Packet.PACKET_ERR:
                     raise InvalidArgument(packet.data.decode(errors="replace"))
-        if self._is_listed and not self._pending and not self.is_complete:
+        if self._is_list_complete and not self._pending and not self.is_complete:
             self._finish()
             self.is_complete = True
             replies.append(Packet(type=Packet.PACKET_FIN).SerializeToString())
@@ -111,48 +114,48 @@ class DirectorySync:
 
     def close(self) -> None:
         """Close the files that were received only partially."""
-        while self._open:
-            os.close(self._open.popitem()[1])
+        while self._open_fds:
+            os.close(self._open_fds.popitem()[1])
 
     def _process_entry(self, entry: Stat) -> bool:
         """Process the next entry of the list; return whether its content is needed."""
         path = entry.path
         directory, name = self._locate(path)
-        old = self._stat_existing(directory, name)
+        existing = self._stat_existing(directory, name)
         full_path = self._root + path
         mode = from_go(entry.mode)
         if entry.linkname and stat.S_ISREG(mode):
-            self._links.append((entry.linkname, path))
+            self._hard_links.append((entry.linkname, path))
             return False
-        if old is not None and stat.S_IFMT(old.st_mode) != stat.S_IFMT(mode):
+        if existing is not None and stat.S_IFMT(existing.st_mode) != stat.S_IFMT(mode):
             _remove(full_path)
-            old = None
+            existing = None
         if stat.S_ISREG(mode):
-            if _is_unchanged(old, entry, mode):
+            if _is_unchanged(existing, entry, mode):
                 return False
             times = (entry.modTime, entry.modTime)
             attributes = dict(entry.xattrs) or None
             self._pending[self._next_id] = _PendingFile(full_path, mode, times, attributes)
             return True
         if stat.S_ISDIR(mode):
-            self._enter(entry, mode, old)
+            self._enter_directory(entry, mode, existing)
         elif not stat.S_ISSOCK(mode):
-            _create_special_file(full_path, entry, mode, old, self._owner)
+            _create_special_file(full_path, entry, mode, existing, self._owner)
         return False
 
     def _locate(self, path: bytes) -> tuple[_Directory, bytes]:
-        """Return an entry's parent directory and its base name. Errors: BadListing."""
+        """Return an entry's parent directory and its base name. Errors: InvalidFileList."""
         if not self._stack:
-            raise BadListing(path, "it comes after the end of the list")
+            raise InvalidFileList(path, "entry after the end of the file list")
         while not path.startswith(self._stack[-1].prefix):
-            self._leave()
+            self._leave_directory()
         directory = self._stack[-1]
         name = path[len(directory.prefix) :]
         if name in {b"", b".", b".."} or b"/" in name or b"\0" in name:
-            raise BadListing(path, "it is not in a directory that was listed before it")
-        if name <= directory.last:
-            raise BadListing(path, "it is out of order")
-        directory.last = name
+            raise InvalidFileList(path, "its parent directory was not listed")
+        if name <= directory.last_name:
+            raise InvalidFileList(path, "it is out of order")
+        directory.last_name = name
         return directory, name
 
     def _stat_existing(self, directory: _Directory, name: bytes) -> os.stat_result | None:
@@ -165,70 +168,70 @@ class DirectorySync:
         names.pop()
         return os.lstat(self._root + directory.prefix + name)
 
-    def _enter(self, entry: Stat, mode: int, old: os.stat_result | None) -> None:
+    def _enter_directory(self, entry: Stat, mode: int, existing: os.stat_result | None) -> None:
         full_path = self._root + entry.path
-        if old is None:
+        if existing is None:
             os.mkdir(full_path)
             if self._owner:
                 os.chown(full_path, *self._owner)
-        if old is None or old.st_mode != mode:
+        if existing is None or existing.st_mode != mode:
             os.chmod(full_path, stat.S_IMODE(mode))
         _set_xattrs(full_path, entry.xattrs)
-        names = [] if old is None else os.listdir(full_path)
+        names = [] if existing is None else os.listdir(full_path)
         times = (entry.modTime, entry.modTime)
         self._stack.append(_Directory(entry.path + b"/", names, times))
 
-    def _leave(self) -> None:
+    def _leave_directory(self) -> None:
         directory = self._stack.pop()
         for name in directory.names:
             _remove(self._root + directory.prefix + name)
         if directory.times is not None:
             # Set it at the end, because writing into a directory changes its mtime.
-            self._times.append((self._root + directory.prefix, directory.times))
+            self._directory_times.append((self._root + directory.prefix, directory.times))
 
-    def _write(self, file_id: int, data: bytes) -> None:
+    def _write_chunk(self, file_id: int, data: bytes) -> None:
         """Write a chunk of a file. An empty chunk ends the file."""
         pending = self._pending.get(file_id)
         if pending is None:
-            raise InvalidArgument("the client sent a file that was not asked for")
-        file = self._open.get(file_id)
-        if file is None:
-            if len(self._open) >= _MAX_OPEN_FILES:
-                raise InvalidArgument("the client sends too many files at a time")
-            file = self._open[file_id] = _create_file(pending.path)
+            raise InvalidArgument("the client sent a file that was not requested")
+        fd = self._open_fds.get(file_id)
+        if fd is None:
+            if len(self._open_fds) >= _MAX_OPEN_FILES:
+                raise InvalidArgument("the client sent too many files concurrently")
+            fd = self._open_fds[file_id] = _create_file(pending.path)
         if data:
             self.received += len(data)
-            written = os.write(file, data)
+            written = os.write(fd, data)
             while written < len(data):
-                written += os.write(file, data[written:])
+                written += os.write(fd, data[written:])
             return
-        del self._open[file_id], self._pending[file_id]
+        del self._open_fds[file_id], self._pending[file_id]
         try:
             if self._owner:
-                os.fchown(file, *self._owner)
-            os.fchmod(file, stat.S_IMODE(pending.mode))
+                os.fchown(fd, *self._owner)
+            os.fchmod(fd, stat.S_IMODE(pending.mode))
             if pending.attributes:
-                _set_xattrs(file, pending.attributes)
-            os.utime(file, ns=pending.times)
+                _set_xattrs(fd, pending.attributes)
+            os.utime(fd, ns=pending.times)
         finally:
-            os.close(file)
+            os.close(fd)
 
     def _finish(self) -> None:
-        for target, path in self._links:
-            self._link(target, path)
-        for path, times in self._times:
+        for target, path in self._hard_links:
+            self._create_hard_link(target, path)
+        for path, times in self._directory_times:
             # Avoid a needless utime: it changes the ctime, which invalidates cached hashes.
             if os.lstat(path).st_mtime_ns != times[1]:
                 os.utime(path, ns=times)
 
-    def _link(self, target: bytes, path: bytes) -> None:
-        """Create a hard link to another listed file. Errors: BadListing."""
-        origin = self._stat_file(target)
-        if origin is None:
-            raise BadListing(path, "it is a hard link to no file of the list")
+    def _create_hard_link(self, target: bytes, path: bytes) -> None:
+        """Create a hard link to another listed file. Errors: InvalidFileList."""
+        target_stats = self._stat_file(target)
+        if target_stats is None:
+            raise InvalidFileList(path, "the hard link's target is not a listed file")
         full_path = self._root + path
         with suppress(FileNotFoundError):
-            if os.path.samestat(origin, os.lstat(full_path)):
+            if os.path.samestat(target_stats, os.lstat(full_path)):
                 return
             _remove(full_path)
         os.link(self._root + target, full_path, follow_symlinks=False)
@@ -249,9 +252,9 @@ class DirectorySync:
         return stats
 
 
-def _is_unchanged(old: os.stat_result | None, entry: Stat, mode: int) -> bool:
+def _is_unchanged(existing: os.stat_result | None, entry: Stat, mode: int) -> bool:
     """Return whether the copy of a file has the client's size, mtime and mode."""
-    return old is not None and (old.st_size, old.st_mtime_ns, old.st_mode) == (
+    return existing is not None and (existing.st_size, existing.st_mtime_ns, existing.st_mode) == (
         entry.size,
         entry.modTime,
         mode,
@@ -262,13 +265,17 @@ def _create_special_file(
     path: bytes,
     entry: Stat,
     mode: int,
-    old: os.stat_result | None,
+    existing: os.stat_result | None,
     owner: tuple[int, int] | None,
 ) -> None:
     """Create a symlink, FIFO or device node. An identical symlink is kept."""
     is_link = stat.S_ISLNK(mode)
-    if old is not None:
-        if is_link and old.st_mtime_ns == entry.modTime and os.readlink(path) == entry.linkname:
+    if existing is not None:
+        if (
+            is_link
+            and existing.st_mtime_ns == entry.modTime
+            and os.readlink(path) == entry.linkname
+        ):
             return
         os.unlink(path)
     if is_link:

@@ -48,12 +48,12 @@ class _CacheImport(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FrontendRequest:
-    """A parsed frontend request. A non-empty `subrequest` asks for an analysis, not a build.
+    """A parsed frontend request. `subrequest` is set for `--check` and `--call`.
 
-    By name of a local directory, `sessions` has the ID of another session that serves it, and
-    `shared_key_hints` distinguishes directories of the same name. `upload` is the path of a context
-    that the client reads from its stdin. With `is_multi_platform`, the result is keyed by platform
-    even if there is only one.
+    `sessions` maps the name of a local directory to a session ID, if a different session serves it.
+    `shared_key_hints` maps the name to a key that distinguishes directories with the same name.
+    `upload` is the URL path of a context that the client reads from its stdin. With
+    `is_multi_platform`, the result is keyed by platform even if there is only one platform.
     """
 
     request: BuildRequest
@@ -79,7 +79,7 @@ def parse_frontend_request(
     _check_frontend(frontend, attributes)
     context = attributes.get("context", "")
     upload = context.removeprefix(_UPLOAD_URL) if context.startswith(f"{_UPLOAD_URL}/") else ""
-    in_context = context and "dockerfilekey" not in attributes
+    is_dockerfile_in_context = context and "dockerfilekey" not in attributes
     subrequest = attributes.get("requestid", "")
     attestations = AttestationOptions() if subrequest else parse_attestations(attributes)
     return FrontendRequest(
@@ -91,7 +91,7 @@ def parse_frontend_request(
             ),
             dockerfile=attributes.get("filename") or "Dockerfile",
             dockerfile_dir=CONTEXT
-            if in_context
+            if is_dockerfile_in_context
             else attributes.get("dockerfilekey", _DOCKERFILE_DIR),
             context="" if upload else context,
             cache_from=_parse_cache_imports(attributes),
@@ -115,7 +115,7 @@ def _check_frontend(frontend: str, attributes: Mapping[str, str]) -> None:
     is_builtin = DOCKERFILE_FRONTEND in {frontend, source}
     if not is_builtin and not (frontend == "gateway.v0" and _DOCKERFILE_IMAGE.fullmatch(source)):
         raise Unsupported(
-            f"frontend {source or frontend} is not supported: only Dockerfiles are built here"
+            f"frontend {source or frontend} is not supported: only Dockerfiles can be built"
         )
     for capability in filter(None, attributes.get("frontend.caps", "").split(",")):
         name = capability.removeprefix("moby.buildkit.frontend.")
@@ -184,11 +184,13 @@ def _check_options(attributes: Mapping[str, str]) -> tuple[str, ...]:
             raise InvalidArgument(
                 f"invalid {name} {attributes[name][:64]!r}: use {' or '.join(values)}"
             )
-    # If these two were ignored, a build would succeed, but with the wrong files.
+    # Reject the next two options: ignoring them would silently build from the wrong files.
     if attributes.get("contextsubdir", "").strip("/.") and attributes.get("context"):
-        raise Unsupported("contextsubdir is not supported: name the folder as in URL#ref:folder")
+        raise Unsupported("contextsubdir is not supported: use the form URL#ref:subdir")
     if attributes.get("contextkey", CONTEXT) != CONTEXT:
-        raise Unsupported(f'contextkey is not supported: name the main context "{CONTEXT}"')
+        raise Unsupported(
+            f'contextkey is not supported: the main context must be named "{CONTEXT}"'
+        )
     return tuple(
         f"frontend option {name[:100]} is not supported and has no effect"
         for name in sorted(attributes)

@@ -42,7 +42,7 @@ class HistoryRecord(msgspec.Struct, frozen=True, kw_only=True):
     """A finished build. `code` and `message` describe its error.
 
     `log_digest` is the digest of its progress log as clients export it, or "" if unknown. The
-    documents that `provenance` describes stay on disk.
+    provenance documents themselves are not loaded; they are read from disk on demand.
     """
 
     ref: str
@@ -71,36 +71,38 @@ class _StoredRecord(HistoryRecord, frozen=True, kw_only=True):
 
 
 class BuildHistory:
-    """The latest builds. Each has a file of JSON lines: its record, then its events."""
+    """Stores recent builds, each in a gzipped JSON Lines file: the record, then the events."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
-        self._builds: dict[str, HistoryRecord] = {}
+        self._records: dict[str, HistoryRecord] = {}
         self._is_loaded = False
         self._disk_lock = asyncio.Lock()
         self.changed = Notifier()
 
-    async def all(self) -> list[HistoryRecord]:
+    async def list_records(self) -> list[HistoryRecord]:
         """Return all records, the oldest first."""
         async with self._disk_lock:
             if not self._is_loaded:
-                self._builds = await asyncio.to_thread(self._load)
+                self._records = await asyncio.to_thread(self._load)
                 self._is_loaded = True
-        return sorted(self._builds.values(), key=lambda build: build.started_ns)
+        return sorted(self._records.values(), key=lambda build: build.started_ns)
 
     async def add(
         self, build: HistoryRecord, events: Sequence[ProgressEvent], documents: Sequence[str] = ()
     ) -> None:
         """Store a record with its provenance documents, and evict the oldest records."""
-        await self.all()
+        await self.list_records()
         await self._put(build, documents, [msgspec.json.encode(event) for event in events])
-        for old in [record for record in await self.all() if not record.is_pinned][:-_MAX_RECORDS]:
+        for old in [record for record in await self.list_records() if not record.is_pinned][
+            :-_MAX_RECORDS
+        ]:
             await self.remove(old.ref)
 
     async def has(self, ref: str) -> bool:
         """Return whether the history has a record for this ref."""
-        await self.all()
-        return ref in self._builds
+        await self.list_records()
+        return ref in self._records
 
     async def read_events(self, ref: str) -> list[ProgressEvent]:
         """Return all progress events of a build. Errors: NotFound."""
@@ -113,15 +115,15 @@ class BuildHistory:
 
     async def pin(self, ref: str, *, is_pinned: bool) -> None:
         """Pin a record, which protects it from eviction, or unpin it. Errors: NotFound."""
-        first, *events = await self._read_lines(ref)
-        documents = msgspec.json.decode(first, type=_StoredRecord).documents
-        await self._put(replace(self._builds[ref], is_pinned=is_pinned), documents, events)
+        header, *events = await self._read_lines(ref)
+        documents = msgspec.json.decode(header, type=_StoredRecord).documents
+        await self._put(replace(self._records[ref], is_pinned=is_pinned), documents, events)
 
     async def remove(self, ref: str) -> None:
         """Delete a record, if it exists."""
-        await self.all()
+        await self.list_records()
         async with self._disk_lock:
-            self._builds.pop(ref, None)
+            self._records.pop(ref, None)
             await finish_in_thread(self._path(ref).unlink, missing_ok=True)
         self.changed.notify()
 
@@ -130,20 +132,20 @@ class BuildHistory:
 
     async def _read_lines(self, ref: str) -> list[bytes]:
         """Return the lines of a build's file. Errors: NotFound."""
-        await self.all()
+        await self.list_records()
         async with self._disk_lock:
-            if ref not in self._builds:
+            if ref not in self._records:
                 raise NotFound(f"no such build: {ref}")
             return await asyncio.to_thread(_read, self._path(ref))
 
     async def _put(
-        self, build: HistoryRecord, documents: Sequence[str], events: Sequence[bytes]
+        self, record: HistoryRecord, documents: Sequence[str], events: Sequence[bytes]
     ) -> None:
-        stored = _StoredRecord(**msgspec.structs.asdict(build), documents=list(documents))
+        stored = _StoredRecord(**msgspec.structs.asdict(record), documents=list(documents))
         async with self._disk_lock:
             lines = [msgspec.json.encode(stored), *events]
-            await finish_in_thread(_write, self._path(build.ref), lines)
-            self._builds[build.ref] = build
+            await finish_in_thread(_write, self._path(record.ref), lines)
+            self._records[record.ref] = record
         self.changed.notify()
 
     def _load(self) -> dict[str, HistoryRecord]:
@@ -151,11 +153,11 @@ class BuildHistory:
         for path in self._directory.glob("*.json.gz"):
             try:
                 with gzip.open(path) as file:
-                    build = msgspec.json.decode(file.readline(), type=HistoryRecord)
+                    record = msgspec.json.decode(file.readline(), type=HistoryRecord)
             except (OSError, EOFError, msgspec.MsgspecError) as error:
                 log.warning("build.history_unreadable", path=str(path), reason=str(error))
                 continue
-            records[build.ref] = build
+            records[record.ref] = record
         return records
 
 

@@ -22,7 +22,7 @@ LOG_TYPE = "application/vnd.buildkit.status.v0"
 _CHUNK_BYTES = 1 << 20
 
 
-def digest_log(events: Iterable[ProgressEvent]) -> tuple[str, int]:
+def compute_log_digest(events: Iterable[ProgressEvent]) -> tuple[str, int]:
     """Return the digest and the size of a build's log."""
     digest, size = hashlib.sha256(), 0
     for chunk in _encode_log(events):
@@ -67,12 +67,12 @@ class HistoryContentService:
 
         Errors:  NotFound.
         """
-        for build in await self._history.all():
-            if digest and build.log_digest == digest:
-                return build.ref, build.log_size, None
-            for index, provenance in enumerate(build.provenance):
+        for record in await self._history.list_records():
+            if digest and record.log_digest == digest:
+                return record.ref, record.log_size, None
+            for index, provenance in enumerate(record.provenance):
                 if provenance.digest == digest:
-                    return build.ref, provenance.size, index
+                    return record.ref, provenance.size, index
         raise NotFound(f"content {digest[:100]}: not found")
 
 

@@ -1,4 +1,4 @@
-"""The provenance of history records: generate it, and list it for clients."""
+"""Generate the provenance documents of history records, and their descriptors for clients."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from engine.core.images.digest import digest_of
 from engine.core.images.platform import format_platform
 from protos.buildkit.control_pb2 import BuildResultInfo, Descriptor
 
-_FULL = ProvenanceOptions(is_full=True)
+_MAX_MODE = ProvenanceOptions(is_max_mode=True)
 _MAX_DOCUMENT_BYTES = 8 << 20
 
 
 def generate_provenance(build: ClientBuild) -> tuple[list[HistoryProvenance], list[str]]:
-    """Return the descriptors and documents of a build's provenance. This is CPU-heavy."""
+    """Return the descriptors and documents of a build's provenance. This is CPU-bound."""
     descriptors, documents = [], []
     for image in build.build_results[-1].images if build.build_results else ():
         if image.capture is None:
             continue
-        predicate = build_provenance(image.capture, image.target, _FULL, time.time_ns())
+        predicate = build_provenance(image.capture, image.target, _MAX_MODE, time.time_ns())
         content = msgspec.json.encode(predicate)
         if len(content) <= _MAX_DOCUMENT_BYTES:
             platform = format_platform(image.target.platform)
@@ -35,7 +35,7 @@ def generate_provenance(build: ClientBuild) -> tuple[list[HistoryProvenance], li
     return descriptors, documents
 
 
-def to_results(build: HistoryRecord) -> dict[str, Any]:
+def to_result_fields(record: HistoryRecord) -> dict[str, Any]:
     """Return the fields of a `BuildHistoryRecord` that point to the provenance documents."""
     results = {
         provenance.platform: BuildResultInfo(
@@ -44,11 +44,11 @@ def to_results(build: HistoryRecord) -> dict[str, Any]:
                     media_type=IN_TOTO_MEDIA_TYPE,
                     digest=provenance.digest,
                     size=provenance.size,
-                    annotations={PREDICATE_TYPE: predicate_type(_FULL)},
+                    annotations={PREDICATE_TYPE: predicate_type(_MAX_MODE)},
                 )
             ]
         )
-        for provenance in build.provenance
+        for provenance in record.provenance
     }
     return (
         {"Results": results} if len(results) > 1 else {"Result": next(iter(results.values()), None)}

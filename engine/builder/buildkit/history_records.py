@@ -8,8 +8,8 @@ from collections.abc import AsyncGenerator, Mapping
 from api.url_credentials import redact_credentials
 from engine.builder.buildkit.builds import BuildRegistry, ClientBuild
 from engine.builder.buildkit.history import BuildHistory, HistoryExport, HistoryRecord
-from engine.builder.buildkit.history_content import LOG_TYPE, digest_log
-from engine.builder.buildkit.history_provenance import generate_provenance, to_results
+from engine.builder.buildkit.history_content import LOG_TYPE, compute_log_digest
+from engine.builder.buildkit.history_provenance import generate_provenance, to_result_fields
 from engine.builder.buildkit.progress import to_timestamp
 from engine.builder.progress.events import Vertex, VertexWarning
 from process.tasks import cancel
@@ -35,7 +35,7 @@ async def create_history_record(
     """
     request, events = build.request, build.journal.events
     (log_digest, log_size), (provenance, documents) = await asyncio.to_thread(
-        lambda: (digest_log(events), generate_provenance(build))
+        lambda: (compute_log_digest(events), generate_provenance(build))
     )
     steps = {event.id: event for event in events if isinstance(event, Vertex)}.values()
     error = outcome if isinstance(outcome, Status) else Status()
@@ -62,25 +62,27 @@ async def create_history_record(
     return record, documents
 
 
-def _to_message(build: HistoryRecord) -> BuildHistoryRecord:
+def _to_message(record: HistoryRecord) -> BuildHistoryRecord:
     """Convert a history record to its protobuf message."""
-    log = Descriptor(media_type=LOG_TYPE, digest=build.log_digest, size=build.log_size)
+    log = Descriptor(media_type=LOG_TYPE, digest=record.log_digest, size=record.log_size)
     return BuildHistoryRecord(
-        Ref=build.ref,
-        Frontend=build.frontend,
-        FrontendAttrs=build.attributes,
-        Exporters=[Exporter(Type=export.kind, Attrs=export.attributes) for export in build.exports],
-        ExporterResponse=build.response,
-        error=Status(code=build.code, message=build.message) if build.code else None,
-        CreatedAt=to_timestamp(build.started_ns),
-        CompletedAt=to_timestamp(build.ended_ns),
-        logs=log if build.log_digest else None,
-        pinned=build.is_pinned,
-        numTotalSteps=build.steps,
-        numCachedSteps=build.cached,
-        numCompletedSteps=build.completed,
-        numWarnings=build.warnings,
-        **to_results(build),
+        Ref=record.ref,
+        Frontend=record.frontend,
+        FrontendAttrs=record.attributes,
+        Exporters=[
+            Exporter(Type=export.kind, Attrs=export.attributes) for export in record.exports
+        ],
+        ExporterResponse=record.response,
+        error=Status(code=record.code, message=record.message) if record.code else None,
+        CreatedAt=to_timestamp(record.started_ns),
+        CompletedAt=to_timestamp(record.ended_ns),
+        logs=log if record.log_digest else None,
+        pinned=record.is_pinned,
+        numTotalSteps=record.steps,
+        numCachedSteps=record.cached,
+        numCompletedSteps=record.completed,
+        numWarnings=record.warnings,
+        **to_result_fields(record),
     )
 
 
@@ -110,7 +112,7 @@ async def _list_events(
     history: BuildHistory, builds: BuildRegistry, request: BuildHistoryRequest
 ) -> dict[str, BuildHistoryEvent]:
     """Return the latest event of each build that the request selects."""
-    records = [] if request.ActiveOnly else await history.all()
+    records = [] if request.ActiveOnly else await history.list_records()
     events = [
         *(BuildHistoryEvent(type=COMPLETE, record=_to_message(record)) for record in records),
         *(

@@ -1,6 +1,6 @@
 """Represent build results as LLB definitions, so that clients can pass them to other builds.
 
-In BuildKit a result is an LLB graph, which clients send back unchanged. Ours has a single source
+In BuildKit a result is an LLB graph, which clients send back unchanged. Here it has a single source
 operation, whose identifier is the result's ID.
 """
 

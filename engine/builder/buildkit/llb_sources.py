@@ -45,7 +45,7 @@ def parse_remote_source(definition: Definition) -> RemoteSource:
     except DecodeError as error:
         raise InvalidArgument("malformed LLB definition") from error
     if not ops or not ops[-1][1].inputs:
-        raise InvalidArgument("the definition names no result")
+        raise InvalidArgument("the LLB definition has no terminal op")
     return _parse_op(dict(ops), ops[-1][1].inputs[0].digest)
 
 
@@ -55,7 +55,7 @@ def resolve_remote_inputs(
     """Return the frontend attributes, with remote inputs replaced by their URLs."""
     if not inputs:
         return attributes
-    urls = {f"input:{key}": files.address for key, files in inputs.items()}
+    urls = {f"input:{key}": remote_source.address for key, remote_source in inputs.items()}
     resolved = {name: urls.get(value, value) for name, value in attributes.items()}
     if context := inputs.get("context"):
         resolved["context"] = context.address
@@ -80,24 +80,24 @@ def _parse_source_op(source: SourceOp) -> RemoteSource:
         name = source.attrs.get("http.filename", "") or posixpath.basename(source.identifier)
         return RemoteSource(source.identifier, name, source.attrs.get("http.checksum", ""))
     if source.identifier.startswith(_GIT):
-        short, _, fragment = source.identifier.partition("#")
-        remote = source.attrs.get("git.fullurl", "") or short
+        short_url, _, fragment = source.identifier.partition("#")
+        remote = source.attrs.get("git.fullurl", "") or short_url
         query = "?keep-git-dir=true" if source.attrs.get("git.keepgitdir") == "true" else ""
         return RemoteSource(f"{remote}{query}{f'#{fragment}' if fragment else ''}")
     raise _unsupported_error()
 
 
-def _apply_copy(files: RemoteSource, copy: FileActionCopy) -> RemoteSource:
-    """Return the source that results from copying part of `files` to the root of scratch."""
+def _apply_copy(remote_source: RemoteSource, copy: FileActionCopy) -> RemoteSource:
+    """Return the source that results from copying part of `remote_source` into scratch."""
     if copy.dest.strip("/."):
         raise _unsupported_error()
-    if files.name:
-        if copy.attemptUnpackDockerCompatibility and copy.src.strip("/") == files.name:
-            return replace(files, name="")
+    if remote_source.name:
+        if copy.attemptUnpackDockerCompatibility and copy.src.strip("/") == remote_source.name:
+            return replace(remote_source, name="")
         raise _unsupported_error()
-    if is_http_url(files.address):
+    if is_http_url(remote_source.address):
         raise _unsupported_error()
-    remote, _, fragment = files.address.partition("#")
+    remote, _, fragment = remote_source.address.partition("#")
     ref, _, subdirectory = fragment.partition(":")
     return RemoteSource(f"{remote}#{ref}:{posixpath.join(subdirectory, copy.src.lstrip('/'))}")
 

@@ -1,4 +1,4 @@
-"""Convert progress events to BuildKit's `StatusResponse` messages."""
+"""Convert progress events to the vertexes, statuses, logs and warnings of `Control.Status`."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def to_timestamp(at_ns: int) -> Timestamp | None:
 
 
 def to_source_info(filename: str, source: bytes) -> SourceInfo:
-    """Return a Dockerfile in the form that errors and warnings include it."""
+    """Return the `SourceInfo` message that attaches a Dockerfile to an error or a warning."""
     return SourceInfo(filename=filename, data=source, language="Dockerfile")
 
 

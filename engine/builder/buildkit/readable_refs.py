@@ -57,7 +57,7 @@ class ReadableRef:
 
         return self._with_open_file(path, os.O_RDONLY | os.O_NONBLOCK, read)
 
-    def _with_open_file(self, path: str, flags: int, use: Callable[[int], T]) -> T:
+    def _with_open_file(self, path: str, flags: int, callback: Callable[[int], T]) -> T:
         if self.name and path.strip("/") == self.name:
             [path] = os.listdir(self.root)
         root_fd = os.open(self.root, os.O_PATH | os.O_DIRECTORY)
@@ -68,6 +68,6 @@ class ReadableRef:
         finally:
             os.close(root_fd)
         try:
-            return use(fd)
+            return callback(fd)
         finally:
             os.close(fd)

@@ -48,7 +48,7 @@ async def receive_directory(call: Call, root: Path, progress: Callable[[int], No
 
 
 async def _run_in_thread(work: Callable[[], Result]) -> Result:
-    """Run blocking work in a thread. Cancellation waits for it, since it has files open."""
+    """Run blocking work in a thread. Cancellation waits until it has closed its files."""
     try:
         return await finish_in_thread(work)
     except OSError as error:

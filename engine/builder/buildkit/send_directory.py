@@ -23,9 +23,9 @@ _BATCH_BYTES = 512 << 10
 
 
 async def send_directory(call: Call, root: Path, subdirectory: str = "") -> None:
-    """Send the file list, then the files that the client requests; return when it has all.
+    """Send the file list, then the files that the client requests; return when it is done.
 
-    The client puts them into `subdirectory`, if that is given.
+    The client writes the files to `subdirectory`, if that is given.
 
     Errors:  InvalidArgument (an error that the client reports), Unavailable.
     """
@@ -51,17 +51,17 @@ async def send_directory(call: Call, root: Path, subdirectory: str = "") -> None
 
 
 async def _send(call: Call, sender: DirectorySender, wakeup: Notifier) -> None:
-    entries = sender.entries()
+    entries = sender.stat_packets()
     while batch := await finish_in_thread(_next_batch, entries):
         await call.send(*batch)
     await call.send(Packet(type=Packet.PACKET_STAT).SerializeToString())
-    contents = sender.contents()
+    contents = sender.data_packets()
     while not sender.is_finished or sender.requested:
         if not sender.requested:
             await wakeup.wait()
         while batch := await finish_in_thread(_next_batch, contents):
             await call.send(*batch)
-        contents = sender.contents()
+        contents = sender.data_packets()
     call.send_nowait(Packet(type=Packet.PACKET_FIN).SerializeToString())
     call.finish()
 
@@ -91,11 +91,11 @@ class DirectorySender:
         self._root = root
         self._subdirectory = subdirectory
         self._files: list[bytes] = []  # paths by file ID; b"" for entries without content
-        self._seen: dict[tuple[int, int], bytes] = {}
+        self._path_by_inode: dict[tuple[int, int], bytes] = {}
         self.requested: deque[int] = deque()
         self.is_finished = False
 
-    def entries(self) -> Iterator[bytes]:
+    def stat_packets(self) -> Iterator[bytes]:
         """Yield a stat packet for each entry, depth first and in sorted order."""
         if self._subdirectory:
             yield Packet(stat=self._stat_entry(b"")).SerializeToString()
@@ -112,7 +112,7 @@ class DirectorySender:
                 full_path = os.path.join(self._root, path)
                 stack.append((path + b"/", sorted(os.listdir(full_path), reverse=True)))
 
-    def contents(self) -> Iterator[bytes]:
+    def data_packets(self) -> Iterator[bytes]:
         """Yield the chunks of the requested files, with an empty chunk after each file."""
         while self.requested:
             file_id = self.requested.popleft()
@@ -134,18 +134,18 @@ class DirectorySender:
             gid=stats.st_gid,
             modTime=stats.st_mtime_ns,
         )
-        content = b""
+        content_path = b""
         if stat.S_ISLNK(stats.st_mode):
             entry.linkname = os.readlink(full_path)
         elif stat.S_ISREG(stats.st_mode):
-            first = self._seen.setdefault((stats.st_dev, stats.st_ino), name)
-            if first == name:
-                entry.size, content = stats.st_size, full_path
+            first_path = self._path_by_inode.setdefault((stats.st_dev, stats.st_ino), name)
+            if first_path == name:
+                entry.size, content_path = stats.st_size, full_path
             else:
-                entry.linkname = first
+                entry.linkname = first_path
         elif not stat.S_ISDIR(stats.st_mode):
             entry.devmajor, entry.devminor = os.major(stats.st_rdev), os.minor(stats.st_rdev)
-        self._files.append(content)
+        self._files.append(content_path)
         return entry
 
 

@@ -10,7 +10,7 @@ from engine.builder.buildkit.bridge_service import BridgeService
 from engine.builder.buildkit.builds import BuildRegistry
 from engine.builder.buildkit.client import SessionClient
 from engine.builder.buildkit.control_service import ControlService
-from engine.builder.buildkit.deferred import Trace
+from engine.builder.buildkit.deferred import TraceEncoder
 from engine.builder.buildkit.errors import to_trailers
 from engine.builder.buildkit.history import BuildHistory
 from engine.builder.buildkit.history_content import HistoryContentService
@@ -48,7 +48,7 @@ class BuildKitServer:
         session = await self._sessions.find(session_id)
         return SessionClient(session=session, cache_dirs=self._cache_dirs)
 
-    async def get_trace_encoder(self) -> Trace:
+    async def get_trace_encoder(self) -> TraceEncoder:
         """Implement `BuildSessions.get_trace_encoder`."""
         return encode_trace
 

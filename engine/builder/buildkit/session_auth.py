@@ -1,8 +1,9 @@
-"""Get registry credentials from a client's session, leaving passwords there if possible.
+"""Get registry credentials from a client's session, preferring client-side tokens to passwords.
 
-A client that supports it fetches tokens from the registry itself. It identifies its credentials by
-a public key, the token authority, which is the same in all its sessions, so that they can share
-tokens. It must prove that it has the private key, because others can learn the public one.
+A client that supports `FetchToken` requests tokens from the registry itself, so the daemon never
+sees its password. The client identifies its credentials by a public key, the token authority. The
+key is the same in all of the client's sessions, so they can share cached tokens. Because the key is
+public, the client must prove that it holds the private key by signing a random challenge.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ _AUTHORITY = f"{_SERVICE}/GetTokenAuthority"
 _VERIFY = f"{_SERVICE}/VerifyTokenAuthority"
 _CLIENT_ID = "buildkit-client"  # BuildKit's OAuth client ID
 _SIGNATURE_BYTES = 64
-# The salt makes keys differ between daemons, so that one cannot impersonate a client to another.
+# The salt makes keys differ per daemon, so a daemon cannot impersonate a client elsewhere.
 _SALT = secrets.token_bytes(32)
 
 
@@ -86,5 +87,5 @@ async def _verify_token_authority(session: Session, host: str) -> str:
     try:
         Ed25519PublicKey.from_public_bytes(key).verify(signed[:_SIGNATURE_BYTES], payload)
     except (InvalidSignature, ValueError) as error:
-        raise Forbidden(f"the client cannot prove its login for {host}") from error
+        raise Forbidden(f"token authority verification failed for {host}") from error
     return key.hex()

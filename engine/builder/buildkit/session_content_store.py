@@ -32,8 +32,8 @@ _ONLY_BLOBS = "the client's content store has only blobs, no image names"
 class SessionContentStore:
     """Implements `Registry` on a content store. References are resolved by digest only.
 
-    A blob appears only when it is complete, and nothing is deleted or replaced. So the content that
-    the client's index refers to stays readable, however a transfer ends.
+    Blobs are committed atomically, and are never deleted or replaced. The content that the client's
+    index refers to therefore stays readable even if a transfer is interrupted.
     """
 
     def __init__(self, session: Session, name: str) -> None:
@@ -141,7 +141,7 @@ class SessionContentStore:
             async with self._session.call(_WRITE, self._headers) as call:
                 await _send(call, ref, chunks, descriptor)
         except Conflict:
-            return  # the blob is there already
+            return  # the blob already exists
         except BaseException:
             with suppress(SkepError):
                 await self._session.call_unary(
@@ -157,14 +157,16 @@ async def _send(
     async for chunk in chunks:
         for start in range(0, len(chunk), _CHUNK_BYTES):
             data = chunk[start : start + _CHUNK_BYTES]
-            await _exchange(call, action=wire.WRITE, ref=ref, offset=offset, data=data)
+            await _send_write_request(call, action=wire.WRITE, ref=ref, offset=offset, data=data)
             offset += len(data)
     digest, size = descriptor()
-    await _exchange(call, action=wire.COMMIT, ref=ref, offset=offset, total=size, expected=digest)
+    await _send_write_request(
+        call, action=wire.COMMIT, ref=ref, offset=offset, total=size, expected=digest
+    )
     call.finish()
 
 
-async def _exchange(call: Call, **fields: Any) -> None:
+async def _send_write_request(call: Call, **fields: Any) -> None:
     """Send a write request, and wait for its acknowledgement."""
     await call.send(wire.WriteContentRequest(**fields).SerializeToString())
     if not await call.receive():

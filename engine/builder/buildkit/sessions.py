@@ -31,10 +31,10 @@ ResponseT = TypeVar("ResponseT", bound=Message)
 
 
 class Session:
-    """The services of one client. `shared_key` identifies its context directory and its host."""
+    """A client's session. `shared_key` identifies the client's host and context directory."""
 
     def __init__(self, connection: GrpcClient, headers: Headers) -> None:
-        """`headers` are those of the request that opened the session."""
+        """Create a session from the HTTP headers of the request that opened it."""
         session_headers = [(name, value) for name, value in headers if name.startswith(_PREFIX)]
         values = {name.removeprefix(_PREFIX): value for name, value in session_headers}
         self.id = values.get("uuid", "")
@@ -45,8 +45,8 @@ class Session:
     def supports(self, method: str) -> bool:
         """Return whether the client serves a method (`/package.Service/Method`).
 
-        A client that lists no methods, such as dockerode, may serve any. If it does not, the call
-        raises Unsupported.
+        Some clients, such as dockerode, advertise no methods. They are assumed to serve all, and
+        calling a missing method raises Unsupported.
         """
         return method in self._methods or not self._methods
 
@@ -69,8 +69,8 @@ class Session:
             except (TimeoutError, DecodeError) as error:
                 raise Unavailable(f"the client sent no valid response to {method}") from error
 
-    async def wait_until_silent(self) -> None:
-        """Send health checks; return when the client stays silent, as when its host is down."""
+    async def monitor_health(self) -> None:
+        """Send health checks, and return when the client stops responding."""
         last_received = -1
         while last_received != self._connection.received:
             last_received = self._connection.received
@@ -89,32 +89,32 @@ class SessionManager:
     """The open sessions, by ID."""
 
     def __init__(self) -> None:
-        self._open: dict[str, Session] = {}
+        self._sessions: dict[str, Session] = {}
         self._changed = Notifier()
 
     async def serve(self, client: ByteTransport, headers: Headers) -> None:
         """Keep a client's session open until either side closes it."""
         connection = GrpcClient(client)
         session = Session(connection, headers)
-        self._open[session.id] = session
+        self._sessions[session.id] = session
         self._changed.notify()
         try:
-            async with race(connection.serve(), session.wait_until_silent()) as (serving, _):
+            async with race(connection.serve(), session.monitor_health()) as (serving, _):
                 if not serving.done():
                     log.warning("build.client_silent", session=session.id)
         finally:
-            if self._open.get(session.id) is session:
-                del self._open[session.id]
+            if self._sessions.get(session.id) is session:
+                del self._sessions[session.id]
 
     async def find(self, session_id: str) -> Session:
-        """Return a session, waiting for one that opens just after the request that names it.
+        """Return a session, waiting briefly: it may open after the request that refers to it.
 
         Errors:  NotFound after 5 seconds.
         """
         with suppress(TimeoutError):
             async with asyncio.timeout(_FIND_TIMEOUT_S):
-                while session_id not in self._open:
+                while session_id not in self._sessions:
                     await self._changed.wait()
-        if session_id not in self._open:
+        if session_id not in self._sessions:
             raise NotFound(f"no active session for {session_id}")
-        return self._open[session_id]
+        return self._sessions[session_id]

@@ -74,17 +74,19 @@ class _FileList:
 
 
 async def _receive(packets: AsyncGenerator[Packet, None], contents: dict[int, list[bytes]]) -> None:
-    missing, size = len(contents), 0
-    while missing:
+    remaining_files, size = len(contents), 0
+    while remaining_files:
         packet = await anext(packets, None)
         if packet is None:
             raise InvalidArgument("the client ended the transfer of a file too early")
         if packet.type == Packet.PACKET_DATA and packet.ID in contents:
             contents[packet.ID].append(packet.data)
-            missing -= not packet.data
+            remaining_files -= not packet.data
             size += len(packet.data)
             if size > SMALL_FILE_BYTES:
-                raise InvalidArgument(f"a file of the build has more than {SMALL_FILE_BYTES} bytes")
+                raise InvalidArgument(
+                    f"the requested files are larger than {SMALL_FILE_BYTES} bytes"
+                )
 
 
 async def _read_packets(call: Call) -> AsyncGenerator[Packet, None]:

@@ -101,9 +101,9 @@ class BuildKitSolver:
             sources = SourceFetcher(self.env, client, build.journal)
             build.cleanup.callback(sources.close)
             coroutine = (
-                sources.tree(RemoteFile(source.address, source.checksum))
+                sources.fetch_source(RemoteFile(source.address, source.checksum))
                 if source.name
-                else sources.context(source.address, source.name)
+                else sources.fetch_context(source.address, source.name)
             )
             tree = await build.run_task(coroutine)
         name = f"{build.ref}/files/{len(build.readable_refs)}"
@@ -120,10 +120,13 @@ class BuildKitSolver:
         result_ids += sorted(selected.difference(result_ids))
         exports = parse_exporters(build.request)
         results = [self.builds.get_result(result_id) for result_id in result_ids]
-        if not results or not (exports or results[0][0].cache_to):
+        if not results:
+            return {}
+        first_result, _ = results[0]
+        if not (exports or first_result.cache_to):
             return {}
         build_result = replace(
-            results[0][0],
+            first_result,
             images=tuple(image for _, image in results),
             is_multi_platform=bool(result.refs.refs),
         )
@@ -142,8 +145,8 @@ class BuildKitSolver:
                 frontend_request.upload or frontend_request.request.dockerfile_dir != CONTEXT
             ):
                 raise InvalidArgument("could not access local files without session")
-            async with self.env.uploads.receive(None, {}) as without_files:
-                yield without_files
+            async with self.env.uploads.receive(None, {}) as empty_client:
+                yield empty_client
             return
         sessions = frontend_request.sessions if frontend_request else {}
         client = SessionClient(

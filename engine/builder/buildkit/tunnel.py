@@ -1,4 +1,4 @@
-"""A session tunneled through `Control.Session`; bake opens one for contexts that targets share."""
+"""A session tunneled through `Control.Session`, as `buildx bake` uses for shared contexts."""
 
 from __future__ import annotations
 

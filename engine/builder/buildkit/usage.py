@@ -33,7 +33,7 @@ def to_record(entry: CacheUsage) -> UsageRecord:
 def to_rule(request: PruneRequest) -> PruneRule:
     """Convert a prune request to a rule. Errors: InvalidArgument."""
     return PruneRule(
-        filters=to_filters(request.filter),
+        filters=parse_filters(request.filter),
         all=request.all,
         keep_ns=request.keepDuration,
         reserved_bytes=request.reservedSpace,
@@ -42,7 +42,7 @@ def to_rule(request: PruneRequest) -> PruneRule:
     )
 
 
-def to_filters(texts: Iterable[str]) -> Mapping[str, list[str]]:
+def parse_filters(texts: Iterable[str]) -> Mapping[str, list[str]]:
     """Parse filters such as `type==regular,inuse` into values by name. Errors: InvalidArgument."""
     filters: dict[str, list[str]] = {}
     for text in filter(None, ",".join(texts).split(",")):

@@ -1,4 +1,4 @@
-"""Describe this daemon as a BuildKit worker. Clients choose their features by its record."""
+"""Describe this daemon as a BuildKit worker. Clients detect features from the worker record."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Directories that persist between builds: cache mounts, and copies of local contexts."""
+"""Directories that persist between builds: `RUN --mount=type=cache`, and local context copies."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ import msgspec
 from msgspec.structs import replace
 
 from engine.builder.cache.record import LOCAL_COPY_PREFIX, CacheDirRecord
-from engine.builder.mounts import FileAccess, StepMounts
+from engine.builder.mounts import FilePermissions, StepMounts
 from engine.ports.records import RecordChange, Records
 from process.clock import Clock
 from process.tasks import run_to_completion
 
-Fill = Callable[[Path], Awaitable[None]]
+Populate = Callable[[Path], Awaitable[None]]
 
 
 class CacheDirectories:
@@ -29,16 +29,16 @@ class CacheDirectories:
         self._disk = disk
         self._clock = clock
         self._dirs: dict[str, CacheDirRecord] = {}
-        self._users: Counter[str] = Counter()
+        self._ref_counts: Counter[str] = Counter()
         self._exclusive: set[str] = set()
-        self._retired: set[str] = set()
-        self._changed: set[str] = set()
+        self._invalidated: set[str] = set()
+        self._unmeasured: set[str] = set()
         self._measured_ns = 0
         self._released = asyncio.Condition()
         self._locks: dict[str, asyncio.Lock] = {}
 
     async def load(self) -> None:
-        """Read the records; delete directories without a record, and the other way round."""
+        """Read the records; delete orphaned directories, and records without a directory."""
         documents = await self._records.load("build folder")
         self._dirs = {
             name: msgspec.json.decode(document, type=CacheDirRecord)
@@ -56,7 +56,7 @@ class CacheDirectories:
     @property
     def has_changed(self) -> bool:
         """Whether a directory was used since the sizes were last measured."""
-        return bool(self._changed)
+        return bool(self._unmeasured)
 
     async def measure(self, max_age_ns: int = 0) -> list[CacheDirRecord]:
         """Return all records, with sizes that are at most `max_age_ns` old."""
@@ -64,8 +64,8 @@ class CacheDirectories:
         if now_ns - self._measured_ns < max_age_ns:
             return self.all()
         self._measured_ns = now_ns
-        while self._changed:
-            name = self._changed.pop()
+        while self._unmeasured:
+            name = self._unmeasured.pop()
             size = await self._disk.cache_dir_usage(name)
             if (record := self._dirs.get(name)) is not None and record.size != size:
                 await self._write(replace(record, size=size))
@@ -73,18 +73,23 @@ class CacheDirectories:
 
     def is_used(self, name: str) -> bool:
         """Return whether a directory is leased."""
-        return self._users[name] > 0
+        return self._ref_counts[name] > 0
 
     @asynccontextmanager
     async def lease(
-        self, cache_id: str, sharing: str, access: FileAccess, fill: Fill | None = None
+        self,
+        cache_id: str,
+        sharing: str,
+        permissions: FilePermissions,
+        populate: Populate | None = None,
     ) -> AsyncIterator[Path]:
-        """Yield the directory for a cache ID. A new one gets `access`, and is passed to `fill`.
+        """Yield the directory for a cache ID, creating it if necessary.
 
+        A new directory gets the owner and mode in `permissions`, and is then passed to `populate`.
         `sharing` is the mount's sharing mode. `shared` allows concurrent users, `private` creates
         another directory if all are in use, and `locked` waits until the directory is free.
         """
-        name = await self._acquire(cache_id, sharing, access, fill)
+        name = await self._acquire(cache_id, sharing, permissions, populate)
         try:
             yield self._disk.cache_dir(name)
         finally:
@@ -92,26 +97,26 @@ class CacheDirectories:
 
     def lease_local_copy(self, key: str) -> AbstractAsyncContextManager[Path]:
         """Yield the cached copy of a client's local directory, for this build's exclusive use."""
-        return self.lease(LOCAL_COPY_PREFIX + key, "private", FileAccess())
+        return self.lease(LOCAL_COPY_PREFIX + key, "private", FilePermissions())
 
-    async def retire(self, cache_id: str) -> None:
+    async def invalidate(self, cache_id: str) -> None:
         """Hide the directories of a cache ID from new users, and delete each after its last use."""
         names = [record.name for record in self._find_by_id(cache_id)]
-        self._retired.update(names)
+        self._invalidated.update(names)
         await self.drop([name for name in names if not self.is_used(name)])
 
     async def drop(self, names: Sequence[str]) -> None:
         """Delete directories and their records, except those in use."""
         names = [name for name in names if not self.is_used(name)]
-        self._retired.update(names)  # so that none is leased while it is being deleted
+        self._invalidated.update(names)  # so that none is leased while it is being deleted
         await self._records.apply([RecordChange("build folder", name, None) for name in names])
         for name in names:
             self._dirs.pop(name, None)
-            self._retired.discard(name)
+            self._invalidated.discard(name)
             await self._disk.remove_cache_dir(name)
 
     async def _acquire(
-        self, cache_id: str, sharing: str, access: FileAccess, fill: Fill | None
+        self, cache_id: str, sharing: str, permissions: FilePermissions, populate: Populate | None
     ) -> str:
         async with self._locks.setdefault(cache_id, asyncio.Lock()):
             if sharing != "private":
@@ -125,9 +130,9 @@ class CacheDirectories:
             available = self._list_available(cache_id, sharing)
             if available:
                 name = available[0]
-                self._users[name] += 1
+                self._ref_counts[name] += 1
             else:
-                name = await self._create(cache_id, access, fill)
+                name = await self._create(cache_id, permissions, populate)
             if sharing != "shared":
                 self._exclusive.add(name)
             return name
@@ -144,33 +149,35 @@ class CacheDirectories:
         return [
             record
             for record in self._dirs.values()
-            if record.cache_id == cache_id and record.name not in self._retired
+            if record.cache_id == cache_id and record.name not in self._invalidated
         ]
 
-    async def _create(self, cache_id: str, access: FileAccess, fill: Fill | None) -> str:
+    async def _create(
+        self, cache_id: str, permissions: FilePermissions, populate: Populate | None
+    ) -> str:
         name = secrets.token_hex(16)
-        self._users[name] += 1  # a prune sees the record before this returns
+        self._ref_counts[name] += 1  # protects the directory from a concurrent prune
         try:
-            path = await self._disk.create_cache_dir(name, access)
-            if fill is not None:
-                await fill(path)
+            path = await self._disk.create_cache_dir(name, permissions)
+            if populate is not None:
+                await populate(path)
             now = self._clock.now_ns()
             await self._write(
                 CacheDirRecord(name=name, cache_id=cache_id, created_ns=now, used_ns=now)
             )
         except BaseException:
-            del self._users[name]
+            del self._ref_counts[name]
             await run_to_completion(self.drop([name]))
             raise
         return name
 
     async def _release(self, name: str) -> None:
-        self._users[name] -= 1
+        self._ref_counts[name] -= 1
         self._exclusive.discard(name)
-        if name in self._retired and not self.is_used(name):
+        if name in self._invalidated and not self.is_used(name):
             await self.drop([name])
         elif (record := self._dirs.get(name)) is not None:
-            self._changed.add(name)
+            self._unmeasured.add(name)
             now = self._clock.now_ns()
             await self._write(replace(record, used_ns=now, uses=record.uses + 1))
         async with self._released:

@@ -1,4 +1,4 @@
-"""Prune the build cache: on request, and by garbage collection after builds."""
+"""Prune the build cache: `docker builder prune`, and garbage collection after builds."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from engine.builder.cache.core.usage import (
     plan_prune,
     reclaimed_bytes,
 )
-from engine.builder.cache.usage import usage
+from engine.builder.cache.usage import list_cache_usage
 from engine.builder.env import BuildEnv
 from engine.images.release import release
 
@@ -51,7 +51,7 @@ async def collect_garbage(env: BuildEnv) -> None:
 
 
 async def _prune(env: BuildEnv, rule: PruneRule, max_age_ns: int = 0) -> list[CacheUsage]:
-    entries = await usage(env, max_age_ns)
+    entries = await list_cache_usage(env, max_age_ns)
     now_ns = env.clock.now_ns()
     pruned = plan_prune(entries, rule, now_ns, (await env.snapshotter.disk_space()).free_bytes)
     await delete_records(env, [entry.id for entry in pruned if entry.kind == REGULAR])

@@ -9,11 +9,11 @@ LayerChain = tuple[str, ...]
 
 
 class StepRecord(Struct, frozen=True, kw_only=True):
-    """A layer that a step produced, and the cache keys that lead to it.
+    """A layer that a step produced, and the cache keys that map to it.
 
     id: `sha256:` and 64 random hex digits.
     name: the step's name in progress output.
-    below: the parent layers, as a `LayerChain`.
+    parents: the parent layers, as a `LayerChain`.
     sources: the layer chains of the other steps that this step read.
     size: in bytes, or -1 until it is measured. Times are since the epoch.
     diff_id, chain_id: set once an image contains the layer, which is then stored by its chain ID.
@@ -25,7 +25,7 @@ class StepRecord(Struct, frozen=True, kw_only=True):
     id: str
     name: str = ""
     keys: list[str] = field(default_factory=list)
-    below: list[str] = field(default_factory=list)
+    parents: list[str] = field(default_factory=list, name="below")
     sources: list[list[str]] = field(default_factory=list)
     size: int = 0
     created_ns: int = 0

@@ -26,7 +26,7 @@ async def restore(env: BuildEnv) -> None:
     missing = [
         record.id
         for record in env.cache.all()
-        if not all(map(snapshotter.has_layer, env.cache.disk_names([*record.below, record.id])))
+        if not all(map(snapshotter.has_layer, env.cache.disk_names([*record.parents, record.id])))
     ]
     if missing:
         log.warning("build.layers_lost", count=len(missing))

@@ -15,29 +15,29 @@ from engine.images.record import ImageRecord
 from engine.images.store import ImageStore
 from engine.ports.records import RecordChange, Records
 
-# How stale the stored time of a layer's last use may become.
+# A layer's last-used time is written to disk at most this often.
 _USE_WRITE_INTERVAL_NS = 60 * 10**9
 
 
 class LayerCache:
     """The cache records, kept in memory and written through to disk.
 
-    Cached layers and their parents are held in the image store, so that removing an image does not
-    delete them. `duplicates` are layers that are also stored under another name, and could not be
-    removed yet because a snapshot used them. `bases` are the base images of running builds; their
-    layers and blobs stay even if the image is removed.
+    The image store holds a reference to each cached layer and its parents, so removing an image
+    does not delete them. `duplicates` are layers that are also stored under another name, and could
+    not be removed yet because a snapshot used them. `bases` are the base images of running builds;
+    their layers and blobs are kept even if the image is removed.
     """
 
     def __init__(self, records: Records, images: ImageStore) -> None:
         self._records = records
         self._images = images
-        self._steps: dict[str, StepRecord] = {}
+        self._records_by_id: dict[str, StepRecord] = {}
         self._by_key: dict[str, str] = {}
-        self._users: Counter[str] = Counter()
+        self._ref_counts: Counter[str] = Counter()
         self._stored_use_ns: dict[str, int] = {}
         self._unwritten: dict[str, None] = {}
-        self._synced: dict[str, str] = {}  # layers whose files are synced, with their blob digests
-        self._write_lock = asyncio.Lock()  # keeps changes in order while one waits for the disk
+        self._synced: dict[str, str] = {}  # maps each fsynced layer to its blob digest
+        self._write_lock = asyncio.Lock()  # serializes writes, so that they stay in order
         self.duplicates: set[str] = set()
         self.bases: list[ImageRecord] = []
         self.has_grown = True
@@ -53,41 +53,48 @@ class LayerCache:
 
     def all(self) -> list[StepRecord]:
         """Return all records, in no particular order."""
-        return list(self._steps.values())
+        return list(self._records_by_id.values())
 
     def get(self, layer_id: str) -> StepRecord | None:
         """Return the record of a built layer, or None for a layer of a base image."""
-        return self._steps.get(layer_id)
+        return self._records_by_id.get(layer_id)
 
     def find(self, key: str) -> StepRecord | None:
         """Return the record with this cache key, or None."""
-        return self._steps.get(self._by_key.get(key, ""))
+        return self._records_by_id.get(self._by_key.get(key, ""))
 
     def disk_names(self, chain: Sequence[str]) -> list[str]:
         """Return the on-disk names of a chain's layers. They are valid until the next await."""
-        return [self._steps[layer].disk_name if layer in self._steps else layer for layer in chain]
+        return [
+            self._records_by_id[layer].disk_name if layer in self._records_by_id else layer
+            for layer in chain
+        ]
 
     def add(self, record: StepRecord) -> None:
-        """Add a record, which takes its keys away from any older record.
+        """Add a record, and remove its cache keys from any older record that has them.
 
         The next `write` persists it.
         """
         for other_id in {self._by_key.get(key, "") for key in record.keys} - {record.id, ""}:
-            other = self._steps[other_id]
+            other = self._records_by_id[other_id]
             remaining_keys = [key for key in other.keys if key not in record.keys]
             self._set(replace(other, keys=remaining_keys))
             self._unwritten[other_id] = None
-        self.has_grown |= record.id not in self._steps
+        self.has_grown |= record.id not in self._records_by_id
         self._set(record)
         self._unwritten[record.id] = None
 
     def list_unwritten(self) -> list[StepRecord]:
         """Return the records that the next `write` persists."""
-        return [self._steps[layer_id] for layer_id in self._unwritten if layer_id in self._steps]
+        return [
+            self._records_by_id[layer_id]
+            for layer_id in self._unwritten
+            if layer_id in self._records_by_id
+        ]
 
     async def write(self) -> None:
         """Persist the added records. Errors: Internal; the next call retries."""
-        async with self._write_lock:  # steps that finish during one sync share the next
+        async with self._write_lock:  # group commit: waiting steps share the next sync
             records = self.list_unwritten()
             pending, self._unwritten = self._unwritten, {}
             try:
@@ -102,7 +109,7 @@ class LayerCache:
             async with self._write_lock:
                 await self._write(records)
 
-    def adopt(self, record: StepRecord) -> None:
+    def apply_written(self, record: StepRecord) -> None:
         """Make a record from `write_ahead` visible to readers."""
         self._set(record)
 
@@ -110,17 +117,21 @@ class LayerCache:
         """Count one use of each layer. The stored time of last use may lag by a minute."""
         stale_ids = []
         for layer_id in layer_ids:
-            record = self._steps.get(layer_id)
+            record = self._records_by_id.get(layer_id)
             if record is None:
                 continue
             record = replace(record, used_ns=now_ns, uses=record.uses + 1)
-            self._steps[layer_id] = record
+            self._records_by_id[layer_id] = record
             if now_ns - self._stored_use_ns.get(layer_id, 0) >= _USE_WRITE_INTERVAL_NS:
                 stale_ids.append(layer_id)
         if stale_ids:
             async with self._write_lock:
                 await self._write(
-                    [self._steps[stale_id] for stale_id in stale_ids if stale_id in self._steps]
+                    [
+                        self._records_by_id[stale_id]
+                        for stale_id in stale_ids
+                        if stale_id in self._records_by_id
+                    ]
                 )
 
     async def drop(self, layer_ids: Sequence[str]) -> list[str]:
@@ -128,18 +139,20 @@ class LayerCache:
 
         Records that a build uses are skipped. The caller must drop a layer's children with it.
 
-        Errors:  Internal; the records reappear at the next start.
+        Errors:  Internal; the records reappear after a restart.
         """
         released_layers: list[str] = []
         # A concurrent prune may have dropped some already.
-        existing_ids = [layer_id for layer_id in layer_ids if layer_id in self._steps]
+        existing_ids = [layer_id for layer_id in layer_ids if layer_id in self._records_by_id]
         dropped = [
-            self._steps.pop(layer_id) for layer_id in existing_ids if not self.is_used(layer_id)
+            self._records_by_id.pop(layer_id)
+            for layer_id in existing_ids
+            if not self.is_used(layer_id)
         ]
         for record in dropped:
             self._stored_use_ns.pop(record.id, None)
-            self._images.unhold(_references_of(record))
-            released_layers += [record.disk_name, *record.below]
+            self._images.unhold(_list_references(record))
+            released_layers += [record.disk_name, *record.parents]
             for key in record.keys:
                 if self._by_key.get(key) == record.id:
                     del self._by_key[key]
@@ -165,14 +178,14 @@ class LayerCache:
     def acquire(self, layer_ids: Iterable[str]) -> None:
         """Protect layers from removal until `release`."""
         ids = list(layer_ids)
-        self._users.update(ids)
+        self._ref_counts.update(ids)
         self._images.hold(ids)
 
     def release(self, layer_ids: Iterable[str]) -> None:
         """Undo `acquire`."""
         ids = list(layer_ids)
-        self._users.subtract(ids)
-        self._users += Counter()
+        self._ref_counts.subtract(ids)
+        self._ref_counts += Counter()  # drops zero counts
         self._images.unhold(ids)
 
     def acquire_base(self, image: ImageRecord) -> None:
@@ -187,17 +200,17 @@ class LayerCache:
 
     def is_used(self, layer_id: str) -> bool:
         """Return whether a build uses a layer."""
-        return self._users[layer_id] > 0
+        return self._ref_counts[layer_id] > 0
 
     def _set(self, record: StepRecord) -> None:
-        previous = self._steps.get(record.id)
-        self._images.hold(_references_of(record))
+        previous = self._records_by_id.get(record.id)
+        self._images.hold(_list_references(record))
         if previous is not None:
-            self._images.unhold(_references_of(previous))
+            self._images.unhold(_list_references(previous))
             for key in previous.keys:
                 if self._by_key.get(key) == record.id:
                     del self._by_key[key]
-        self._steps[record.id] = record
+        self._records_by_id[record.id] = record
         self._by_key.update(dict.fromkeys(record.keys, record.id))
 
     async def _write(self, records: Sequence[StepRecord]) -> None:
@@ -206,7 +219,7 @@ class LayerCache:
         changes = [
             RecordChange("build step", record.id, msgspec.json.encode(record)) for record in records
         ]
-        # After a power cut, a record without its files would put empty files into images.
+        # Sync the files first: otherwise a power failure could leave a record with empty files.
         if any(self._synced.get(record.id) != record.blob for record in records):
             await self._records.sync_files()
             self._synced.update({record.id: record.blob for record in records})
@@ -214,5 +227,5 @@ class LayerCache:
         self._stored_use_ns.update({record.id: record.used_ns for record in records})
 
 
-def _references_of(record: StepRecord) -> list[str]:
-    return [record.id, record.disk_name, *record.below, *([record.blob] if record.blob else [])]
+def _list_references(record: StepRecord) -> list[str]:
+    return [record.id, record.disk_name, *record.parents, *([record.blob] if record.blob else [])]

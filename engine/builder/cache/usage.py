@@ -1,4 +1,4 @@
-"""Report the disk usage of the build cache."""
+"""Report the disk usage of the build cache, for `docker buildx du` and `docker system df`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from engine.builder.cache.record import LOCAL_COPY_PREFIX
 from engine.builder.env import BuildEnv
 
 
-async def usage(env: BuildEnv, max_age_ns: int = 0) -> list[CacheUsage]:
+async def list_cache_usage(env: BuildEnv, max_age_ns: int = 0) -> list[CacheUsage]:
     """Return all cache entries: layers, cache directories and downloaded sources.
 
     The sizes of cache directories may be up to `max_age_ns` old.
@@ -25,7 +25,7 @@ async def usage(env: BuildEnv, max_age_ns: int = 0) -> list[CacheUsage]:
             created_ns=step.created_ns,
             used_ns=step.used_ns,
             uses=step.uses,
-            parents=tuple(layer for layer in step.below if layer in step_ids),
+            parents=tuple(layer for layer in step.parents if layer in step_ids),
             is_in_use=env.cache.is_used(step.id),
             is_shared=step.disk_name in image_layers,
         )

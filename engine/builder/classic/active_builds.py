@@ -39,7 +39,7 @@ class ActiveBuilds:
 
     @contextmanager
     def register(self, build_id: str) -> Iterator[None]:
-        """Register the current task under a build ID, unless that is empty, during the block.
+        """Register the current task under a build ID during the block; an empty ID is ignored.
 
         Errors:  BuildCanceled, after `cancel`.
         """
@@ -68,18 +68,18 @@ class ActiveBuilds:
     async def put_context(self, build_id: str, content: AsyncIterator[bytes]) -> None:
         """Hand a context to the build that waits for it; return when the build has read it.
 
-        Errors:  Conflict if it already has one; NotFound if no such build starts within a minute.
+        Errors:  Conflict (a second upload); NotFound if the build does not start within a minute.
         """
         upload = self._ensure_upload(build_id)
         if upload.content.done():
-            raise Conflict(f"the build {build_id[:64]} has a context already")
+            raise Conflict(f"the build {build_id[:64]} already has a context")
         upload.content.set_result(content)
         try:
             async with asyncio.timeout(_UPLOAD_TIMEOUT_S):
                 await upload.is_taken.wait()
             await upload.is_read.wait()
         except TimeoutError:
-            raise NotFound(f"no build {build_id[:64]} asked for this context") from None
+            raise NotFound(f"no such build: {build_id[:64]}") from None
         finally:
             self._uploads.pop(build_id, None)
 
@@ -107,4 +107,4 @@ async def _wait_for_context(
         async with asyncio.timeout(_UPLOAD_TIMEOUT_S):
             return await content
     except TimeoutError:
-        raise Unavailable(f"no context came for the build {build_id[:64]}") from None
+        raise Unavailable(f"timed out waiting for the context of build {build_id[:64]}") from None

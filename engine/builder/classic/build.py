@@ -1,4 +1,4 @@
-"""The classic `POST /build`: the context comes in the request, progress goes out as JSON lines."""
+"""The classic builder's `POST /build`: reads the context from the body, streams JSON progress."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from engine.builder.requests import BuildRequest, Export
 from engine.builder.sources.read_dockerfile import dockerfile_names, parse_in_thread
 
 _COMMAND = re.compile(r'process "(.*)" did not complete successfully', re.DOTALL)
-_EVENTS_PER_BATCH = 500  # then other tasks get a turn
+_EVENTS_PER_BATCH = 500  # yield to the event loop after each batch
 
 
 class ContextSource(Enum):
@@ -40,7 +40,7 @@ class ClassicBuildSpec:
     """A build request, its exporters, and the progress format.
 
     `build_id` lets the client cancel the build. `session` is the ID of a BuildKit session, or "".
-    `is_quiet` requests only the image ID, and `wants_trace` progress in BuildKit's format.
+    `is_quiet` requests only the image ID. `wants_trace` requests progress in BuildKit's format.
     """
 
     request: BuildRequest
@@ -66,12 +66,12 @@ async def build_classic(
     """
     with env.active_builds.register(spec.build_id):
         async with _open_client(env, sessions, spec, chunks) as client:
-            trace = await sessions.get_trace_encoder() if spec.wants_trace else None
-            dockerfile = None if trace else await _read_dockerfile(client, spec.request)
+            trace_encoder = await sessions.get_trace_encoder() if spec.wants_trace else None
+            dockerfile = None if trace_encoder else await _read_dockerfile(client, spec.request)
             spec = replace(spec, request=replace(spec.request, parsed=dockerfile))
             options = spec.request.options
             output = ClassicOutput(dockerfile, options.target, uses_cache=options.no_cache is None)
-            encoder = create_encoder(writer, output, trace, is_quiet=spec.is_quiet)
+            encoder = create_encoder(writer, output, trace_encoder, is_quiet=spec.is_quiet)
             try:
                 async with _stream_progress(encoder) as journal:
                     response = await _build_and_export(env, spec, client, journal)
@@ -129,7 +129,7 @@ async def _build_and_export(
 
 @asynccontextmanager
 async def _stream_progress(encoder: ProgressEncoder) -> AsyncIterator[ProgressJournal]:
-    """Yield a journal whose events go to the encoder. All are written when the block ends."""
+    """Yield a journal whose events go to the encoder. Exiting the block flushes them."""
     journal = ProgressJournal()
 
     async def follow() -> None:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from engine.builder.buildkit.deferred import Trace
+from engine.builder.buildkit.deferred import TraceEncoder
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.ports.registry import Registry
 
@@ -19,7 +19,7 @@ class BuildSessions(Protocol):
     async def find_client(self, session_id: str) -> BuildClient:
         """Return a session's client, waiting briefly for a late session. Errors: NotFound."""
 
-    async def get_trace_encoder(self) -> Trace:
+    async def get_trace_encoder(self) -> TraceEncoder:
         """Return an encoder of build progress in BuildKit's format."""
 
 

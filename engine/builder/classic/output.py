@@ -33,7 +33,7 @@ class _StepState:
     decoders: dict[int, codecs.IncrementalDecoder] = field(default_factory=dict)
 
     def log(self, event: VertexLog) -> None:
-        """Buffer output until it is this step's turn. Stderr is colored red."""
+        """Buffer output until this step is rendered. Stderr is colored red."""
         if event.stream not in self.decoders:
             self.decoders[event.stream] = codecs.getincrementaldecoder("utf-8")("replace")
         if text := self.decoders[event.stream].decode(event.data):
@@ -44,10 +44,11 @@ class _StepState:
 class _Entry:
     """An instruction and its steps.
 
-    An instruction without a step, such as ENV, counts as cached if the steps in `cached_with` are.
-    They belong to the next layer, whose entry has the index `next_layer`. After the target's last
-    layer the list is empty, and the instruction is cached if the image already existed. The list
-    is None if the instruction is never shown as cached, as for FROM.
+    An instruction without a step, such as ENV, is shown as cached if all steps in `cached_with` are
+    cached. These are the steps of the next instruction that creates a layer, whose entry has the
+    index `next_layer`. After the target's last layer, `cached_with` is empty, and the instruction
+    is shown as cached if the image already existed. `cached_with` is None for an instruction that
+    is never shown as cached, such as FROM.
     """
 
     text: str
@@ -56,7 +57,7 @@ class _Entry:
     next_layer: int = -1
 
     @property
-    def is_decided(self) -> bool:
+    def is_complete(self) -> bool:
         """Whether the output is complete, and it is known whether the cache was used."""
         if self.cached_with is None:
             return all(step.vertex.completed_ns for step in self.steps)
@@ -64,7 +65,7 @@ class _Entry:
 
 
 class ClassicOutput:
-    """Puts the output of concurrent steps into the order of the Dockerfile.
+    """Serializes the output of concurrent steps in Dockerfile order.
 
     All steps must be announced before the first one starts. Without a Dockerfile (a remote
     context), only instructions that produce layers are shown.
@@ -99,7 +100,7 @@ class ClassicOutput:
 
     def fail(self) -> Iterator[str]:
         """Yield the headings up to the step that failed, or at least the first one."""
-        self._list_entries()
+        self._ensure_entries()
         if not self._entries:
             return
         last = self._current
@@ -111,7 +112,7 @@ class ClassicOutput:
 
     def finish(self) -> Iterator[str]:
         """Yield the remaining headings after a successful build, then the warnings."""
-        self._list_entries()
+        self._ensure_entries()
         yield from self._flush(is_finished=True)
         yield from self._warnings
 
@@ -122,10 +123,10 @@ class ClassicOutput:
             state = self._steps[vertex.id] = _StepState(vertex)
             self._by_line.setdefault(vertex.lines[0], []).append(state)
         if vertex.started_ns:
-            self._list_entries()
+            self._ensure_entries()
 
-    def _list_entries(self) -> None:
-        """List the instructions of the stages that are built."""
+    def _ensure_entries(self) -> None:
+        """Create an entry for each instruction of the stages that are built, on the first call."""
         if self._entries:
             return
         if self._dockerfile is None:
@@ -145,16 +146,16 @@ class ClassicOutput:
                 self._add_stage(entries, is_target=is_target)
 
     def _add_stage(self, entries: list[_Entry], *, is_target: bool) -> None:
-        """Append a stage's entries, linking each without a step to the layer that decides it."""
+        """Append a stage's entries, and set `cached_with` for instructions that have no step."""
         layers = [entry.steps for entry in entries[1:] if entry.steps]
-        deciding = [] if is_target or not layers else layers[-1]
+        cached_with = [] if is_target or not layers else layers[-1]
         next_layer = -1
         for index in range(len(entries) - 1, 0, -1):
             entry = entries[index]
             if entry.steps:
-                deciding, next_layer = entry.steps, len(self._entries) + index
-            elif deciding or is_target:
-                entry.cached_with, entry.next_layer = deciding, next_layer
+                cached_with, next_layer = entry.steps, len(self._entries) + index
+            elif cached_with or is_target:
+                entry.cached_with, entry.next_layer = cached_with, next_layer
         self._entries += entries
 
     def _flush(self, *, is_finished: bool = False) -> Iterator[str]:
@@ -164,7 +165,7 @@ class ClassicOutput:
                 for step in entry.steps:
                     yield from step.pending
                     step.pending.clear()
-                if not (is_finished or entry.is_decided):
+                if not (is_finished or entry.is_complete):
                     return
                 if self._is_cached(entry):
                     yield _CACHED

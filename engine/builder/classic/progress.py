@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from api.references import parse_normalized
-from engine.builder.buildkit.deferred import Trace
+from engine.builder.buildkit.deferred import TraceEncoder
 from engine.builder.classic.output import ClassicOutput
 from engine.builder.progress.events import ProgressEvent, VertexStatus
 from engine.builder.requests import STAGE_IDS
@@ -49,7 +49,7 @@ class ProgressEncoder(Protocol):
 def create_encoder(
     writer: ProgressWriter,
     output: ClassicOutput,
-    trace: Trace | None,
+    trace: TraceEncoder | None,
     *,
     is_quiet: bool,
 ) -> ProgressEncoder:
@@ -126,7 +126,7 @@ class _QuietEncoder:
 class _TraceEncoder:
     """Writes BuildKit's `StatusResponse` messages."""
 
-    def __init__(self, writer: ProgressWriter, trace: Trace) -> None:
+    def __init__(self, writer: ProgressWriter, trace: TraceEncoder) -> None:
         self._writer = writer
         self._trace = trace
 

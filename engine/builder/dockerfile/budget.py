@@ -1,4 +1,7 @@
-"""Limit the memory and work that a Dockerfile can cause: each line can double a variable."""
+"""Limit the memory and CPU time that expanding a Dockerfile may use.
+
+Expansion can grow exponentially, because each ENV line can double the size of a variable.
+"""
 
 from __future__ import annotations
 
@@ -27,14 +30,14 @@ class ExpansionBudget:
     def __init__(self) -> None:
         self._remaining_bytes = LIMIT_BYTES
 
-    def spend(self, size_bytes: int) -> None:
+    def charge(self, size_bytes: int) -> None:
         """Charge bytes to the budget. Errors: BudgetExceeded."""
         self._remaining_bytes -= size_bytes
         if self._remaining_bytes < 0:
             raise BudgetExceeded
 
-    def spend_on(self, texts: Iterable[str]) -> None:
+    def charge_strings(self, texts: Iterable[str]) -> None:
         """Charge the size of a copy of each string. Errors: BudgetExceeded."""
         for text in texts:
             # One wide character makes Python store four bytes for each character.
-            self.spend(ITEM_BYTES + len(text) * (1 if text.isascii() else 4))
+            self.charge(ITEM_BYTES + len(text) * (1 if text.isascii() else 4))

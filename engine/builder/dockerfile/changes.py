@@ -1,4 +1,4 @@
-"""Dockerfile instructions that change an image's configuration: `-c` of commit and import.
+"""Apply `docker commit --change` and `docker import --change` to an image's configuration.
 
 Source:  the Dockerfile reference; `docker commit --change`.
 """
@@ -15,9 +15,9 @@ from api.types.containers import ContainerConfig
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.healthcheck import parse_healthcheck
 from engine.builder.dockerfile.image_config import (
+    get_variables,
     parse_ports,
     shell_command,
-    variables_of,
     with_labels,
     with_ports,
     with_stop_signal,
@@ -53,13 +53,13 @@ def apply_changes(config: ContainerConfig, changes: Sequence[str]) -> ContainerC
             raise InvalidArgument(f"{name} requires at least one argument")
         config = handler(config, arguments)
     if "ENTRYPOINT" in names and "CMD" not in names and config.Entrypoint:
-        return replace(config, Cmd=None)  # it belonged to the previous entrypoint
+        return replace(config, Cmd=None)  # a new ENTRYPOINT resets the inherited CMD
     return config
 
 
 def _expand(config: ContainerConfig, text: str) -> str:
     """Expand the configuration's environment variables in a word. Errors: InvalidArgument."""
-    return expand(text, variables_of(config))
+    return expand(text, get_variables(config))
 
 
 def _parse_command(config: ContainerConfig, text: str) -> list[str]:

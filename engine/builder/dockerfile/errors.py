@@ -39,7 +39,7 @@ class StepFailed(DockerfileError):
 
 
 class NoSuchSource(NotFound):
-    """A step reads a path that its source does not have; `path` is absolute."""
+    """A source path of COPY, ADD or a mount does not exist; `path` is absolute."""
 
     def __init__(self, path: str) -> None:
         super().__init__(f'"{path}": not found')

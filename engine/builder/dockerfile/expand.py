@@ -15,8 +15,8 @@ from engine.builder.dockerfile.glob import replace_glob, trim_prefix, trim_suffi
 from engine.builder.dockerfile.words import BACKSLASH
 
 _NAME = re.compile(r"[0-9]+|[@*#?$!-]|\w+")
-_MAX_GROWTH = 1 << 20  # characters that variables may add to a word: each ENV could double them
-_PATTERN_BYTES = 512  # for each character of a compiled pattern
+_MAX_GROWTH = 1 << 20  # the number of characters that variables may add to one word
+_PATTERN_BYTES = 512  # estimated memory per character of a compiled pattern
 
 
 def expand(
@@ -47,7 +47,7 @@ def expand(
     try:
         return expander.read("")
     except RecursionError:
-        raise InvalidArgument("substitutions nest too deep") from None
+        raise InvalidArgument("substitutions are nested too deeply") from None
 
 
 class _Expander:
@@ -142,7 +142,7 @@ class _Expander:
         value = self._variables.get(name[0])
         if value is None:
             self._undefined.add(name[0])
-        self._budget.spend_on([value or ""])
+        self._budget.charge_strings([value or ""])
         expanded = self._apply_modifier(name[0], value) if is_braced else value or ""
         self._growth += len(expanded)
         if self._growth > _MAX_GROWTH + len(self._text):
@@ -159,15 +159,17 @@ class _Expander:
                 trim = trim_prefix if modifier == "#" else trim_suffix
                 pattern = self.read("}", keeps_escapes=True)
                 is_longest = pattern.startswith(modifier)
-                self._budget.spend(_PATTERN_BYTES * (len(pattern) + 8))
+                self._budget.charge(_PATTERN_BYTES * (len(pattern) + 8))
                 return trim(value or "", pattern[is_longest:], is_longest=is_longest)
             case "/":
-                if is_all := self._text.startswith("/", self._position):
+                if replaces_all := self._text.startswith("/", self._position):
                     self._position += 1
                 pattern = self.read("/", keeps_escapes=True)
                 replacement = self.read("}", keeps_escapes=True)
-                self._budget.spend(_PATTERN_BYTES * (len(pattern) + 8))
-                return replace_glob(value or "", pattern, replacement, self._budget, is_all=is_all)
+                self._budget.charge(_PATTERN_BYTES * (len(pattern) + 8))
+                return replace_glob(
+                    value or "", pattern, replacement, self._budget, replaces_all=replaces_all
+                )
             case ":" if self._text[self._position : self._position + 1] in {"-", "+", "?"}:
                 return self._apply_conditional(name, value or None, self._next_char(), "empty")
             case "-" | "+" | "?":

@@ -1,6 +1,7 @@
 """Shell patterns in substitutions: `*` matches any text, `?` any character; a backslash escapes.
 
-RE2 matches them: a pattern comes from a client, and Python's `re` can take exponential time.
+Patterns are untrusted input, so they are matched with RE2: the `re` module can take exponential
+time.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ def trim_suffix(value: str, pattern: str, *, is_longest: bool) -> str:
 
 
 def replace_glob(
-    value: str, pattern: str, replacement: str, budget: ExpansionBudget, *, is_all: bool
+    value: str, pattern: str, replacement: str, budget: ExpansionBudget, *, replaces_all: bool
 ) -> str:
     """Return a value with the first match of a pattern replaced, or all matches.
 
@@ -33,11 +34,12 @@ def replace_glob(
     """
 
     def substitute(_: object) -> str:
-        budget.spend_on([replacement, "", "", ""])  # a match costs a few objects besides the text
+        # The empty strings account for the objects that each match allocates.
+        budget.charge_strings([replacement, "", "", ""])
         return replacement
 
     compiled = _compile(_tokenize(pattern), is_longest=True)
-    return str(compiled.sub(substitute, value, 0 if is_all else 1))
+    return str(compiled.sub(substitute, value, 0 if replaces_all else 1))
 
 
 def _tokenize(pattern: str) -> list[str]:

@@ -47,16 +47,18 @@ def parse_healthcheck(text: str, escape: str = BACKSLASH) -> HealthConfig:
 
 
 def _parse_option(name: str, value: str) -> int:
-    """Return a flag's number, durations in nanoseconds; 0 means the default."""
+    """Parse a flag's value as a count, or as a duration in nanoseconds; 0 means the default."""
     if not value:
         return 0
     if name == "retries":
         if not value.isdecimal() or len(value) > 9:
-            raise InvalidArgument(f"--retries must be a number from 0 on (not {value[:64]})")
+            raise InvalidArgument(f"--retries must be a non-negative integer (not {value[:64]})")
         return int(value)
     value_ns = duration_ns(value)
     if value_ns is None:
-        raise InvalidArgument(f'invalid duration "{value[:64]}" of --{name}: write it as 30s or 1m')
+        raise InvalidArgument(
+            f'invalid duration "{value[:64]}" for --{name}: use a value such as 30s or 1m'
+        )
     if 0 < value_ns < _MIN_DURATION_NS:
         raise InvalidArgument(f'Interval "{name}" cannot be less than 1ms')
     return value_ns

@@ -47,7 +47,7 @@ def parse_heredoc_marker(word: str) -> HeredocMarker | None:
     return HeredocMarker(unquote(name), bool(match[1]), not {"'", '"'} & set(name))
 
 
-def script_heredoc(run: Run) -> Heredoc | None:
+def find_script_heredoc(run: Run) -> Heredoc | None:
     """Return the here-document of `RUN <<NAME`, whose content is the whole script."""
     text = run.command.shell_text or ""
     match = _MARKER.fullmatch(text)
@@ -56,7 +56,7 @@ def script_heredoc(run: Run) -> Heredoc | None:
 
 def shell_text(run: Run) -> str:
     """Return the script that the shell runs for a shell-form RUN, including here-documents."""
-    if script := script_heredoc(run):
+    if script := find_script_heredoc(run):
         return script.content
     documents = [f"\n{heredoc.content}{heredoc.name}" for heredoc in run.heredocs]
     return "".join([run.command.shell_text or "", *documents])

@@ -20,8 +20,8 @@ _MAX_PORTS = 2 * 65535
 _PORT = re.compile(r"(?:.*:)?([0-9]{1,5})(?:-([0-9]{1,5}))?(?:/(tcp|udp|sctp)?)?", re.IGNORECASE)
 
 
-def variables_of(config: ContainerConfig) -> dict[str, str]:
-    """Return the environment by name."""
+def get_variables(config: ContainerConfig) -> dict[str, str]:
+    """Return the configuration's environment variables as a dictionary."""
     return dict(entry.partition("=")[::2] for entry in config.Env or [])
 
 
@@ -62,7 +62,7 @@ def parse_ports(words: Iterable[str]) -> list[str]:
         if match is None or not 0 < first <= last <= 65535:
             raise InvalidArgument(f"invalid containerPort: {word[:64]}")
         if len(ports) + last - first >= _MAX_PORTS:
-            raise InvalidArgument(f"EXPOSE names more than {_MAX_PORTS} ports")
+            raise InvalidArgument(f"EXPOSE specifies more than {_MAX_PORTS} ports")
         protocol = (match[3] or "tcp").lower()
         ports += [f"{port}/{protocol}" for port in range(first, last + 1)]
     return ports

@@ -21,7 +21,7 @@ _MAX_BYTES = 16 << 20
 _MAX_LINES = 100_000
 _MAX_STATEMENTS = 10_000
 _MAX_CHARS = 2 << 20  # of all statements together, without comments and here-documents
-_MAX_WORDS = 100_000  # counted like the characters
+_MAX_WORDS = 100_000  # also of all statements together
 _WORD = re.compile(r"[^\s,]+")
 
 _BYTE_ORDER_MARK = b"\xef\xbb\xbf"
@@ -78,10 +78,10 @@ def decode_source(source: bytes) -> SourceLines:
             f"Dockerfile exceeds maximum allowed size ({_MAX_BYTES >> 22} MiB with non-ASCII text)"
         )
     # If the first line ends in CRLF, assume that all lines do, including here-documents.
-    end = b"\r" if _WINDOWS_LINE.match(source) else b""
+    line_suffix = b"\r" if _WINDOWS_LINE.match(source) else b""
     stream = io.BytesIO(source)
     stream.seek(len(_BYTE_ORDER_MARK) if source.startswith(_BYTE_ORDER_MARK) else 0)
-    lines = [_decode_line(line.removesuffix(b"\n").removesuffix(end)) for line in stream]
+    lines = [_decode_line(line.removesuffix(b"\n").removesuffix(line_suffix)) for line in stream]
     return _parse_directives(lines)
 
 
@@ -149,7 +149,7 @@ class _Lexer:
         self._statement_count += 1
         self._char_count += len(text)
         if self._statement_count > _MAX_STATEMENTS or self._char_count > _MAX_CHARS:
-            message = f"more than {_MAX_STATEMENTS} instructions, or {_MAX_CHARS >> 20} MiB of them"
+            message = f"more than {_MAX_STATEMENTS} instructions, or {_MAX_CHARS >> 20} MiB of text"
             raise DockerfileError(message, lines=[LineRange(first, self._position)])
         self._word_count += sum(1 for _ in islice(_WORD.finditer(text), _MAX_WORDS + 1))
         if self._word_count > _MAX_WORDS:

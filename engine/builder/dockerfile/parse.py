@@ -22,21 +22,21 @@ _BUILTIN_FRONTEND = re.compile(r"(?:[^@]*/)?docker/dockerfile(?:-upstream)?(?::[
 def parse_dockerfile(source: bytes, filename: str = "Dockerfile", syntax: str = "") -> Dockerfile:
     """Return a file's stages and instructions; `syntax` overrides its `# syntax=` directive.
 
-    Errors:  DockerfileError with the lines, for anything that is not in the reference.
+    Errors:  DockerfileError, with the offending lines, for invalid syntax.
     """
     if not source:
         raise DockerfileError(f"the Dockerfile ({filename[:200]}) cannot be empty", filename)
     try:
-        text = decode_source(source)
-        _check_syntax(text, syntax)
-        arguments, stages = _parse_stages(text)
+        source_lines = decode_source(source)
+        _check_syntax(source_lines, syntax)
+        arguments, stages = _parse_stages(source_lines)
     except DockerfileError as error:
         prefix = f"dockerfile parse error on line {error.lines[0].first}: " if error.lines else ""
         raise DockerfileError(prefix + error.message, filename, source, error.lines) from None
     return Dockerfile(
         filename=filename,
         source=source,
-        directives=text.directives,
+        directives=source_lines.directives,
         arguments=arguments,
         stages=stages,
     )

@@ -37,7 +37,7 @@ from engine.builder.dockerfile.words import (
     parse_json_array,
     parse_key_values,
     split,
-    split_at_blanks,
+    split_at_whitespace,
     split_flags,
 )
 
@@ -63,7 +63,7 @@ _SECURITY = frozenset({"", "sandbox", "insecure"})
 
 
 @dataclass(frozen=True, slots=True)
-class _ParseRequest:
+class _StatementParts:
     """A statement split into name, flags, and the `arguments` that follow the flags."""
 
     lines: LineRange
@@ -80,10 +80,10 @@ def parse_statement(statement: Statement, escape: str) -> Stage | Instruction:
 
     Errors:  InvalidArgument.
     """
-    request = _split_statement(statement, escape)
-    if request.name == "FROM":
-        return _parse_from(request, statement.comments)
-    return _PARSERS[request.name](request)
+    parts = _split_statement(statement, escape)
+    if parts.name == "FROM":
+        return _parse_from(parts, statement.comments)
+    return _PARSERS[parts.name](parts)
 
 
 def check_trigger(text: str) -> None:
@@ -95,8 +95,8 @@ def check_trigger(text: str) -> None:
         raise InvalidArgument(f"{name} isn't allowed as an ONBUILD trigger")
 
 
-def _parse_from(request: _ParseRequest, comments: Sequence[str]) -> Stage:
-    words = split_at_blanks(request.arguments)
+def _parse_from(parts: _StatementParts, comments: Sequence[str]) -> Stage:
+    words = split_at_whitespace(parts.arguments)
     if len(words) != 1 and not (len(words) == 3 and words[1].upper() == "AS"):
         raise InvalidArgument("FROM requires either one or three arguments")
     alias = words[2].lower() if words[1:] else ""
@@ -107,17 +107,17 @@ def _parse_from(request: _ParseRequest, comments: Sequence[str]) -> Stage:
         )
     descriptions = [line for line in comments if alias and line.startswith(f"{alias} ")]
     return Stage(
-        lines=request.lines,
-        text=request.text,
+        lines=parts.lines,
+        text=parts.text,
         image=words[0],
-        platform=request.flags.get("platform"),
+        platform=parts.flags.get("platform"),
         alias=alias,
-        reset=parse_reset(request.flags.get_all("reset")),
+        reset=parse_reset(parts.flags.get_all("reset")),
         comment=descriptions[0].removeprefix(alias).strip() if descriptions else "",
     )
 
 
-def _split_statement(statement: Statement, escape: str) -> _ParseRequest:
+def _split_statement(statement: Statement, escape: str) -> _StatementParts:
     word, *rest = statement.text.split(None, 1)
     name = word.upper()
     if name != "FROM" and name not in _PARSERS:
@@ -130,51 +130,53 @@ def _split_statement(statement: Statement, escape: str) -> _ParseRequest:
         words, remainder = [], arguments
     flags = parse_flags(words, _FLAGS.get(name, FlagSpec()))
     heredocs = statement.heredocs
-    return _ParseRequest(statement.lines, name, statement.text, remainder, flags, heredocs, escape)
+    return _StatementParts(
+        statement.lines, name, statement.text, remainder, flags, heredocs, escape
+    )
 
 
-def _parse_command(request: _ParseRequest) -> CommandSpec:
-    words = parse_json_array(request.arguments)
-    return CommandSpec(shell_text=request.arguments) if words is None else CommandSpec(tuple(words))
+def _parse_command(parts: _StatementParts) -> CommandSpec:
+    words = parse_json_array(parts.arguments)
+    return CommandSpec(shell_text=parts.arguments) if words is None else CommandSpec(tuple(words))
 
 
-def _parse_run(request: _ParseRequest) -> Run:
-    flags = request.flags
+def _parse_run(parts: _StatementParts) -> Run:
+    flags = parts.flags
     network, security = flags.get("network"), flags.get("security")
     if network not in _NETWORKS:
         raise InvalidArgument(f'invalid network mode: "{network[:64]}"')
     if security not in _SECURITY:
         raise InvalidArgument(f'security "{security[:64]}" is not valid')
     return Run(
-        lines=request.lines,
-        name=request.name,
-        text=request.text,
-        command=_parse_command(request),
+        lines=parts.lines,
+        name=parts.name,
+        text=parts.text,
+        command=_parse_command(parts),
         mounts=flags.get_all("mount"),
         network="" if network == "default" else network,
         security=security,
         devices=flags.get_all("device"),
-        heredocs=request.heredocs,
+        heredocs=parts.heredocs,
     )
 
 
-def _parse_cmd_or_entrypoint(request: _ParseRequest) -> CmdOrEntrypoint:
+def _parse_cmd_or_entrypoint(parts: _StatementParts) -> CmdOrEntrypoint:
     return CmdOrEntrypoint(
-        lines=request.lines, name=request.name, text=request.text, command=_parse_command(request)
+        lines=parts.lines, name=parts.name, text=parts.text, command=_parse_command(parts)
     )
 
 
-def _parse_paths(request: _ParseRequest) -> tuple[tuple[str, ...], str]:
+def _parse_paths(parts: _StatementParts) -> tuple[tuple[str, ...], str]:
     """Return the sources and the destination of COPY or ADD."""
-    words = parse_json_array(request.arguments)
-    *sources, target = words if words is not None else split_at_blanks(request.arguments) or [""]
+    words = parse_json_array(parts.arguments)
+    *sources, target = words if words is not None else split_at_whitespace(parts.arguments) or [""]
     if not sources:
         raise InvalidArgument(
-            f"{request.name} requires at least two arguments, but only one was provided. "
+            f"{parts.name} requires at least two arguments, but only one was provided. "
             "Destination could not be determined"
         )
     if words is None and parse_heredoc_marker(target):
-        raise InvalidArgument(f"{request.name} cannot accept a heredoc as a destination")
+        raise InvalidArgument(f"{parts.name} cannot accept a heredoc as a destination")
     return tuple(
         _normalize_source(source) if words is None else source for source in sources
     ), target
@@ -185,13 +187,13 @@ def _normalize_source(word: str) -> str:
     return f"<<{marker.name}" if marker else word
 
 
-def _parse_copy(request: _ParseRequest) -> Copy:
-    sources, destination = _parse_paths(request)
-    flags = request.flags
+def _parse_copy(parts: _StatementParts) -> Copy:
+    sources, destination = _parse_paths(parts)
+    flags = parts.flags
     return Copy(
-        lines=request.lines,
-        name=request.name,
-        text=request.text,
+        lines=parts.lines,
+        name=parts.name,
+        text=parts.text,
         sources=sources,
         destination=destination,
         from_=flags.get("from"),
@@ -200,125 +202,123 @@ def _parse_copy(request: _ParseRequest) -> Copy:
         link=bool(flags.get_bool("link")),
         parents=bool(flags.get_bool("parents")),
         exclude=flags.get_all("exclude"),
-        heredocs=request.heredocs,
+        heredocs=parts.heredocs,
     )
 
 
-def _parse_add(request: _ParseRequest) -> Add:
-    sources, destination = _parse_paths(request)
-    flags = request.flags
+def _parse_add(parts: _StatementParts) -> Add:
+    sources, destination = _parse_paths(parts)
+    flags = parts.flags
     return Add(
-        lines=request.lines,
-        name=request.name,
-        text=request.text,
+        lines=parts.lines,
+        name=parts.name,
+        text=parts.text,
         sources=sources,
         destination=destination,
         chown=flags.get("chown"),
         chmod=flags.get("chmod"),
         link=bool(flags.get_bool("link")),
         exclude=flags.get_all("exclude"),
-        heredocs=request.heredocs,
+        heredocs=parts.heredocs,
         checksum=flags.get("checksum"),
         keep_git_dir=bool(flags.get_bool("keep-git-dir")),
         unpack=flags.get_bool("unpack"),
     )
 
 
-def _parse_arg(request: _ParseRequest) -> Arg:
-    words = split(request.arguments, request.escape)
+def _parse_arg(parts: _StatementParts) -> Arg:
+    words = split(parts.arguments, parts.escape)
     if not words:
         raise InvalidArgument("ARG requires at least one argument")
     variables = [word.partition("=") for word in words]
     if not all(name for name, _, _ in variables):
         raise InvalidArgument("ARG names can not be blank")
     return Arg(
-        lines=request.lines,
-        name=request.name,
-        text=request.text,
+        lines=parts.lines,
+        name=parts.name,
+        text=parts.text,
         variables=tuple((name, value if equals else None) for name, equals, value in variables),
     )
 
 
-def _parse_key_values(request: _ParseRequest) -> KeyValueInstruction | Unset:
-    if request.flags.get_bool("unset"):
-        return _to_unset(
-            request, check_unset(request.name, split(request.arguments, request.escape))
-        )
-    pairs, is_legacy = parse_key_values(request.name, request.arguments, request.escape)
+def _parse_key_values(parts: _StatementParts) -> KeyValueInstruction | Unset:
+    if parts.flags.get_bool("unset"):
+        return _to_unset(parts, check_unset(parts.name, split(parts.arguments, parts.escape)))
+    pairs, is_legacy = parse_key_values(parts.name, parts.arguments, parts.escape)
     return KeyValueInstruction(
-        lines=request.lines,
-        name=request.name,
-        text=request.text,
+        lines=parts.lines,
+        name=parts.name,
+        text=parts.text,
         pairs=tuple(pairs),
         is_legacy=is_legacy,
     )
 
 
-def _parse_single_argument(request: _ParseRequest) -> SimpleInstruction:
+def _parse_single_argument(parts: _StatementParts) -> SimpleInstruction:
     """Parse an instruction whose single argument is the rest of the line."""
-    if not request.arguments:
-        raise InvalidArgument(f"{request.name} requires exactly one argument")
-    return _to_simple_instruction(request, [request.arguments])
+    if not parts.arguments:
+        raise InvalidArgument(f"{parts.name} requires exactly one argument")
+    return _to_simple_instruction(parts, [parts.arguments])
 
 
-def _parse_expose(request: _ParseRequest) -> SimpleInstruction:
-    return _to_simple_instruction(request, split_at_blanks(request.arguments))
+def _parse_expose(parts: _StatementParts) -> SimpleInstruction:
+    return _to_simple_instruction(parts, split_at_whitespace(parts.arguments))
 
 
-def _parse_volume(request: _ParseRequest) -> SimpleInstruction | Unset:
-    words = parse_json_array(request.arguments)
-    words = split_at_blanks(request.arguments) if words is None else words
+def _parse_volume(parts: _StatementParts) -> SimpleInstruction | Unset:
+    words = parse_json_array(parts.arguments)
+    words = split_at_whitespace(parts.arguments) if words is None else words
     if not all(word.strip() for word in words):
         raise InvalidArgument("VOLUME specified can not be an empty string")
-    volume = _to_simple_instruction(request, [word.strip() for word in words])
-    return _to_unset(request, volume.words) if request.flags.get_bool("unset") else volume
+    volume = _to_simple_instruction(parts, [word.strip() for word in words])
+    return _to_unset(parts, volume.words) if parts.flags.get_bool("unset") else volume
 
 
-def _to_unset(request: _ParseRequest, names: tuple[str, ...]) -> Unset:
-    return Unset(lines=request.lines, name=request.name, text=request.text, names=names)
+def _to_unset(parts: _StatementParts, names: tuple[str, ...]) -> Unset:
+    return Unset(lines=parts.lines, name=parts.name, text=parts.text, names=names)
 
 
-def _parse_shell(request: _ParseRequest) -> SimpleInstruction:
-    words = parse_json_array(request.arguments)
-    if words is None and request.arguments:
+def _parse_shell(parts: _StatementParts) -> SimpleInstruction:
+    words = parse_json_array(parts.arguments)
+    if words is None and parts.arguments:
         raise InvalidArgument("SHELL requires the arguments to be in JSON form")
-    return _to_simple_instruction(request, words or [])
+    return _to_simple_instruction(parts, words or [])
 
 
-def _to_simple_instruction(request: _ParseRequest, words: list[str]) -> SimpleInstruction:
+def _to_simple_instruction(parts: _StatementParts, words: list[str]) -> SimpleInstruction:
     if not words:
-        raise InvalidArgument(f"{request.name} requires at least one argument")
+        raise InvalidArgument(f"{parts.name} requires at least one argument")
     return SimpleInstruction(
-        lines=request.lines, name=request.name, text=request.text, words=tuple(words)
+        lines=parts.lines, name=parts.name, text=parts.text, words=tuple(words)
     )
 
 
-def _parse_healthcheck(request: _ParseRequest) -> Healthcheck:
-    if not request.arguments:
+def _parse_healthcheck(parts: _StatementParts) -> Healthcheck:
+    if not parts.arguments:
         raise InvalidArgument("HEALTHCHECK requires at least one argument")
-    parse_healthcheck(request.arguments, request.escape)
+    parse_healthcheck(parts.arguments, parts.escape)
     return Healthcheck(
-        lines=request.lines, name=request.name, text=request.text, arguments=request.arguments
+        lines=parts.lines, name=parts.name, text=parts.text, arguments=parts.arguments
     )
 
 
-def _parse_onbuild(request: _ParseRequest) -> OnBuild:
+def _parse_onbuild(parts: _StatementParts) -> OnBuild:
     """Parse ONBUILD, and validate its trigger."""
-    text = request.arguments
+    text = parts.arguments
     if not text:
         raise InvalidArgument("ONBUILD requires at least one argument")
     check_trigger(text)
-    parse_statement(Statement(request.lines, text, request.heredocs), request.escape)
-    documents = [f"\n{heredoc.content}{heredoc.name}" for heredoc in request.heredocs]
+    parse_statement(Statement(parts.lines, text, parts.heredocs), parts.escape)
+    documents = [f"\n{heredoc.content}{heredoc.name}" for heredoc in parts.heredocs]
     return OnBuild(
-        lines=request.lines,
-        name=request.name,
-        text=request.text,
+        lines=parts.lines,
+        name=parts.name,
+        text=parts.text,
         trigger="".join([text, *documents]),
     )
 
 
-_PARSERS: dict[str, Callable[[_ParseRequest], Instruction]] = {
+_PARSERS: dict[str, Callable[[_StatementParts], Instruction]] = {
     "ADD": _parse_add,
     "ARG": _parse_arg,
     "CMD": _parse_cmd_or_entrypoint,

@@ -34,20 +34,22 @@ class PathPatterns:
             islice((pair for pair in map(_parse_pattern, patterns) if pair[1]), _MAX_PATTERNS + 1)
         )
         if len(paths) > _MAX_PATTERNS:
-            raise InvalidArgument(f"more than {_MAX_PATTERNS} patterns of paths")
+            raise InvalidArgument(f"more than {_MAX_PATTERNS} path patterns")
         if any(len(path) > _MAX_LENGTH for _, path in paths):
-            raise InvalidArgument(f"a pattern of paths is longer than {_MAX_LENGTH} characters")
+            raise InvalidArgument(f"a path pattern is longer than {_MAX_LENGTH} characters")
         if sum(not is_match for is_match, _ in paths) > _MAX_EXCEPTIONS:
-            raise InvalidArgument(f"more than {_MAX_EXCEPTIONS} patterns of paths begin with !")
+            raise InvalidArgument(f"more than {_MAX_EXCEPTIONS} path patterns start with !")
         if sum(path.count(char) for _, path in paths for char in "*?[-") > _MAX_WILDCARDS:
-            raise InvalidArgument(f"patterns of paths have more than {_MAX_WILDCARDS} wildcards")
+            raise InvalidArgument(f"path patterns have more than {_MAX_WILDCARDS} wildcards")
         regexes = [(is_match, _to_regex(path)) for is_match, path in paths]
         self._groups: list[tuple[bool, Regex]] = [
             (is_match, expression)
             for is_match, group in groupby(regexes, key=lambda pair: pair[0])
             for expression in _compile([text for _, text in group])
         ][::-1]
-        self._all = _compile([text for _, text in regexes]) if len(self._groups) > 1 else None
+        self._any_pattern = (
+            _compile([text for _, text in regexes]) if len(self._groups) > 1 else None
+        )
 
     def __bool__(self) -> bool:
         """Return whether there is any pattern."""
@@ -64,7 +66,9 @@ class PathPatterns:
 
     def matches(self, path: str) -> bool:
         """Return whether a path or one of its parent directories matches."""
-        if self._all is not None and not any(regex.matches(path) for regex in self._all):
+        if self._any_pattern is not None and not any(
+            regex.matches(path) for regex in self._any_pattern
+        ):
             return False  # fast path: most paths match no pattern at all
         for is_match, expression in self._groups:
             if expression.matches(path):
@@ -72,15 +76,15 @@ class PathPatterns:
         return False
 
 
-def _compile(texts: list[str]) -> list[Regex]:
-    parts = (
-        texts[start : start + _PATTERNS_PER_REGEX]
-        for start in range(0, len(texts), _PATTERNS_PER_REGEX)
+def _compile(regexes: list[str]) -> list[Regex]:
+    batches = (
+        regexes[start : start + _PATTERNS_PER_REGEX]
+        for start in range(0, len(regexes), _PATTERNS_PER_REGEX)
     )
     try:
-        return [Regex(f"{_AMBIGUOUS}(?:{'|'.join(part)})(?:/.*)?") for part in parts]
+        return [Regex(f"{_AMBIGUOUS}(?:{'|'.join(batch)})(?:/.*)?") for batch in batches]
     except re2.error:
-        raise InvalidArgument("the patterns of paths are too long") from None
+        raise InvalidArgument("the path patterns are too long") from None
 
 
 def _to_regex(path: str) -> str:

@@ -1,4 +1,4 @@
-"""Suggestions for misspelt words."""
+"""Suggest corrections ("did you mean") for misspelled instructions, flags and variables."""
 
 from __future__ import annotations
 

@@ -14,7 +14,9 @@ from api.errors import InvalidArgument
 
 BACKSLASH = "\\"
 
-_BLANKS = re.compile(r"[\t\v\f\r ]+")  # without the line feed, which may occur in here-documents
+_WHITESPACE = re.compile(
+    r"[\t\v\f\r ]+"
+)  # without the line feed, which may occur in here-documents
 _MAX_FLAGS = 1000
 _SPACE = re.compile(r"\s*")
 _SURROGATES = re.compile("[\ud800-\udfff]")
@@ -22,13 +24,13 @@ _JSON = json.JSONDecoder()
 
 
 def split(text: str, escape: str = BACKSLASH) -> list[str]:
-    """Return the words; quotes and the escape character protect blanks."""
+    """Split at whitespace that is neither quoted nor escaped."""
     return _word_pattern(escape).findall(text)
 
 
-def split_at_blanks(text: str) -> list[str]:
-    """Return the words of instructions in which quotes do not protect blanks, such as COPY."""
-    return [word for word in _BLANKS.split(text) if word]
+def split_at_whitespace(text: str) -> list[str]:
+    """Split at all whitespace, even inside quotes, as instructions such as COPY do."""
+    return [word for word in _WHITESPACE.split(text) if word]
 
 
 def parse_key_values(
@@ -36,7 +38,7 @@ def parse_key_values(
 ) -> tuple[list[tuple[str, str]], bool]:
     """Return the keys and values of ENV or LABEL, and whether they have the legacy form.
 
-    Shape:   `key=value key2="a b"`, or the legacy form `key value with blanks`.
+    Shape:   `key=value key2="a b"`, or the legacy form `key value with spaces`.
     Errors:  InvalidArgument with the instruction's `name`.
     """
     words = split(text, escape)

@@ -19,7 +19,7 @@ class CgroupLimits:
     pids: int = 0
 
 
-def limit_files(limits: CgroupLimits, *, is_unified: bool) -> dict[str, str]:
+def render_limit_files(limits: CgroupLimits, *, is_unified: bool) -> dict[str, str]:
     """Return the cgroup files to write, in order. A file's name starts with its controller.
 
     Source:  the kernel's admin guide: cgroup-v2.rst, cgroup-v1/memory.rst, sched-bwc.rst.

@@ -11,7 +11,7 @@ import structlog
 
 from api.errors import Internal
 from engine.adapters.runtime.cgroup import MOUNT, hierarchies, is_unified
-from engine.builder.executor.cgroup_limits import SWAP_FILES, CgroupLimits, limit_files
+from engine.builder.executor.cgroup_limits import SWAP_FILES, CgroupLimits, render_limit_files
 from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
@@ -20,8 +20,8 @@ log = structlog.get_logger(__name__)
 class BuildCgroups:
     """Creates and removes the parent cgroups of build steps.
 
-    A symlink in `marker_dir` records each cgroup before it is created. Other daemons may have
-    cgroups next to ours, so only recorded cgroups are swept.
+    A symlink in `marker_dir` records each cgroup before it is created. Other daemons may own
+    sibling cgroups, so `sweep` removes only recorded cgroups.
     """
 
     def __init__(self, marker_dir: Path) -> None:
@@ -29,7 +29,7 @@ class BuildCgroups:
 
     @asynccontextmanager
     async def create(self, path: str, limits: CgroupLimits) -> AsyncIterator[None]:
-        """Create a cgroup for the duration of the block. Errors: Internal; none is left then."""
+        """Create a cgroup for the duration of the block. Errors: Internal."""
         marker = self._marker_dir / Path(path).name
         try:
             await finish_in_thread(_create, marker, Path(path.lstrip("/")), limits)
@@ -51,12 +51,12 @@ def _create(marker: Path, cgroup: Path, limits: CgroupLimits) -> None:
     try:
         marker.parent.mkdir(mode=0o700, exist_ok=True)
         marker.symlink_to(cgroup)
-        for name, text in limit_files(limits, is_unified=is_unified()).items():
+        for name, text in render_limit_files(limits, is_unified=is_unified()).items():
             file = _ensure_directory(cgroup, controller=name.partition(".")[0]) / name
             if name not in SWAP_FILES or file.exists():
                 file.write_text(text)
     except OSError as error:
-        raise Internal(f"cannot limit the build in the control group /{cgroup}: {error}") from error
+        raise Internal(f"cannot set the build's limits in cgroup /{cgroup}: {error}") from error
 
 
 def _ensure_directory(cgroup: Path, controller: str) -> Path:

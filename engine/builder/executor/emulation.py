@@ -27,8 +27,8 @@ _INSTALL_HINT = (
 class UnsupportedBinaryPlatform(Unsupported):
     """The command's binary is built for a platform that this host cannot execute."""
 
-    def __init__(self, program: str, platform: OciPlatform, reason: str) -> None:
-        super().__init__(f"{program} is a program for {format_platform(platform)}, {reason}")
+    def __init__(self, binary: str, platform: OciPlatform, reason: str) -> None:
+        super().__init__(f"{binary} is built for {format_platform(platform)}, {reason}")
 
 
 class StderrTail:
@@ -81,14 +81,14 @@ async def check_binary_platform(
     ]
     if not matching:
         raise UnsupportedBinaryPlatform(
-            name, platform, f"which this machine does not run: {_INSTALL_HINT}"
+            name, platform, f"which this host cannot execute: {_INSTALL_HINT}"
         )
     if not any(handler.is_fixed for handler in matching):
         raise UnsupportedBinaryPlatform(
             name,
             platform,
-            f"whose handler {matching[0].interpreter} is not found in containers: it must be "
-            f"registered with the flag F; {_INSTALL_HINT}",
+            f"whose handler {matching[0].interpreter} is not visible in containers: it must be "
+            f"registered with the F flag; {_INSTALL_HINT}",
         )
 
 

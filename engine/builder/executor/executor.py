@@ -11,7 +11,7 @@ from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.executor.limits import limit_resources
 from engine.builder.executor.sandboxes import SandboxPool
-from engine.builder.executor.step_container import host_config_of
+from engine.builder.executor.step_container import create_host_config
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import Source
@@ -47,7 +47,7 @@ async def start_executor(
     Errors:  InvalidArgument (limits, extra hosts), Forbidden (a missing entitlement), Internal.
     """
     sandboxes = SandboxPool(env.containers)
-    async with limit_resources(env, host_config_of(env.containers, options)) as host_config:
+    async with limit_resources(env, create_host_config(env.containers, options)) as host_config:
         try:
             yield RunExecutor(env, options, client, open_source, host_config, sandboxes)
         finally:

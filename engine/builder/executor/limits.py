@@ -41,4 +41,6 @@ async def limit_duration(env: BuildEnv) -> AsyncIterator[None]:
     except TimeoutError as error:
         if not timeout.expired():
             raise
-        raise Expired(f"the build ran longer than {limit_s} seconds, the limit here") from error
+        raise Expired(
+            f"the build ran longer than the daemon's limit of {limit_s} seconds"
+        ) from error

@@ -1,4 +1,8 @@
-"""Prepare the mounts of `RUN --mount`."""
+"""Prepare the mounts of `RUN --mount`: `type=bind`, `cache`, `tmpfs`, `secret` and `ssh`.
+
+`RUN --mount=type=secret` and `RUN --mount=type=ssh` are served by the client's session.
+`RUN --mount=type=cache` leases a directory that persists between builds.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,7 @@ from api.ids import new_id
 from engine.builder.cache.record import LayerChain
 from engine.builder.executor.executor import RunExecutor
 from engine.builder.fileops.file_tree import FileTree, NewLayer
-from engine.builder.mounts import FileAccess
+from engine.builder.mounts import FilePermissions
 from engine.builder.plan.steps import CopyFiles, CopyPart, Mount, Source, StepFiles
 from engine.builder.snapshots.mount_points import MountStub
 from engine.core.runtime.oci_mounts import SpecMount
@@ -99,14 +103,14 @@ class _MountPreparer:
                 )
         if path.strip("/") in {"", "."}:
             return base
-        return await self._pins.pin(self._key, self._next_number(), base, path, is_root=True)
+        return await self._pins.pin(self._key, self._next_mount_index(), base, path, is_root=True)
 
     async def _mount_layers(self, chain: LayerChain, *, writable: bool) -> Path:
         if writable:
             return await self._env.snapshotter.create_snapshot(
                 self._new_snapshot_id(), self._env.cache.disk_names(chain)
             )
-        view = await self._pins.create_mount_point(self._key, self._next_number())
+        view = await self._pins.create_mount_point(self._key, self._next_mount_index())
         layers = self._env.snapshotter.open_layers(self._env.cache.disk_names(chain), view)
         await self._cleanup.enter_async_context(layers)
         return view
@@ -114,12 +118,12 @@ class _MountPreparer:
     async def _add_cache(self, mount: Mount) -> None:
         cache_id = mount.id or mount.target
         if "\0" in cache_id:
-            raise InvalidArgument("invalid id of a cache mount: it has a zero byte")
+            raise InvalidArgument("invalid cache mount id: must not contain NUL")
         if self._no_cache and cache_id not in self._executor.reset_cache_ids:
             self._executor.reset_cache_ids.add(cache_id)
-            await self._env.cache_dirs.retire(cache_id)
+            await self._env.cache_dirs.invalidate(cache_id)
 
-        async def fill(directory: Path) -> None:
+        async def populate(directory: Path) -> None:
             assert mount.source is not None
             files = FileTree(await self._resolve_source(mount.source, "/", writable=False))
             content = CopyPart(source=mount.source, paths=(f"{mount.source_path.rstrip('/')}/",))
@@ -127,9 +131,9 @@ class _MountPreparer:
             ids = self._env.settings.current.id_maps
             await self._env.files.copy([files], copy, NewLayer(directory), ids)
 
-        access = FileAccess(mount.uid, mount.gid, mount.mode)
+        permissions = FilePermissions(mount.uid, mount.gid, mount.mode)
         lease = self._env.cache_dirs.lease(
-            cache_id, mount.sharing, access, fill if mount.source is not None else None
+            cache_id, mount.sharing, permissions, populate if mount.source is not None else None
         )
         directory = await self._cleanup.enter_async_context(lease)
         spec = SpecMount(destination=mount.target, source=str(directory), read_only=mount.read_only)
@@ -145,9 +149,9 @@ class _MountPreparer:
             value = content.decode(errors="surrogateescape")
             self.run_mounts.variables.append(f"{mount.variable}={value}")
         if mount.target:
-            directory = await self._pins.create_mount_point(self._key, self._next_number())
-            access = FileAccess(mount.uid, mount.gid, mount.mode)
-            (path,) = await self._env.mounts.write_secrets(directory, [(content, access)])
+            directory = await self._pins.create_mount_point(self._key, self._next_mount_index())
+            permissions = FilePermissions(mount.uid, mount.gid, mount.mode)
+            (path,) = await self._env.mounts.write_secrets(directory, [(content, permissions)])
             spec = SpecMount(destination=mount.target, source=str(path), read_only=True)
             self.run_mounts.add(spec, is_file=True)
 
@@ -158,12 +162,12 @@ class _MountPreparer:
                 raise InvalidArgument(f"unset ssh forward key {agent_id}")
             return
 
-        async def exchange(requests: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+        async def forward(requests: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
             return await self._executor.client.forward_ssh_agent(agent_id, requests)
 
-        directory = await self._pins.create_mount_point(self._key, self._next_number())
-        access = FileAccess(mount.uid, mount.gid, mount.mode)
-        listener = self._env.mounts.listen(directory, access, exchange)
+        directory = await self._pins.create_mount_point(self._key, self._next_mount_index())
+        permissions = FilePermissions(mount.uid, mount.gid, mount.mode)
+        listener = self._env.mounts.listen(directory, permissions, forward)
         path = await self._cleanup.enter_async_context(listener)
         spec = SpecMount(destination=mount.target, source=str(path), read_only=False)
         self.run_mounts.add(spec, is_file=True)
@@ -172,15 +176,15 @@ class _MountPreparer:
         ):
             self.run_mounts.variables.append(f"{_SSH_AUTH_SOCK}={mount.target}")
 
-    def _next_number(self) -> int:
+    def _next_mount_index(self) -> int:
         self._count += 1
         return self._count
 
     def _new_snapshot_id(self) -> str:
         """Return the ID for a temporary snapshot, which is discarded after the command."""
-        name = new_id()
-        self._cleanup.push_async_callback(self._env.snapshotter.discard, name)
-        return name
+        snapshot_id = new_id()
+        self._cleanup.push_async_callback(self._env.snapshotter.discard, snapshot_id)
+        return snapshot_id
 
 
 async def prepare_mounts(
@@ -195,7 +199,7 @@ async def prepare_mounts(
     """Prepare a command's mounts; `cleanup` removes them. `key` identifies the command.
 
     With `no_cache`, each cache mount is emptied the first time that the build uses it. Secrets are
-    requested from the client only now.
+    requested from the client here, so a cached step never requests them.
 
     Errors:  InvalidArgument (a required secret or SSH agent is missing), NotFound (a source),
              Internal.

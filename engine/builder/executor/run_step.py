@@ -17,7 +17,11 @@ from engine.builder.executor.emulation import StderrTail, check_binary_platform
 from engine.builder.executor.executor import RunExecutor
 from engine.builder.executor.run_mounts import RunMounts, prepare_mounts
 from engine.builder.executor.runc import Output, RunRequest
-from engine.builder.executor.step_container import container_of, render_etc_files, spec_of
+from engine.builder.executor.step_container import (
+    create_container_record,
+    create_runtime_spec,
+    render_etc_files,
+)
 from engine.builder.plan.steps import RunCommand
 from engine.builder.snapshots.mount_points import MountStub
 from engine.containers.oci_spec import MountedRootfs, find_user
@@ -30,7 +34,7 @@ from engine.networks.sandbox import Sandbox
 from process.tasks import run_to_completion
 
 _ETC_FILES = ("hosts", "resolv.conf")
-# Mount points that are kept out of the layer. As with BuildKit, /dev, /proc and /sys are not.
+# These mount points are kept out of the layer. As in BuildKit, /dev, /proc and /sys end up in it.
 _ETC_MOUNT_POINTS = tuple(MountStub(f"/etc/{name}", is_file=True) for name in _ETC_FILES)
 
 
@@ -53,15 +57,15 @@ async def run_command(
              UnsupportedBinaryPlatform, Expired (the step timeout), and mount and network errors.
     """
     containers = executor.env.containers
-    container = container_of(
+    container = create_container_record(
         containers, snapshot_id, command, executor.host_config, executor.options
     )
     async with AsyncExitStack() as cleanup:
         run_mounts = await prepare_mounts(
             executor, snapshot_id, command.mounts, results, cleanup, no_cache=no_cache
         )
-        # Take a slot only now: preparing the mounts may wait for a locked cache mount.
-        await cleanup.enter_async_context(executor.env.running_steps.slots)
+        # Acquire the semaphore after preparing the mounts, which may wait for a locked cache mount.
+        await cleanup.enter_async_context(executor.env.running_steps.semaphore)
         sandbox = await cleanup.enter_async_context(executor.sandboxes.lease(container))
         layers = executor.env.cache.disk_names(parents)
         root = await executor.env.snapshotter.create_snapshot(
@@ -112,7 +116,7 @@ async def _run_container(
         for name in _ETC_FILES
         if f"/etc/{name}" not in destinations
     ]
-    spec = await spec_of(
+    spec = await create_runtime_spec(
         env.containers, container, rootfs, sandbox, [*run_mounts.mounts, *etc_mounts]
     )
     request = RunRequest(
@@ -127,7 +131,9 @@ async def _run_container(
         async with asyncio.timeout(limit_s):
             return await env.runner.run(request, output)
     except TimeoutError as error:
-        raise Expired(f"the command ran longer than {limit_s} seconds, the limit here") from error
+        raise Expired(
+            f"the command ran longer than the daemon's limit of {limit_s} seconds"
+        ) from error
     finally:
         await run_to_completion(_remove_container(executor, request))
 

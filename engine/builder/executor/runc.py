@@ -1,6 +1,6 @@
 """Run build steps with `runc run` in the foreground, without a monitor process.
 
-The command writes directly to the daemon's pipes, and ends with the daemon.
+The command writes directly to the daemon's pipes, and does not outlive the daemon.
 """
 
 from __future__ import annotations
@@ -70,8 +70,8 @@ class ForegroundRunner:
         process = await self._start_in_thread(request)
         pipes = [_Pipe(fd, number, output) for number, fd in enumerate(process.pipes, 1)]
         try:
-            await pidfd.wait_for_exit(process.descriptor)
-            code = pidfd.exit_code(process.descriptor)
+            await pidfd.wait_for_exit(process.pidfd)
+            code = pidfd.exit_code(process.pidfd)
             for pipe in pipes:
                 await pipe.drain()
         except BaseException:
@@ -80,7 +80,7 @@ class ForegroundRunner:
         finally:
             for pipe in pipes:
                 pipe.close()
-            os.close(process.descriptor)
+            os.close(process.pidfd)
         if code < 0:
             raise Internal(f"{name_of(request.runtime)} was killed by signal {-code}")
         if code != 0:
@@ -98,7 +98,7 @@ class ForegroundRunner:
             if start_task.exception() is None:
                 process = start_task.result()
                 await run_to_completion(_kill_container(process, request.bundle))
-                for fd in (process.descriptor, *process.pipes):
+                for fd in (process.pidfd, *process.pipes):
                     os.close(fd)
             raise
 
@@ -129,7 +129,7 @@ class ForegroundRunner:
                 stderr=write_ends[1],
                 start_new_session=True,
             )
-            descriptor = os.pidfd_open(process.pid)
+            process_fd = os.pidfd_open(process.pid)
         except OSError as error:
             for fd in read_ends:
                 os.close(fd)
@@ -139,7 +139,7 @@ class ForegroundRunner:
                 os.close(fd)
         # We wait on the pidfd. Keep `subprocess` from waiting too: the PID may be reused by then.
         process.returncode = 0
-        return _Process(process.pid, descriptor, read_ends)
+        return _Process(process.pid, process_fd, read_ends)
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,31 +147,31 @@ class _Process:
     """The runtime's process: its PID, its pidfd, and the pipes of stdout and stderr."""
 
     pid: int
-    descriptor: int
+    pidfd: int
     pipes: tuple[int, int]
 
 
 class _Pipe:
     """Forwards the output of a pipe as it arrives."""
 
-    def __init__(self, descriptor: int, stream: int, output: Output) -> None:
-        self._descriptor = descriptor
+    def __init__(self, fd: int, stream: int, output: Output) -> None:
+        self._fd = fd
         self._stream = stream
         self._output = output
         self._loop = asyncio.get_running_loop()
         self._eof: asyncio.Future[None] = self._loop.create_future()
-        os.set_blocking(descriptor, False)
-        self._loop.add_reader(descriptor, self._read)
+        os.set_blocking(fd, False)
+        self._loop.add_reader(fd, self._read)
 
     def _read(self) -> None:
         try:
-            content = os.read(self._descriptor, _CHUNK_BYTES)
+            content = os.read(self._fd, _CHUNK_BYTES)
         except BlockingIOError:
             return
         if content:
             self._output(self._stream, content)
         else:
-            self._loop.remove_reader(self._descriptor)
+            self._loop.remove_reader(self._fd)
             pidfd.resolve_future(self._eof)
 
     async def drain(self) -> None:
@@ -180,8 +180,8 @@ class _Pipe:
 
     def close(self) -> None:
         """Stop reading, and close the pipe."""
-        self._loop.remove_reader(self._descriptor)
-        os.close(self._descriptor)
+        self._loop.remove_reader(self._fd)
+        os.close(self._fd)
 
 
 def _write_files(request: RunRequest) -> None:
@@ -190,27 +190,27 @@ def _write_files(request: RunRequest) -> None:
             (request.bundle / name).write_text(text)
             (request.bundle / name).chmod(0o644)
     except OSError as error:
-        raise Internal(f"cannot write into {request.bundle}: {error.strerror}") from error
+        raise Internal(f"cannot write to {request.bundle}: {error.strerror}") from error
 
 
 async def _kill_container(process: _Process, bundle: Path) -> None:
     """Kill the container, and let the runtime clean up.
 
-    Killing the init process kills its whole PID namespace. It does not exist while the runtime is
-    still starting, so this retries until the runtime has exited.
+    Killing the init process kills its whole PID namespace. That process does not exist yet while
+    the runtime is starting, so this retries until the runtime has exited.
     """
     loop = asyncio.get_running_loop()
     deadline = loop.time() + _KILL_TIMEOUT_S
-    while not pidfd.has_exited(process.descriptor):
+    while not pidfd.has_exited(process.pidfd):
         if loop.time() > deadline:
             log.warning("build.runtime_killed", bundle=str(bundle))
             with contextlib.suppress(ProcessLookupError):
-                signal.pidfd_send_signal(process.descriptor, signal.SIGKILL)
+                signal.pidfd_send_signal(process.pidfd, signal.SIGKILL)
         _kill_init(bundle, process.pid)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_POLL_INTERVAL_S):
-                await pidfd.wait_for_exit(process.descriptor)
-    pidfd.reap(process.descriptor)
+                await pidfd.wait_for_exit(process.pidfd)
+    pidfd.reap(process.pidfd)
 
 
 def _kill_init(bundle: Path, runtime_pid: int) -> None:

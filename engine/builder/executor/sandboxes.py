@@ -62,7 +62,7 @@ class SandboxPool:
             free.append((key, sandbox))
 
     async def close(self) -> None:
-        """Close all sandboxes. None may be in use."""
+        """Close all sandboxes. No sandbox may still be leased."""
         keys = [key for free in self._free.values() for key, _ in free]
         self._free.clear()
         await asyncio.gather(*map(self._close, keys))

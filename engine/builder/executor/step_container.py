@@ -1,6 +1,6 @@
 """Configure the container of a RUN step.
 
-It is never stored, but it has the same defaults and limits as other containers.
+The container is never persisted, but it has the same defaults and limits as other containers.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ HOSTNAME = "buildkitsandbox"
 _LOOPBACK = "127.0.0.1"
 
 
-def host_config_of(env: ContainersEnv, options: BuildOptions) -> HostConfig:
+def create_host_config(env: ContainersEnv, options: BuildOptions) -> HostConfig:
     """Return the host config that all RUN steps of a build share.
 
     Errors:  InvalidArgument (limits, extra hosts); Forbidden (no `network.host` entitlement).
@@ -45,7 +45,7 @@ def host_config_of(env: ContainersEnv, options: BuildOptions) -> HostConfig:
         builder_settings.build_limits.memory_bytes, builder_settings.build_limits.cpus
     )
     ulimits = [Ulimit(Name=name, Soft=soft, Hard=hard) for name, soft, hard in limits.ulimits]
-    host = HostConfig(
+    host_config = HostConfig(
         NetworkMode=_resolve_network_mode(env, options.network, options),
         Runtime=env.settings.current.default_runtime,
         IpcMode="private",
@@ -64,15 +64,15 @@ def host_config_of(env: ContainersEnv, options: BuildOptions) -> HostConfig:
         Ulimits=ulimits,
         Init=False,
     )
-    validated, _ = check_host_config(env, host)
+    validated, _ = check_host_config(env, host_config)
     return validated
 
 
-def container_of(
+def create_container_record(
     env: ContainersEnv,
     container_id: str,
     command: RunCommand,
-    host: HostConfig,
+    host_config: HostConfig,
     options: BuildOptions,
 ) -> ContainerRecord:
     """Return the container record for a command.
@@ -83,12 +83,14 @@ def container_of(
     if command.is_privileged and not (options.allow_insecure and builder_settings.allows_insecure):
         raise Forbidden("security.insecure is not allowed")
     if command.network:
-        host = replace(host, NetworkMode=_resolve_network_mode(env, command.network, options))
+        host_config = replace(
+            host_config, NetworkMode=_resolve_network_mode(env, command.network, options)
+        )
     if command.is_privileged:
         # Recompute the masked paths: a privileged container has none.
-        host = replace(host, Privileged=True, MaskedPaths=None, ReadonlyPaths=None)
-        host, _ = check_host_config(env, host)
-    mode = host.NetworkMode
+        host_config = replace(host_config, Privileged=True, MaskedPaths=None, ReadonlyPaths=None)
+        host_config, _ = check_host_config(env, host_config)
+    mode = host_config.NetworkMode
     endpoints = {} if mode in {"none", "host"} else {mode: EndpointSettings()}
     config = ContainerConfig(
         Hostname=options.hostname or HOSTNAME,
@@ -100,12 +102,12 @@ def container_of(
     path, *args = command.arguments
     return ContainerRecord(
         id=container_id, name="", created_ns=0, image_id="", image_ref="", chain_ids=[],
-        config=config, host_config=host, path=path, args=args, state=LifecycleState(),
-        requested_endpoints=endpoints, runtime=host.Runtime,
+        config=config, host_config=host_config, path=path, args=args, state=LifecycleState(),
+        requested_endpoints=endpoints, runtime=host_config.Runtime,
     )  # fmt: skip
 
 
-async def spec_of(
+async def create_runtime_spec(
     env: ContainersEnv,
     container: ContainerRecord,
     rootfs: MountedRootfs,
@@ -120,13 +122,17 @@ async def spec_of(
 def render_etc_files(
     env: ContainersEnv, container: ContainerRecord, sandbox: Sandbox | None
 ) -> Mapping[str, str]:
-    """Return the contents of /etc/hosts and /etc/resolv.conf, which are equal in every build."""
-    host = container.host_config
+    """Return the contents of /etc/hosts and /etc/resolv.conf, which are reproducible."""
+    host_config = container.host_config
     endpoints = sandbox.endpoints if sandbox else {}
     gateway = next((endpoint.Gateway for endpoint in endpoints.values() if endpoint.Gateway), "")
     return {
         "hosts": hosts_file(
-            container.config.Hostname, "", [_LOOPBACK], host.ExtraHosts or [], gateway or _LOOPBACK
+            container.config.Hostname,
+            "",
+            [_LOOPBACK],
+            host_config.ExtraHosts or [],
+            gateway or _LOOPBACK,
         ),
         "resolv.conf": resolv_conf_text(env, container, endpoints),
     }

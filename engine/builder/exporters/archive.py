@@ -1,4 +1,4 @@
-"""The `docker` and `oci` exporters: send an image archive, like `docker save`, to the client."""
+"""`--output type=docker` and `type=oci`: send an image archive to the client."""
 
 from __future__ import annotations
 
@@ -125,8 +125,8 @@ async def _write_layout(images: ImagesEnv, saved_image: SavedImage, client: Buil
         if await registry.blob_size(reference, digest, None) is None:
             await registry.upload(reference, StoredBlobSource(images, digest, lambda _: None), None)
     if saved_image.index:
-        kind, document = saved_image.index.descriptor.mediaType, saved_image.index.document
+        media_type, document = saved_image.index.descriptor.mediaType, saved_image.index.document
     else:
         descriptor, document = manifest_of(images, saved_image.image)
-        kind = descriptor.mediaType
-    await registry.put_manifest(reference, kind, document, None)
+        media_type = descriptor.mediaType
+    await registry.put_manifest(reference, media_type, document, None)

@@ -11,11 +11,11 @@ from engine.core.images.push_plan import compression
 
 GZIP, PLAIN = "gzip", "uncompressed"
 
-_HEAD_BYTES = 4
+_MAGIC_BYTES = 4
 
 
 def parse_compression(attributes: Mapping[str, str]) -> str:
-    """Return the requested compression, or "" to keep that of the layers.
+    """Return the requested compression, or "" to keep each layer's compression.
 
     Errors:  Unsupported.
     """
@@ -28,7 +28,7 @@ def parse_compression(attributes: Mapping[str, str]) -> str:
 async def convert_blob(env: BuildEnv, digest: str, requested: str, leases: ExitStack) -> list[str]:
     """Convert a blob. Return the digests of the original, any intermediate blob, and the result."""
     images = env.images
-    current = compression(images.blobs.head(digest, _HEAD_BYTES))
+    current = compression(images.blobs.head(digest, _MAGIC_BYTES))
     digests = [digest]
     if requested and current and current != requested:
         digests.append((await images.blobs.ingest_plain(images.blobs.chunks(digest)))[0])

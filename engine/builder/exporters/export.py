@@ -1,4 +1,4 @@
-"""Run a build's exporters: to the image store, a registry or the client."""
+"""Run a build's exporters (`--output`, `--load`, `--push`), then its cache exporters."""
 
 from __future__ import annotations
 
@@ -61,41 +61,47 @@ async def export(
         warnings = check_exporter(exporter.kind, exporter.attributes)
         with _report_export(
             env, journal, exporter, f"exporting to {_TITLES[exporter.kind]}"
-        ) as lines:
-            for text in warnings:
-                lines.warn(text)
-            response |= await _export(env, _apply_epoch(result, exporter), exporter, client, lines)
+        ) as status_lines:
+            for warning in warnings:
+                status_lines.warn(warning)
+            response |= await _export(
+                env, _apply_epoch(result, exporter), exporter, client, status_lines
+            )
     for index, entry in enumerate(result.cache_to):
         cache_exporter = Export(kind=entry.kind, index=index)
         with _report_export(
             env, journal, cache_exporter, f"exporting cache to {entry.kind}"
-        ) as lines:
-            response |= await export_cache(env, result, entry, client, lines)
+        ) as status_lines:
+            response |= await export_cache(env, result, entry, client, status_lines)
     return response
 
 
 async def _export(
-    env: BuildEnv, result: BuildResult, exporter: Export, client: BuildClient, lines: StatusLines
+    env: BuildEnv,
+    result: BuildResult,
+    exporter: Export,
+    client: BuildClient,
+    status_lines: StatusLines,
 ) -> dict[str, str]:
     if exporter.kind in {"moby", "image"}:
-        return await _export_to_store(env, result, exporter, client, lines)
+        return await _export_to_store(env, result, exporter, client, status_lines)
     if exporter.kind in {"docker", "oci"}:
         return await export_archive(
-            env, result, _parse_names(exporter), exporter, client, lines.start
+            env, result, _parse_names(exporter), exporter, client, status_lines.start
         )
     if any(image.target.epoch_s is not None for image in result.images):
-        lines.warn("SOURCE_DATE_EPOCH does not change the times of exported files")
+        status_lines.warn("SOURCE_DATE_EPOCH does not change the times of exported files")
     if exporter.kind == "tar":
-        lines.start("sending tarball")
+        status_lines.start("sending tarball")
         await export_tar(env, result, exporter, client)
     else:
-        lines.start("copying files")
+        status_lines.start("copying files")
         await export_directory(env, result, exporter, client)
     return {}
 
 
 def _apply_epoch(result: BuildResult, exporter: Export) -> BuildResult:
-    """Return the result with the exporter's `source-date-epoch`, which overrides the argument."""
+    """Return the result with the exporter's `source-date-epoch`, which overrides the build arg."""
     epoch_s = parse_epoch_s(exporter.attributes.get("source-date-epoch", ""), "source-date-epoch")
     if epoch_s is None or exporter.kind in {"local", "tar"}:
         return result
@@ -106,55 +112,65 @@ def _apply_epoch(result: BuildResult, exporter: Export) -> BuildResult:
 
 
 async def _export_to_store(
-    env: BuildEnv, result: BuildResult, exporter: Export, client: BuildClient, lines: StatusLines
+    env: BuildEnv,
+    result: BuildResult,
+    exporter: Export,
+    client: BuildClient,
+    status_lines: StatusLines,
 ) -> dict[str, str]:
     """Register the result in the image store, and push it if that is requested."""
     names, attributes = _parse_names(exporter), exporter.attributes
-    is_pushed = bool(parse_bool_attribute(attributes, "push"))
-    attested = needs_attestations(result, attributes, include_default=is_pushed)
+    should_push = bool(parse_bool_attribute(attributes, "push"))
+    attested = needs_attestations(result, attributes, include_default=should_push)
     annotated = any(
         annotation.level in {"manifest", "index"} for annotation in parse_annotations(attributes)
     )
     if not names:
-        _warn_unnamed(lines, is_pushed=is_pushed, attested=attested, annotated=annotated)
+        _warn_unnamed(status_lines, should_push=should_push, attested=attested, annotated=annotated)
         attested = annotated = False
     # The store keeps attestations and annotations in an index; a push adds them on the fly.
     needs_index = len(result.images) > 1 or (
-        bool(names and index_annotations(attributes)) if is_pushed else attested or annotated
+        bool(names and index_annotations(attributes)) if should_push else attested or annotated
     )
     if parse_bool_attribute(attributes, "oci-mediatypes") is False and (
         needs_index or attested or annotated
     ):
-        lines.warn("oci-mediatypes=false has no effect on indexes, attestations and annotations")
+        status_lines.warn(
+            "oci-mediatypes=false has no effect on indexes, attestations and annotations"
+        )
     stages = [await export_image(env, stage, (), lambda _: None) for stage in result.stages]
     manifest_hook = None
     if needs_index:
-        index = await export_index(env, result, names, lines.start, attributes, attested=attested)
+        index = await export_index(
+            env, result, names, status_lines.start, attributes, attested=attested
+        )
         response = to_exporter_response(index.image, index.descriptor, names)
     else:
-        image = await export_image(env, result.images[0], names, lines.start)
+        image = await export_image(env, result.images[0], names, status_lines.start)
         response = {"containerimage.config.digest": image.id, "containerimage.digest": image.id}
         if names:
             response["image.name"] = ",".join(map(str, names))
         attest = Attester(env, result, result.images[0], names).push if attested else None
-        manifest_hook = _rewrite_manifest(attributes, result.images[0].target.platform, attest)
-    for name in names if is_pushed else ():
-        lines.start(f"pushing {name}")
+        manifest_hook = _create_manifest_hook(attributes, result.images[0].target.platform, attest)
+    for name in names if should_push else ():
+        status_lines.start(f"pushing {name}")
         auth = await get_registry_auth(client, name)
         [pushed] = await push(env.images, str(name), "", None, auth, accompany=manifest_hook)
         response["containerimage.digest"] = pushed.digest
     return response | ({STAGE_IDS: ",".join(stage.id for stage in stages)} if stages else {})
 
 
-def _warn_unnamed(lines: StatusLines, *, is_pushed: bool, attested: bool, annotated: bool) -> None:
-    if is_pushed:
-        lines.warn("nothing is pushed: the image has no name")
-    for kind, is_lost in (("attestations", attested), ("annotations", annotated)):
-        if is_lost:
-            lines.warn(f"{kind} are lost: only images with a name keep them")
+def _warn_unnamed(
+    status_lines: StatusLines, *, should_push: bool, attested: bool, annotated: bool
+) -> None:
+    if should_push:
+        status_lines.warn("the image is not pushed, because it has no name")
+    for kind, is_requested in (("attestations", attested), ("annotations", annotated)):
+        if is_requested:
+            status_lines.warn(f"{kind} are dropped, because the image has no name")
 
 
-def _rewrite_manifest(
+def _create_manifest_hook(
     attributes: Mapping[str, str], platform: OciPlatform, attest: ManifestHook | None
 ) -> ManifestHook | None:
     """Return the push hook that applies annotations and `oci-mediatypes`, then calls `attest`."""
@@ -176,10 +192,10 @@ def _report_export(
     """Report an export as a progress vertex, and yield its status lines."""
     now_ns = env.clock.now_ns
     step = vertex_id(f"{name} {exporter.index}")
-    lines = StatusLines(journal, now_ns, step)
+    status_lines = StatusLines(journal, now_ns, step)
     with report_step(journal, now_ns, Vertex(id=step, name=name)):
-        yield lines
-        lines.finish()
+        yield status_lines
+        status_lines.finish()
 
 
 def _parse_names(exporter: Export) -> list[Reference]:

@@ -52,35 +52,41 @@ def embed_inline_cache(
 
 
 async def export_cache(
-    env: BuildEnv, result: BuildResult, entry: CacheEntry, client: BuildClient, lines: StatusLines
+    env: BuildEnv,
+    result: BuildResult,
+    entry: CacheEntry,
+    client: BuildClient,
+    status_lines: StatusLines,
 ) -> dict[str, str]:
     """Export the cache to a registry or a client's directory; return the exporter response.
 
     With `mode=max`, it includes the layers of the stages that were copied from.
 
-    Errors:  Unsupported, InvalidArgument, errors of the destination; none with `ignore-error=true`.
+    Errors:  Unsupported, InvalidArgument, destination errors; unless `ignore-error=true`.
     """
     try:
         _check_local_caches(result.cache_to)
         store = await _open_store(env, entry, client)
-        manifest = await _upload_cache(env, result, entry.attributes, store, lines)
+        manifest = await _upload_cache(env, result, entry.attributes, store, status_lines)
     except SkepError as error:
         if not parse_bool_attribute(entry.attributes, "ignore-error"):
             raise
-        lines.warn(f"the cache was not exported: {error.message}")
+        status_lines.warn(f"the cache was not exported: {error.message}")
         return {}
     return {_MANIFEST: msgspec.json.encode(manifest).decode()} if entry.kind == _LOCAL else {}
 
 
 def _check_local_caches(entries: Sequence[CacheEntry]) -> None:
-    """Reject local caches that would differ: the client tags one manifest in all of them.
+    """Reject local cache exports with different settings.
+
+    The client tags the same manifest in all of the directories.
 
     Errors:  InvalidArgument.
     """
     local_caches = [entry.attributes for entry in entries if entry.kind == _LOCAL]
     formats = {(cache.get("mode") or "min", cache.get("compression")) for cache in local_caches}
     if len(formats) > 1:
-        raise InvalidArgument("caches in several folders must have the same mode and compression")
+        raise InvalidArgument("all local cache exports must have the same mode and compression")
 
 
 async def _open_store(env: BuildEnv, entry: CacheEntry, client: BuildClient) -> RemoteBlobStore:
@@ -114,16 +120,16 @@ async def _upload_cache(
     result: BuildResult,
     attributes: Mapping[str, str],
     store: RemoteBlobStore,
-    lines: StatusLines,
+    status_lines: StatusLines,
 ) -> Descriptor:
     """Upload the layers, the cache config and then the manifest; return its descriptor."""
     mode, compression = attributes.get("mode", ""), parse_compression(attributes)
     if mode not in _MODES:
-        raise InvalidArgument(f"invalid cache export mode {mode[:64]!r}: it is min or max")
+        raise InvalidArgument(f"invalid cache export mode {mode[:64]!r}: must be min or max")
     layers = _Layers()
     try:
         with ExitStack() as leases:
-            lines.start("preparing build cache for export")
+            status_lines.start("preparing build cache for export")
             for chain in _collect_chains(env, result, with_sources=mode == "max"):
                 await layers.add(env, chain, leases)
             steps = [
@@ -133,12 +139,12 @@ async def _upload_cache(
             ]
             descriptors = []
             for _, blob in steps:
-                lines.start(f"writing layer {blob.diff_id}")
+                status_lines.start(f"writing layer {blob.diff_id}")
                 descriptors.append(await _upload_layer(env, store, blob, compression))
             cache = _to_cache_config(env, steps, [descriptor.digest for descriptor in descriptors])
     finally:
         await release(env.images, [blob.digest for blob in layers.blob_by_id.values()], [])
-    return await _upload_manifest(store, msgspec.json.encode(cache), descriptors, lines)
+    return await _upload_manifest(store, msgspec.json.encode(cache), descriptors, status_lines)
 
 
 def _has_key(env: BuildEnv, layer_id: str) -> bool:
@@ -148,16 +154,16 @@ def _has_key(env: BuildEnv, layer_id: str) -> bool:
 
 
 async def _upload_manifest(
-    store: RemoteBlobStore, cache: bytes, layers: list[Descriptor], lines: StatusLines
+    store: RemoteBlobStore, cache: bytes, layers: list[Descriptor], status_lines: StatusLines
 ) -> Descriptor:
     registry, reference = store.images.registry, store.reference
-    lines.start(f"writing config {digest_of(cache)}")
+    status_lines.start(f"writing config {digest_of(cache)}")
     await registry.upload(reference, BytesBlobSource(cache), store.auth)
     config = _to_descriptor(CACHE_CONFIG, cache)
     manifest = encode_manifest(
         Manifest(schemaVersion=2, mediaType=OCI_MANIFEST, config=config, layers=layers)
     )
-    lines.start(f"writing cache image manifest {digest_of(manifest)}")
+    status_lines.start(f"writing cache image manifest {digest_of(manifest)}")
     await registry.put_manifest(reference, OCI_MANIFEST, manifest, store.auth)
     return _to_descriptor(OCI_MANIFEST, manifest)
 
@@ -165,25 +171,25 @@ async def _upload_manifest(
 async def _upload_layer(
     env: BuildEnv, store: RemoteBlobStore, blob: LayerBlob, compression: str
 ) -> Descriptor:
-    """Upload a layer in the requested compression. By default, plain layers are gzipped."""
+    """Upload a layer in the requested compression. The default for raw layers is gzip."""
     digests: list[str] = []
     try:
         with ExitStack() as leases:
             digests = await convert_blob(env, blob.digest, compression, leases)
-            kind = layer_compression(store.images, digests[-1])
+            actual_compression = layer_compression(store.images, digests[-1])
             target = PushTarget(store.reference, store.auth)
-            layer = PushedLayer(digests[-1], blob.diff_id, kind or compression, [])
+            layer = PushedLayer(digests[-1], blob.diff_id, actual_compression or compression, [])
             digest, size = await push_layer(store.images, target, layer, NO_PROGRESS)
     finally:
         await release(store.images, digests[1:], [])
-    suffix = "" if compression == PLAIN else f"+{kind or GZIP}"
+    suffix = "" if compression == PLAIN else f"+{actual_compression or GZIP}"
     return Descriptor(mediaType=f"{OCI_LAYER}{suffix}", digest=digest, size=size)
 
 
 def _collect_chains(
     env: BuildEnv, result: BuildResult, *, with_sources: bool
 ) -> list[tuple[str, ...]]:
-    """Return the images' layer chains; with `with_sources`, also all that their steps read."""
+    """Return the images' layer chains; `with_sources` adds the chains that their steps read."""
     chains = dict.fromkeys(image.layers for image in result.images)
     pending = list(chains) if with_sources else []
     while pending:
@@ -199,13 +205,13 @@ def _collect_chains(
 def _to_cache_config(
     env: BuildEnv, layers: Sequence[tuple[str, LayerBlob]], digests: Sequence[str] = ()
 ) -> CacheConfig:
-    """Return the cache config of the built layers. `digests` are those of the uploaded blobs."""
+    """Return the cache config of the built layers. `digests` identify the uploaded blobs."""
     steps = []
     for index, (layer_id, blob) in enumerate(layers):
         record = env.cache.get(layer_id)
         if record is not None:
             step = ExportedStep(
-                id=record.id, name=record.name, keys=record.keys, below=record.below,
+                id=record.id, name=record.name, keys=record.keys, parents=record.parents,
                 sources=record.sources, created_ns=record.created_ns, diff_id=blob.diff_id,
             )  # fmt: skip
             steps.append((step, index))

@@ -34,8 +34,8 @@ async def export_image(
 ) -> ImageRecord:
     """Register an image and tag it. An image that already exists is only tagged.
 
-    Errors:  Conflict (the base image was removed meanwhile), NoSpaceLeft, Internal; no image, blob
-             or tag is left then.
+    Errors:  Conflict (the base image was removed meanwhile), NoSpaceLeft, Internal. On failure, no
+             image, blob or tag is left behind.
     """
     images = env.images
     report("exporting layers")
@@ -60,12 +60,12 @@ async def export_image(
 async def _register(env: BuildEnv, built_image: BuiltImage) -> ImageRecord:
     images = env.images
     blobs: list[str] = []
-    chains: list[str] = []
+    chain_ids: list[str] = []
     try:
         with ExitStack() as leases:
             layer_blobs = await prepare_image_layers(env, built_image.layers, leases)
             blobs += [blob.digest for _, blob in layer_blobs]
-            chains += [layer.chain_id for layer, _ in layer_blobs]
+            chain_ids += [layer.chain_id for layer, _ in layer_blobs]
             config_digest = await write_config(
                 env, built_image, [blob for _, blob in layer_blobs], leases
             )
@@ -74,7 +74,7 @@ async def _register(env: BuildEnv, built_image: BuiltImage) -> ImageRecord:
             digests = [blob.digest for _, blob in layer_blobs]
             return await register_image(images, config_digest, "", layers, digests, [])
     except BaseException:
-        await release(images, blobs, chains)
+        await release(images, blobs, chain_ids)
         raise
 
 
@@ -90,7 +90,7 @@ async def write_config(
 
 
 def _get_diff_ids(env: BuildEnv, chain: Sequence[str]) -> list[str] | None:
-    """Return the diff IDs of a chain's layers, or None if one has never been archived."""
+    """Return the diff IDs of a chain's layers, or None if a layer has no blob yet."""
     diff_ids = []
     for layer_id in chain:
         record = env.cache.get(layer_id)

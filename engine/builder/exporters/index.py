@@ -37,9 +37,9 @@ async def export_index(
 ) -> IndexRecord:
     """Register a build's images, and point the names at an index of them.
 
-    An index refers to layers by their digests in a registry, so they are compressed now.
+    The layers are compressed now, because the index fixes the digests that a registry will see.
 
-    Errors:  as `export_image`, and InvalidArgument (attestations); nothing new is left then.
+    Errors:  as `export_image`, and InvalidArgument (attestations). A failure is rolled back.
     """
     images = env.images
     async with rollback_on_failure(images):
@@ -119,7 +119,7 @@ async def annotate_image(
 async def _compress_layers(
     env: BuildEnv, image: ImageRecord, compressed: Mapping[str, str], leases: ExitStack
 ) -> ImageRecord:
-    """Return the image with compressed layers. `compressed` has existing blobs by diff ID."""
+    """Return the image with compressed layers. `compressed` maps diff IDs to existing blobs."""
     images, layers = env.images, []
     for digest, diff_id in zip(image.layer_digests, image.diff_ids, strict=True):
         existing = compressed.get(diff_id)

@@ -25,7 +25,7 @@ _MAX_CONCURRENT_ARCHIVES = 8  # each keeps all its parent layers open
 async def prepare_image_layers(
     env: BuildEnv, layer_ids: Sequence[str], leases: ExitStack
 ) -> list[tuple[Layer, LayerBlob]]:
-    """Return a chain's layers as an image needs them: stored by chain ID, and as blobs.
+    """Prepare a chain's layers for an image: store each by its chain ID, and create its blob.
 
     A layer that was never part of an image is archived now. `leases` protects all of them from
     removal.
@@ -33,13 +33,13 @@ async def prepare_image_layers(
     Errors:  Conflict (the base image was removed meanwhile), NoSpaceLeft, Internal.
     """
     images = env.images
-    slots = asyncio.Semaphore(_MAX_CONCURRENT_ARCHIVES)
+    semaphore = asyncio.Semaphore(_MAX_CONCURRENT_ARCHIVES)
 
-    async def blob_of(layer_id: str) -> LayerBlob:
-        async with slots:
+    async def ensure_blob(layer_id: str) -> LayerBlob:
+        async with semaphore:
             return await _ensure_blob(env, layer_id, leases)
 
-    blobs = await asyncio.gather(*map(blob_of, layer_ids))
+    blobs = await asyncio.gather(*map(ensure_blob, layer_ids))
     chains = chain_ids([blob.diff_id for blob in blobs])
     leases.enter_context(images.store.holding(chains))
     # A cancellation between a rename and its record would hide the layer from other builds.
@@ -72,12 +72,12 @@ async def _ensure_blob(env: BuildEnv, layer_id: str, leases: ExitStack) -> Layer
 async def _create_blob(env: BuildEnv, record: StepRecord, leases: ExitStack) -> LayerBlob:
     images = env.images
     async with env.snapshotter.open_layers(
-        env.cache.disk_names([*record.below, record.id])
+        env.cache.disk_names([*record.parents, record.id])
     ) as layers:
         upper, *lowers = reversed(layers)
-        paths = LayerPaths(upper, lowers, (), env.packed_ids)
+        paths = LayerPaths(upper, lowers, (), env.export_id_maps)
         digest = ""
-        while not digest or not images.blobs.has(digest):  # an image removal may win the race
+        while not digest or not images.blobs.has(digest):  # retry if an image removal deleted it
             digest, _ = await images.blobs.ingest_written(
                 lambda file: env.archiver.write_changes(paths, file)
             )
@@ -90,7 +90,7 @@ async def _rename_to_chain_ids(
 ) -> None:
     """Rename the layers that were never part of an image to their chain IDs.
 
-    The records are written first, so that the next start can finish the renames after a crash.
+    The records are written first, so that startup can finish the renames after a crash.
     """
     images = env.images
     async with AsyncExitStack() as locks:
@@ -114,5 +114,5 @@ async def _rename_to_chain_ids(
             if images.store.layer(record.chain_id) is None:
                 size = max(record.size, 0)
                 images.store.record_layer(LayerRecord(record.diff_id, record.chain_id, size))
-            env.cache.adopt(record)
+            env.cache.apply_written(record)
     await remove_duplicate_layers(env)

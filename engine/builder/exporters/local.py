@@ -1,4 +1,4 @@
-"""The `local` and `tar` exporters: send the result's files to the client."""
+"""`--output type=local` and `type=tar`: send the result's files to the client."""
 
 from __future__ import annotations
 
@@ -19,8 +19,9 @@ from engine.ports.archiver import StoppedRootfs
 async def export_directory(
     env: BuildEnv, result: BuildResult, exporter: Export, client: BuildClient
 ) -> None:
-    """Send all files to the client's directory, in one subdirectory per platform if several.
+    """Send all files to the client's directory, with a subdirectory for each platform.
 
+    A single-platform result has no subdirectory.
     The attribute `platform-split=false` merges all platforms into one directory.
 
     Errors:  Conflict (two platforms have a file of the same name), and errors of the client.
@@ -46,7 +47,7 @@ async def _stream_tar(
 ) -> AsyncGenerator[bytes, None]:
     archiver = env.archiver
     async with mount_with_attestations(env, result, image, exporter.attributes) as files:
-        rootfs = StoppedRootfs(files.root, ids=env.packed_ids)
+        rootfs = StoppedRootfs(files.root, ids=env.export_id_maps)
         if subdirectory:
             _, chunks = await archiver.pack(rootfs, "/", subdirectory)
         else:
@@ -75,15 +76,15 @@ async def _plan_layout(
 
 async def _check_no_overlap(env: BuildEnv, result: BuildResult) -> None:
     """Reject platforms whose files would overwrite each other. Errors: Conflict."""
-    owners: dict[str, str] = {}
+    platform_by_path: dict[str, str] = {}
     for image in result.images:
         platform = format_platform(image.target.platform)
         async with view_layers(env, image.layers) as files:
             checksums = await env.files.checksums(files)
         for path in checksums:
-            if path in owners:
+            if path in platform_by_path:
                 raise Conflict(
-                    f"cannot overwrite {path} from {owners[path]} with {platform} when split "
-                    "option is disabled"
+                    f"cannot overwrite {path} from {platform_by_path[path]} with {platform} "
+                    "when split option is disabled"
                 )
-            owners[path] = platform
+            platform_by_path[path] = platform

@@ -2,7 +2,7 @@
 
 A chrooted child process unpacks each archive, so that no path or link can escape the layer. If
 there are lower layers, it unpacks into an overlay mount of them. The worker process imports this
-module.
+module, so its imports must stay fast.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 _MAX_MEMORY_BYTES = 1 << 30
 _DISABLED_OVERLAY_OPTIONS = ("index", "metacopy", "redirect_dir")
 _MAX_ERROR_BYTES = 1000
-# Errors that the host causes, not the archive.
+# These errors indicate a problem with the host, not with the archive.
 _HOST_ERRNOS = {str(code) for code in (errno.ENOSPC, errno.EDQUOT, errno.EIO)}
 
 
@@ -89,11 +89,11 @@ class ArchiveUnpacker:
         os.close(reader)
         _, status = os.waitpid(child, 0)
         if status != 0:
-            number, _, text = error_report.decode(errors="replace").partition(" ")
-            if number in _HOST_ERRNOS:
-                raise OSError(int(number), os.strerror(int(number)), text)
+            error_number, _, message = error_report.decode(errors="replace").partition(" ")
+            if error_number in _HOST_ERRNOS:
+                raise OSError(int(error_number), os.strerror(int(error_number)), message)
             raise CopyConflict(
-                f"cannot unpack: {text or 'the process exited without an error message'}"
+                f"cannot unpack: {message or 'the process exited without an error message'}"
             )
 
     def _unpack_in_child(
@@ -117,12 +117,12 @@ class ArchiveUnpacker:
                 ids=ids,
             )
         except OSError as error:
-            text = f"{error.errno or 0} {_format_os_error(error)}"
+            report = f"{error.errno or 0} {_format_os_error(error)}"
         except (ValueError, MemoryError) as error:
-            text = f"0 {error or 'it needs too much memory'}"
+            report = f"0 {error or 'out of memory'}"
         else:
             return 0
-        os.write(error_fd, text.encode(errors="replace")[:_MAX_ERROR_BYTES])
+        os.write(error_fd, report.encode(errors="replace")[:_MAX_ERROR_BYTES])
         return 1
 
     def _chroot(self) -> None:

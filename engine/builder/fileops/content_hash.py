@@ -1,7 +1,7 @@
 """Content hashes for cache keys: they cover names, file types, permissions, links and contents.
 
 A directory's hash is computed from the hashes of its entries, so an unchanged directory needs only
-its cached hash. Timestamps never count; owners count only on request.
+its cached hash. Timestamps are never hashed; owners are hashed only on request.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class HashBudgetExceeded(Exception):
 
 
 class ContentHasher:
-    """Hashes source matches in one tree, whose root is an open directory.
+    """Hashes the matched source paths of a file tree. `root` is a directory file descriptor.
 
     Pass a `cache` only if the tree's files never change in place. `budget` is the number of
     uncached entries that may be read before `HashBudgetExceeded` is raised, -1 for no limit.
@@ -71,7 +71,7 @@ class ContentHasher:
             finally:
                 os.close(fd)
             if stat.S_ISDIR(status.st_mode):
-                # Only a directory's contents are copied, so its name and mode do not count.
+                # Only a directory's contents are copied, so its name and mode are not hashed.
                 entries[f"{number}"] = (
                     stat.S_IFDIR,
                     self._hash_directory(path, status, match.filter),
@@ -141,16 +141,16 @@ class ContentHasher:
     def _read_directory(self, path: str, status: os.stat_result, depth: int) -> DirectoryRecord:
         """Return the record of a directory, from the cache if it is unchanged."""
         if depth > MAX_DEPTH:
-            raise OSError(errno.ELOOP, "directories nest too deep", path[:200])
+            raise OSError(errno.ELOOP, "directories are nested too deeply", path[:200])
         cached = self._cache.get(path) if self._cache else None
         if cached and cached.ctime_ns == status.st_ctime_ns and cached.inode == status.st_ino:
             return cached
-        self._spend(1)
+        self._charge(1)
         fd = os.open(f".{path}", DIRECTORY_FLAGS, dir_fd=self._root)
         try:
             cached_entries = marshal.loads(cached.entries) if cached else {}  # noqa: S302 our own data
             entries, subdirs = self._scan(fd, cached_entries)
-            attributes_hash = self._with_attributes(b"", fd, status)
+            attributes_hash = self._mix_in_attributes(b"", fd, status)
         finally:
             os.close(fd)
         files_hash = _combine_hashes(
@@ -192,36 +192,36 @@ class ContentHasher:
     def _hash_entry(self, parent: int, name: str, status: os.stat_result) -> bytes:
         """Hash an entry that is not a directory."""
         size = status.st_size
-        self._spend(1 + size // _CHUNK_BYTES)
+        self._charge(1 + size // _CHUNK_BYTES)
         if stat.S_ISREG(status.st_mode):
             fd = os.open(name, READ_FLAGS, dir_fd=parent)
             try:
                 digest = (
                     _hash_range(fd, 0, size) if size < _CHUNK_BYTES else _hash_large_file(fd, size)
                 )
-                return self._with_attributes(digest, fd, status)
+                return self._mix_in_attributes(digest, fd, status)
             finally:
                 os.close(fd)
         if stat.S_ISLNK(status.st_mode):
-            text = os.fsencode(os.readlink(name, dir_fd=parent))
+            content = os.fsencode(os.readlink(name, dir_fd=parent))
         else:
-            text = b"%d" % status.st_rdev
-        return sha256(text + self._owner(status)).digest()
+            content = b"%d" % status.st_rdev
+        return sha256(content + self._encode_owner(status)).digest()
 
-    def _with_attributes(self, digest: bytes, fd: int, status: os.stat_result) -> bytes:
+    def _mix_in_attributes(self, digest: bytes, fd: int, status: os.stat_result) -> bytes:
         """Mix an open entry's extended attributes and owner into a digest."""
         if (xattrs := read_xattrs(fd)) or self._with_owners:
-            text = b"".join(
+            encoded = b"".join(
                 b"%s\0%d\0%s" % (os.fsencode(key), len(value), value)
                 for key, value in xattrs.items()
             )
-            return sha256(digest + text + self._owner(status)).digest()
+            return sha256(digest + encoded + self._encode_owner(status)).digest()
         return digest
 
-    def _owner(self, status: os.stat_result) -> bytes:
+    def _encode_owner(self, status: os.stat_result) -> bytes:
         return b"%d:%d" % (status.st_uid, status.st_gid) if self._with_owners else b""
 
-    def _spend(self, count: int) -> None:
+    def _charge(self, count: int) -> None:
         if self._budget >= 0:
             self._budget -= count
             if self._budget < 0:
@@ -229,7 +229,7 @@ class ContentHasher:
 
 
 def _combine_hashes(entries: Mapping[str, tuple[int, bytes]]) -> bytes:
-    """Return one digest of entries: name -> (mode, digest)."""
+    """Return the digest of a mapping from entry names to (mode, digest)."""
     names = "".join(
         [f"{name}\0{mode:o} {len(digest)}\0" for name, (mode, digest) in entries.items()]
     )

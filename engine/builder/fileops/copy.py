@@ -1,7 +1,7 @@
 """Copy matched files into a new layer, with the semantics of COPY.
 
-Files are hard-linked where possible, which takes a fifth of the time of a copy, and no space. The
-worker process imports this module.
+Files are hard-linked where possible, which is five times faster than copying and uses no space. The
+worker process imports this module, so its imports must stay fast.
 """
 
 from __future__ import annotations
@@ -39,7 +39,8 @@ _CANNOT_LINK_ERRNOS = frozenset({errno.EXDEV, errno.EMLINK, errno.EPERM, errno.E
 class CopyAttributes:
     """The owner and mode of copied files; None preserves the source's.
 
-    With `ids`, an owner that is not mapped in the user namespace becomes its root.
+    With `ids`, an owner that has no mapping in the user namespace is replaced by the namespace's
+    root user.
     """
 
     __slots__ = ("_ids", "_mode", "_owner", "preserves_all")
@@ -59,7 +60,7 @@ class CopyAttributes:
 
     @property
     def inherits_group(self) -> bool:
-        """Whether such directories inherit the group of a setgid parent."""
+        """Whether newly created directories inherit the group of a setgid parent."""
         return self._owner is None
 
     def owner(self, status: os.stat_result) -> tuple[int, int]:
@@ -101,7 +102,7 @@ class CopyAttributes:
 
 
 class SourceDirectory:
-    """A directory to copy from: `view` lists it, and its files can be linked from `layers`."""
+    """A source directory: `view` is the merged view; files are hard-linked from `layers`."""
 
     __slots__ = ("layers", "view")
 
@@ -180,7 +181,7 @@ class Copier:
         resolved = ResolvedPath(self._root, path)
         try:
             return self._create_missing(
-                resolved, resolved.missing, template and _times(template)
+                resolved, resolved.missing, template and _get_times(template)
             ).path
         finally:
             resolved.close()
@@ -201,8 +202,8 @@ class Copier:
         status: os.stat_result,
     ) -> None:
         try:
-            target = self._create_missing(resolved, resolved.missing, _times(status))
-            target.times = _times(status)  # also if it existed, as in BuildKit
+            target = self._create_missing(resolved, resolved.missing, _get_times(status))
+            target.times = _get_times(status)  # even if it already existed, as in BuildKit
             self._copy_entries(source, target, path_filter, "", 0)
         finally:
             source.close()
@@ -220,7 +221,7 @@ class Copier:
             missing = resolved.missing
             if missing and not destination.endswith("/"):
                 missing, new_name = missing[:-1], missing[-1]
-            target = self._create_missing(resolved, missing, _times(status))
+            target = self._create_missing(resolved, missing, _get_times(status))
             self._copy_non_directory(source, name, status, target, new_name)
         finally:
             source.close()
@@ -235,16 +236,16 @@ class Copier:
     ) -> None:
         """Copy the included entries of a directory; `path` is its path as the filter sees it."""
         if depth > MAX_DEPTH:
-            raise OSError(errno.ELOOP, "directories nest too deep", path[:200])
+            raise OSError(errno.ELOOP, "directories are nested too deeply", path[:200])
         subdirs = []
-        with os.scandir(source.view) as items:
-            for item in items:
-                if item.is_dir(follow_symlinks=False):
-                    subdirs.append(item.name)
-                elif path_filter.includes_all or path_filter.includes(path + item.name):
-                    is_plain = item.is_file(follow_symlinks=False) or item.is_symlink()
+        with os.scandir(source.view) as entries:
+            for entry in entries:
+                if entry.is_dir(follow_symlinks=False):
+                    subdirs.append(entry.name)
+                elif path_filter.includes_all or path_filter.includes(path + entry.name):
+                    is_plain = entry.is_file(follow_symlinks=False) or entry.is_symlink()
                     self._copy_entry(
-                        source, item, target, may_link=is_plain and self._attributes.preserves_all
+                        source, entry, target, may_link=is_plain and self._attributes.preserves_all
                     )
         for name in subdirs:
             is_included = path_filter.includes_all or path_filter.includes(path + name)
@@ -256,18 +257,18 @@ class Copier:
     def _copy_entry(
         self,
         source: SourceDirectory,
-        item: os.DirEntry[str],
+        entry: os.DirEntry[str],
         target: LayerDirectory,
         *,
         may_link: bool,
     ) -> None:
         """Copy a non-directory entry. With `may_link`, try a hard link before any stat."""
         if may_link and source.layers:
-            self._remove_existing(target, item.name)
-            if _hard_link(source, item.name, target.ensure_upper(), item.name):
+            self._remove_existing(target, entry.name)
+            if _hard_link(source, entry.name, target.ensure_upper(), entry.name):
                 return
         self._copy_non_directory(
-            source, item.name, item.stat(follow_symlinks=False), target, item.name
+            source, entry.name, entry.stat(follow_symlinks=False), target, entry.name
         )
 
     def _copy_directory(
@@ -295,7 +296,7 @@ class Copier:
             if child_target.upper >= 0:
                 status = os.fstat(child_source.view)
                 self._attributes.apply(child_source.view, child_target.upper, status)
-                child_target.times = _times(status)
+                child_target.times = _get_times(status)
         finally:
             child_target.close()
             child_source.close()
@@ -313,7 +314,9 @@ class Copier:
         if kind == stat.S_IFSOCK:
             return
         if kind == stat.S_IFCHR and status.st_rdev == 0:
-            raise CopyConflict(f"{name}: a device 0:0 cannot be in a layer")
+            raise CopyConflict(
+                f"{name}: cannot copy character device 0:0, which overlayfs treats as a whiteout"
+            )
         self._remove_existing(target, new_name)
         directory = target.ensure_upper()
         if (
@@ -339,7 +342,7 @@ class Copier:
     def _link_to_earlier_copy(
         self, status: os.stat_result, target: LayerDirectory, name: str
     ) -> bool:
-        """Preserve a hard link to a file that is already copied; return False for the first."""
+        """Hard-link to an earlier copy of the same inode; return False if there is none."""
         identity = status.st_dev, status.st_ino
         path = f"{target.path.rstrip('/')}/{name}"
         first = self._copied.setdefault(identity, path)
@@ -376,7 +379,7 @@ class Copier:
             os.mknod(new_name, kind | 0o600, status.st_rdev, dir_fd=directory)
             os.chmod(new_name, self._attributes.mode(status), dir_fd=directory)
         os.chown(new_name, *self._attributes.owner(status), dir_fd=directory, follow_symlinks=False)
-        os.utime(new_name, ns=_times(status), dir_fd=directory, follow_symlinks=False)
+        os.utime(new_name, ns=_get_times(status), dir_fd=directory, follow_symlinks=False)
 
 
 def _open_in_layers(source: SourceDirectory, open_: Callable[[int], int]) -> tuple[int, list[int]]:
@@ -408,5 +411,5 @@ def _hard_link(source: SourceDirectory, name: str, directory: int, new_name: str
     return False
 
 
-def _times(status: os.stat_result) -> tuple[int, int]:
+def _get_times(status: os.stat_result) -> tuple[int, int]:
     return status.st_atime_ns, status.st_mtime_ns

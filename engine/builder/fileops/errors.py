@@ -33,7 +33,7 @@ def encode_error(error: Exception) -> str:
 
 def decode_error(text: str) -> SkepError:
     """Convert an encoded error to the exception that the builder raises."""
-    from engine.builder.dockerfile.errors import NoSuchSource  # noqa: PLC0415 20 ms for a worker
+    from engine.builder.dockerfile.errors import NoSuchSource  # noqa: PLC0415 slow to import
     from engine.core.errors import NoSpaceLeft  # noqa: PLC0415 as above
 
     kind, _, rest = text.partition(" ")
@@ -45,7 +45,7 @@ def decode_error(text: str) -> SkepError:
         case "space":
             return NoSpaceLeft(rest or "the layer of a build")
         case _:
-            return Internal(f"cannot read or write files of the build: {rest or 'no reason given'}")
+            return Internal(f"build file operation failed: {rest or 'no reason given'}")
 
 
 def _format_os_error(error: OSError) -> str:

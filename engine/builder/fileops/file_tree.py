@@ -10,9 +10,9 @@ from pathlib import Path
 class FileTree:
     """A file tree to read; paths and links are resolved as if the directory `root` were /.
 
-    `layers` are the directories that `root` shows, top first, if their files are only ever replaced
-    and never changed in place (a plain directory is its own layer). Copies then share these files
-    by hard links, and their digests are cached. () if this is not guaranteed.
+    `layers` are the directories that make up `root`, topmost first; a plain directory is its own
+    single layer. Set `layers` only if files are always replaced and never modified in place. Copies
+    can then hard-link the files, and their hashes can be cached.
     """
 
     root: Path

@@ -1,4 +1,4 @@
-"""The file operations of builds. Small jobs run in threads, large jobs in a worker process."""
+"""File operations of COPY, ADD and WORKDIR. Small jobs run in threads, large jobs in a worker."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from engine.builder.fileops.core.chown import NamedOwnerWithLink, resolve_owner
 from engine.builder.fileops.errors import decode_error, encode_error
 from engine.builder.fileops.file_tree import FileTree, NewLayer
 from engine.builder.fileops.hash_cache import (
-    cache_file_of,
+    get_cache_file,
     remove_stale_files,
     remove_temporary_files,
 )
@@ -71,15 +71,15 @@ class FileOps:
         keeps_parents: bool = False,
         with_owners: bool = False,
     ) -> str:
-        """Return the content hash of the files that a part selects.
+        """Return the content hash of the files that a `CopyPart` selects.
 
-        It covers names, file types, permissions, links and contents. Times do not count; owners
-        count only with `with_owners` (files of another stage).
+        It covers names, file types, permissions, links and contents. Times are ignored; owners
+        are hashed only with `with_owners` (files of another stage).
         Errors:  NoSuchSource, for a path without wildcards.
         """
         is_cacheable = tree.layers == (tree.root,) and not with_owners
-        cache_file = str(cache_file_of(self._cache_dir, tree.root)) if is_cacheable else ""
-        selection = _source_patterns(tree, part), list(exclude), keeps_parents, with_owners
+        cache_file = str(get_cache_file(self._cache_dir, tree.root)) if is_cacheable else ""
+        selection = _get_source_patterns(tree, part), list(exclude), keeps_parents, with_owners
 
         def run(processes: ProcessRunner) -> str:
             if cache_file and not os.path.exists(cache_file):
@@ -101,8 +101,8 @@ class FileOps:
     ) -> None:
         """Copy the parts into a layer, each from the tree at the same position in `trees`.
 
-        `ids` are the maps of the daemon's user namespace, whose ids the trees and the layer have on
-        disk.
+        `ids` are the ID maps of `--userns-remap`. Files in the trees and in the layer are owned by
+        the remapped host IDs.
         Errors:  NoSuchSource, InvalidArgument (a file where a directory is needed, no such user),
                  NoSpaceLeft. The layer is unusable afterwards.
         """
@@ -163,7 +163,7 @@ def _copy(
             (
                 stack.enter_context(_open_directory(tree.root)),
                 [stack.enter_context(_open_directory(path)) for path in tree.layers],
-                _source_patterns(tree, part),
+                _get_source_patterns(tree, part),
                 _may_unpack(part.source, action.unpack),
             )
             for tree, part in zip(trees, action.parts, strict=True)
@@ -178,7 +178,7 @@ def _copy(
             return
         scratch = Path(tempfile.mkdtemp(prefix="unpack-", dir=layer.upper.parent))
         stack.callback(delete_tree, scratch)
-        descriptors = [upper, *([lower] if lower >= 0 else []), *_descriptors(parts)]
+        descriptors = [upper, *([lower] if lower >= 0 else []), *_list_descriptors(parts)]
         run_job(processes, "copy", ((upper, lower, str(scratch)), *job_arguments), descriptors)
 
 
@@ -187,13 +187,13 @@ def _with_open_root(tree: FileTree, read: Callable[[int], Result]) -> Result:
         return read(root)
 
 
-def _descriptors(parts: Sequence[jobs.Part]) -> Iterator[int]:
+def _list_descriptors(parts: Sequence[jobs.Part]) -> Iterator[int]:
     for root, layers, _, _ in parts:
         yield root
         yield from layers
 
 
-def _source_patterns(tree: FileTree, part: CopyPart) -> list[str]:
+def _get_source_patterns(tree: FileTree, part: CopyPart) -> list[str]:
     """Return the patterns to read; names of here-documents and downloads are literal."""
     match part.source:
         case InlineFiles():

@@ -29,7 +29,7 @@ class DirectoryRecord:
     """The hashes of one directory, valid while its ctime and inode are unchanged.
 
     `attributes_hash` covers its extended attributes, and `files_hash` all entries except
-    subdirectories. `subdirs` are their names; `entries` are the other entries, marshalled.
+    subdirectories. `subdirs` lists the subdirectory names; `entries` holds the rest, marshalled.
     """
 
     __slots__ = ("attributes_hash", "ctime_ns", "entries", "files_hash", "inode", "subdirs")
@@ -62,7 +62,7 @@ class DirectoryRecord:
         )
 
 
-def cache_file_of(cache_dir: Path, root: Path) -> Path:
+def get_cache_file(cache_dir: Path, root: Path) -> Path:
     """Return the cache file of a tree."""
     return cache_dir / hashlib.sha256(os.fsencode(root)).hexdigest()[:32]
 
@@ -106,7 +106,7 @@ class HashCache:
         """Store a new record, and drop the records of removed subdirectories."""
         previous = self._directories.get(path)
         if previous is not None:
-            for name in set(previous[4]).difference(directory.subdirs):
+            for name in set(DirectoryRecord(*previous).subdirs).difference(directory.subdirs):
                 self._remove_subtree(f"{path}/{name}")
         self._directories[path] = directory.to_tuple()
         self._dirty.append(path)
@@ -118,8 +118,9 @@ class HashCache:
         limit_ns = time.time_ns() - _TICK_NS
         for path in self._dirty:
             record = self._directories.get(path)
-            if record is not None and record[0] > limit_ns:
-                self._directories[path] = (0, *record[1:])  # too recent to trust: rehash
+            if record is not None and DirectoryRecord(*record).ctime_ns > limit_ns:
+                # Another change could still get the same ctime. Clear it to force a rehash.
+                self._directories[path] = (0, *record[1:])
         self._dirty = []
         content = marshal.dumps((VERSION, self._directories))
         header = self._root + b"\n" + zlib.crc32(content).to_bytes(4, "big")
@@ -132,7 +133,7 @@ class HashCache:
             removed = pending.pop()
             record = self._directories.pop(removed, None)
             if record is not None:
-                pending += [f"{removed}/{name}" for name in record[4]]
+                pending += [f"{removed}/{name}" for name in DirectoryRecord(*record).subdirs]
 
 
 def _load(file: str) -> dict[str, _Packed]:

@@ -1,4 +1,4 @@
-"""The file jobs of a build, which run in a thread or in the worker process.
+"""The hash and copy jobs of COPY and ADD, which run in a thread or in the worker process.
 
 All arguments can be marshalled; descriptors refer to open directories. A daemon of the previous
 release may call `digest` and `copy` by name, so their names and parameter order must not change.
@@ -22,9 +22,9 @@ TYPE_CHECKING = False  # importing typing would slow down the worker process
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    # An open tree, the layers to hard-link its files from, paths, and whether to unpack archives.
+    # (root fd, fds of the layers to hard-link files from, source paths, whether to unpack archives)
     Part = tuple[int, Sequence[int], Sequence[str], bool]
-    # The upper directory, the lower directory or -1, a scratch directory on the same file system.
+    # (upper directory fd, lower directory fd or -1, scratch directory on the same file system)
     Layer = tuple[int, int, str]
 
 # A thread finishes this much work in the time that a worker process needs to start.
@@ -68,12 +68,13 @@ def copy(
 ) -> None:
     """Copy parts into a layer.
 
-    `ids` is the text form of the daemon's user namespace maps. `owner` has host ids.
+    `ids` is the text form of the daemon's user namespace maps. `owner` is a host (uid, gid).
     Errors:  MissingPath, CopyConflict, InvalidArgument, OSError.
     """
     maps = IdMaps.from_text(ids)
     container_owner = maps.to_container(*owner) if maps and owner else owner
-    target = LayerDirectory.open_root(layer[0], layer[1])
+    upper, lower, _ = layer
+    target = LayerDirectory.open_root(upper, lower)
     try:
         copier = Copier(target, CopyAttributes(owner, ChmodSpec(mode) if mode else None, maps))
         for root, layers, paths, unpacks in parts:
@@ -96,7 +97,8 @@ def make_directory(
     layer: Layer, path: str, owner: tuple[int, int] | None, ids: IdMaps | None
 ) -> None:
     """Create a directory and its missing parents. Errors: CopyConflict, OSError."""
-    target = LayerDirectory.open_root(layer[0], layer[1])
+    upper, lower, _ = layer
+    target = LayerDirectory.open_root(upper, lower)
     try:
         Copier(target, CopyAttributes(owner, None, ids)).make_directory(path, None)
     finally:

@@ -2,7 +2,7 @@
 
 The layer is written as overlayfs would write it: a directory that exists only in the lower layers
 is copied up with its attributes before an entry is added. Nothing else may write to the layer
-meanwhile. The worker process imports this module.
+meanwhile. The worker process imports this module, so its imports must stay fast.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ import stat
 from engine.builder.fileops.select_sources import DIRECTORY_FLAGS, MAX_DEPTH
 from engine.builder.fileops.xattrs import read_xattrs, set_xattr
 
-_NONE = -1
-_MAX_LINKS = 40
+_NO_FD = -1
+_MAX_SYMLINKS = 40
 _NEW_DIRECTORY_MODE = 0o755
 _OPAQUE = "trusted.overlay.opaque"
 
@@ -28,7 +28,7 @@ class LayerDirectory:
     """A directory, open in the new layer (`upper`) and in the lower layers (`lower`).
 
     A descriptor is -1 where the directory does not exist. `close` sets `times` (atime and mtime in
-    ns), because adding entries changes them.
+    ns), because adding entries changes the directory's times.
     """
 
     __slots__ = ("_is_new", "lower", "name", "parent", "times", "upper")
@@ -53,11 +53,15 @@ class LayerDirectory:
     @classmethod
     def open_root(cls, upper: int, lower: int) -> LayerDirectory:
         """Return the root directory. An empty layer copies the lower root's attributes."""
-        if lower != _NONE and not os.listdir(upper):
+        if lower != _NO_FD and not os.listdir(upper):
             copy_up_attributes(lower, upper)
         status = os.fstat(upper)
         return cls(
-            None, "", os.dup(upper), os.dup(lower) if lower != _NONE else _NONE, _times(status)
+            None,
+            "",
+            os.dup(upper),
+            os.dup(lower) if lower != _NO_FD else _NO_FD,
+            _get_times(status),
         )
 
     @property
@@ -70,7 +74,7 @@ class LayerDirectory:
         if self._is_new:
             return None
         for directory in (self.upper, self.lower):
-            if directory != _NONE:
+            if directory != _NO_FD:
                 try:
                     status = os.stat(name, dir_fd=directory, follow_symlinks=False)
                 except FileNotFoundError:
@@ -83,7 +87,7 @@ class LayerDirectory:
         try:
             return (
                 os.readlink(name, dir_fd=self.upper)
-                if self.upper != _NONE
+                if self.upper != _NO_FD
                 else self._read_lower_link(name)
             )
         except FileNotFoundError:
@@ -92,17 +96,19 @@ class LayerDirectory:
     def enter(self, name: str) -> LayerDirectory:
         """Open an existing subdirectory. The caller must close it."""
         upper = _open_directory(name, self.upper)
-        lower = _NONE if upper != _NONE and _is_opaque(upper) else _open_directory(name, self.lower)
-        status = os.fstat(upper if upper != _NONE else lower)
-        return LayerDirectory(self, name, upper, lower, _times(status))
+        lower = (
+            _NO_FD if upper != _NO_FD and _is_opaque(upper) else _open_directory(name, self.lower)
+        )
+        status = os.fstat(upper if upper != _NO_FD else lower)
+        return LayerDirectory(self, name, upper, lower, _get_times(status))
 
     def new_child(self, name: str) -> LayerDirectory:
         """Return a missing subdirectory, which is created when it gets its first entry."""
-        return LayerDirectory(self, name, _NONE, _NONE, is_new=True)
+        return LayerDirectory(self, name, _NO_FD, _NO_FD, is_new=True)
 
     def ensure_upper(self) -> int:
         """Return the descriptor in the new layer, creating the directory and its parents."""
-        if self.upper == _NONE:
+        if self.upper == _NO_FD:
             assert self.parent is not None
             parent_fd = self.parent.ensure_upper()
             # A directory that replaces a whiteout must be opaque, to keep lower entries hidden.
@@ -111,13 +117,13 @@ class LayerDirectory:
             self.upper = os.open(self.name, DIRECTORY_FLAGS, dir_fd=parent_fd)
             if is_opaque:
                 os.setxattr(self.upper, _OPAQUE, b"y")
-            if self.lower != _NONE:
+            if self.lower != _NO_FD:
                 copy_up_attributes(self.lower, self.upper)
         return self.upper
 
     def unlink(self, name: str) -> bool:
         """Delete a non-directory entry from the new layer; return whether it existed."""
-        if self.upper == _NONE or self._is_new:
+        if self.upper == _NO_FD or self._is_new:
             return False
         try:
             os.unlink(name, dir_fd=self.upper)
@@ -127,11 +133,11 @@ class LayerDirectory:
 
     def close(self) -> None:
         """Set the times and close the directory. Its parents stay open."""
-        if self.upper != _NONE:
+        if self.upper != _NO_FD:
             if self.times is not None:
                 os.utime(self.upper, ns=self.times)
             os.close(self.upper)
-        if self.lower != _NONE:
+        if self.lower != _NO_FD:
             os.close(self.lower)
 
     def _read_lower_link(self, name: str) -> str:
@@ -204,7 +210,7 @@ class ResolvedPath:
                 self.missing.append(part)
             elif stat.S_ISLNK(status.st_mode):
                 links += 1
-                if links > _MAX_LINKS:
+                if links > _MAX_SYMLINKS:
                     raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
                 target = self.directory.read_link(part)
                 if target.startswith("/"):
@@ -225,36 +231,36 @@ class ResolvedPath:
 
     def _enter(self, name: str) -> None:
         if len(self._entered) > MAX_DEPTH:
-            raise OSError(errno.ELOOP, "directories nest too deep", name)
+            raise OSError(errno.ELOOP, "directories are nested too deeply", name)
         self.directory = self.directory.enter(name)
         self._entered.append(self.directory)
 
 
 def copy_up_attributes(source: int, target: int) -> None:
-    """Give an open directory the owner, attributes, mode and times of another."""
+    """Copy the owner, xattrs, mode and times from one open directory to another."""
     status = os.fstat(source)
     os.fchown(target, status.st_uid, status.st_gid)
     for name, value in read_xattrs(source).items():
         set_xattr(target, name, value)
     os.fchmod(target, stat.S_IMODE(status.st_mode))
-    os.utime(target, ns=_times(status))
+    os.utime(target, ns=_get_times(status))
 
 
-def _times(status: os.stat_result) -> tuple[int, int]:
+def _get_times(status: os.stat_result) -> tuple[int, int]:
     return status.st_atime_ns, status.st_mtime_ns
 
 
 def _open_directory(name: str, parent: int) -> int:
     """Open a subdirectory; return -1 if it does not exist."""
-    if parent == _NONE:
-        return _NONE
+    if parent == _NO_FD:
+        return _NO_FD
     try:
         return os.open(name, DIRECTORY_FLAGS, dir_fd=parent)
     except (FileNotFoundError, NotADirectoryError):
-        return _NONE
+        return _NO_FD
     except OSError as error:
-        if error.errno == errno.ELOOP:  # a link
-            return _NONE
+        if error.errno == errno.ELOOP:  # a symlink
+            return _NO_FD
         raise
 
 

@@ -1,7 +1,7 @@
 """Resolve the source paths of a COPY or a mount, with wildcards, to files and directories.
 
 Paths are resolved as if the tree's root were /. Symlinks inside a matched directory are never
-followed. The worker process imports this module.
+followed. The worker process imports this module, so its imports must stay fast.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ _NO_FILTER = PathFilter()
 class SourceMatch:
     """A matched file or directory: its path in the tree, and the name of its copy.
 
-    A directory stands for the part of its contents that `filter` includes.
+    For a directory, `filter` selects the entries to copy.
     """
 
     __slots__ = ("filter", "name", "path")
@@ -134,13 +134,13 @@ def read_small_file(root: int, path: str, limit: int) -> bytes | None:
 
 def _select(root: int, path: str, exclude: PathPatterns | None) -> Iterator[SourceMatch]:
     path_filter = PathFilter(exclude=exclude) if exclude else _NO_FILTER
-    clean = posixpath.normpath("/" + path.lstrip("/"))
-    if not _is_pattern(clean):
-        name = _unescape(clean)
+    normalized = posixpath.normpath("/" + path.lstrip("/"))
+    if not _is_pattern(normalized):
+        name = _unescape(normalized)
         os.close(open_source(root, name, os.O_PATH))
         yield SourceMatch(name, posixpath.basename(name), path_filter)
         return
-    for match in _glob(root, clean):
+    for match in _glob(root, normalized):
         name = posixpath.basename(match)
         if exclude is None or not exclude.matches(name):
             yield SourceMatch(match, name, path_filter)
@@ -155,16 +155,16 @@ def _select_with_parents(
     parent, pivot, rest = path.partition(_PIVOT)
     if not pivot:
         parent, rest = "/", path
-    clean = posixpath.normpath("/" + rest.lstrip("/"))[1:]
-    if clean and not _is_pattern(parent) and not _is_pattern(clean):
-        full_path = posixpath.join(posixpath.normpath("/" + parent.lstrip("/")), clean)
+    normalized = posixpath.normpath("/" + rest.lstrip("/"))[1:]
+    if normalized and not _is_pattern(parent) and not _is_pattern(normalized):
+        full_path = posixpath.join(posixpath.normpath("/" + parent.lstrip("/")), normalized)
         os.close(open_source(root, _unescape(full_path), os.O_PATH))
     prefix = []
-    for part in clean.split("/")[:-1]:
+    for part in normalized.split("/")[:-1]:
         if _is_pattern(part):
             break
         prefix.append(_unescape(part))
-    path_filter = PathFilter(PathPatterns([clean]) if clean else None, exclude, prefix)
+    path_filter = PathFilter(PathPatterns([normalized]) if normalized else None, exclude, prefix)
     for match in _select(root, parent, None):
         yield SourceMatch(match.path, match.name, path_filter)
 

@@ -42,7 +42,8 @@ def set_xattr(fd: int, name: str, value: bytes) -> None:
 def remove_xattrs(root: str) -> None:
     """Remove all attributes below a directory, except capabilities and the host's SELinux labels.
 
-    Archivers record the origin of downloads and the like, which does not belong in an image.
+    Archives may carry host-specific xattrs, such as a download's origin, which do not belong in an
+    image.
     """
     pending = [root]
     while pending:

@@ -29,19 +29,21 @@ def check_instruction(instruction: Instruction, linter: Linter, *, has_shell: bo
     """Check one instruction; `has_shell` is true if a SHELL precedes it in its stage."""
     name, lines = instruction.name, instruction.lines
     if name == "MAINTAINER":
-        text = "Maintainer instruction is deprecated in favor of using label"
-        linter.warn(rules.MAINTAINER_DEPRECATED, lines, text)
+        message = "Maintainer instruction is deprecated in favor of using label"
+        linter.warn(rules.MAINTAINER_DEPRECATED, lines, message)
     elif isinstance(instruction, CmdOrEntrypoint):
         if instruction.command.shell_text is not None and not has_shell:
-            text = (
+            message = (
                 f"JSON arguments recommended for {name} to prevent unintended behavior "
                 "related to OS signals"
             )
-            linter.warn(rules.JSON_ARGS, lines, text)
+            linter.warn(rules.JSON_ARGS, lines, message)
     elif isinstance(instruction, KeyValueInstruction):
         if instruction.is_legacy:
-            text = f'"{name} key=value" should be used instead of legacy "{name} key value" format'
-            linter.warn(rules.LEGACY_KEY_VALUE, lines, text)
+            message = (
+                f'"{name} key=value" should be used instead of legacy "{name} key value" format'
+            )
+            linter.warn(rules.LEGACY_KEY_VALUE, lines, message)
         if name == "ENV":
             _check_secrets(instruction, [key for key, _ in instruction.pairs], linter)
     elif isinstance(instruction, Arg):
@@ -53,25 +55,25 @@ def check_instruction(instruction: Instruction, linter: Linter, *, has_shell: bo
 def _check_secrets(instruction: Instruction, keys: Sequence[str], linter: Linter) -> None:
     for key in keys:
         if _SECRET.search(key) and not _NOT_SECRET.search(key):
-            text = (
+            message = (
                 "Do not use ARG or ENV instructions for sensitive data "
                 f'({instruction.name} "{key}")'
             )
-            linter.warn(rules.SECRETS_USED, instruction.lines, text)
+            linter.warn(rules.SECRETS_USED, instruction.lines, message)
 
 
 def _check_ports(instruction: SimpleInstruction, linter: Linter) -> None:
     for port in instruction.words:
         _, _, protocol = port.partition("/")
         if "$" not in protocol and protocol != protocol.lower():
-            text = f"Defined protocol '{port}' in EXPOSE instruction should be lowercase"
-            linter.warn(rules.EXPOSE_PROTO_CASING, instruction.lines, text)
+            message = f"Defined protocol '{port}' in EXPOSE instruction should be lowercase"
+            linter.warn(rules.EXPOSE_PROTO_CASING, instruction.lines, message)
         if ":" in port and "$" not in port:
-            text = (
+            message = (
                 "EXPOSE instruction should not define an IP address or host-port mapping, "
                 f"found '{port}'"
             )
-            linter.warn(rules.EXPOSE_INVALID_FORMAT, instruction.lines, text)
+            linter.warn(rules.EXPOSE_INVALID_FORMAT, instruction.lines, message)
 
 
 def check_repeated_instructions(stage: Stage, linter: Linter) -> None:
@@ -81,9 +83,9 @@ def check_repeated_instructions(stage: Stage, linter: Linter) -> None:
         name = instruction.name
         if name in _SINGLE_USE:
             if name in last:
-                text = (
+                message = (
                     f"Multiple {name} instructions should not be used in the same stage "
                     "because only the last one will be used"
                 )
-                linter.warn(rules.MULTIPLE_INSTRUCTIONS, last[name], text)
+                linter.warn(rules.MULTIPLE_INSTRUCTIONS, last[name], message)
             last[name] = instruction.lines

@@ -1,4 +1,4 @@
-"""Run the lint rules that need only the Dockerfile; `plan_checks.py` has those that need a plan."""
+"""Run the build checks that need only the Dockerfile. `plan_checks.py` has the remaining checks."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _CHECK = re.compile(r"check\s*=\s*(\S.*)")
 
 
 def create_linter(dockerfile: Dockerfile, setting: str | None = None) -> Linter:
-    """Create a linter configured by the `# check=` directive, or by the client's `setting`.
+    """Create a linter configured by the `# check=` directive, which `setting` overrides if given.
 
     Errors:  DockerfileError for a malformed setting.
     """
@@ -86,8 +86,8 @@ def _check_statements(dockerfile: Dockerfile, linter: Linter) -> None:
         kind, keys = names.get(statement.lines.first, ("", [""]))
         if keys[0] and statement.comments and statement.comments[-1].split(None, 1)[0] not in keys:
             key = "<arg_key>" if keys[1:] else keys[0]
-            text = f"Comment for {kind} should follow the format: `# {key} <description>`"
-            linter.warn(rules.DEFINITION_DESCRIPTION, statement.lines, text)
+            message = f"Comment for {kind} should follow the format: `# {key} <description>`"
+            linter.warn(rules.DEFINITION_DESCRIPTION, statement.lines, message)
 
 
 def _check_casing(dockerfile: Dockerfile, linter: Linter) -> None:
@@ -99,5 +99,5 @@ def _check_casing(dockerfile: Dockerfile, linter: Linter) -> None:
     casing = "lowercase" if is_lower else "uppercase"
     for node, word in zip(nodes, words, strict=True):
         if not (word.islower() if is_lower else word.isupper()):
-            text = f"Command '{word}' should match the case of the command majority ({casing})"
-            linter.warn(rules.CONSISTENT_CASING, node.lines, text)
+            message = f"Command '{word}' should match the case of the command majority ({casing})"
+            linter.warn(rules.CONSISTENT_CASING, node.lines, message)

@@ -16,7 +16,7 @@ _MAX_ATTEMPTS = 100
 
 def may_suggest(linter: Linter, defined: Collection[str]) -> bool:
     """Return whether a search for a similar name is cheap enough."""
-    return len(defined) <= _MAX_VARIABLES and linter.attempts < _MAX_ATTEMPTS
+    return len(defined) <= _MAX_VARIABLES and linter.warn_count < _MAX_ATTEMPTS
 
 
 def check_variables(
@@ -29,21 +29,21 @@ def check_variables(
     """
     for name in sorted(undefined):
         hint = suggest(name, defined, "$") if may_suggest(linter, defined) else ""
-        text = f"Usage of undefined variable '${name}'{hint}"
-        linter.warn(rules.UNDEFINED_VAR, lines, text)
+        message = f"Usage of undefined variable '${name}'{hint}"
+        linter.warn(rules.UNDEFINED_VAR, lines, message)
 
 
 def check_workdir(linter: Linter, lines: LineRange, path: str) -> None:
     """Warn if the first WORKDIR of a stage and its parent stages is relative."""
     if not path.startswith("/"):
-        text = f'Relative workdir "{path}" can have unexpected results if the base image changes'
-        linter.warn(rules.WORKDIR_RELATIVE_PATH, lines, text)
+        message = f'Relative workdir "{path}" can have unexpected results if the base image changes'
+        linter.warn(rules.WORKDIR_RELATIVE_PATH, lines, message)
 
 
 def warn_ignored_source(linter: Linter, lines: LineRange, name: str, path: str) -> None:
     """Warn that the ignore file excludes a source of COPY or ADD."""
-    text = f'Attempting to {name.capitalize()} file "{path}" that is excluded by .dockerignore'
-    linter.warn(rules.COPY_IGNORED_FILE, lines, text)
+    message = f'Attempting to {name.capitalize()} file "{path}" that is excluded by .dockerignore'
+    linter.warn(rules.COPY_IGNORED_FILE, lines, message)
 
 
 def check_base_platform(
@@ -51,5 +51,5 @@ def check_base_platform(
 ) -> None:
     """Warn if a base image's platform (`os/architecture`) differs from the target platform."""
     if expected != actual:
-        text = f'Base image {image} was pulled with platform "{actual}", expected "{expected}"'
-        linter.warn(rules.INVALID_BASE_PLATFORM, lines, f"{text} for current build")
+        message = f'Base image {image} was pulled with platform "{actual}", expected "{expected}"'
+        linter.warn(rules.INVALID_BASE_PLATFORM, lines, f"{message} for current build")

@@ -25,7 +25,7 @@ _PLATFORM = {
     "OSVERSION": "",
 }
 _BUILTIN_ARGS = {
-    f"{side}{part}": _PLATFORM[part] for side in ("BUILD", "TARGET") for part in _PLATFORM
+    f"{prefix}{part}": _PLATFORM[part] for prefix in ("BUILD", "TARGET") for part in _PLATFORM
 }
 
 
@@ -37,19 +37,19 @@ def check_stage_names(stages: Sequence[Stage], linter: Linter) -> None:
             continue
         from_keyword, *_, as_keyword, name = stage.text.split()
         if name != name.lower():
-            text = f"Stage name '{name}' should be lowercase"
-            linter.warn(rules.STAGE_NAME_CASING, stage.lines, text)
+            message = f"Stage name '{name}' should be lowercase"
+            linter.warn(rules.STAGE_NAME_CASING, stage.lines, message)
         if (from_keyword.islower() and not as_keyword.islower()) or (
             from_keyword.isupper() and not as_keyword.isupper()
         ):
-            text = f"'{as_keyword}' and '{from_keyword}' keywords' casing do not match"
-            linter.warn(rules.FROM_AS_CASING, stage.lines, text)
+            message = f"'{as_keyword}' and '{from_keyword}' keywords' casing do not match"
+            linter.warn(rules.FROM_AS_CASING, stage.lines, message)
         if stage.alias in _RESERVED:
-            text = f'Stage name should not use the same name as reserved stage "{stage.alias}"'
-            linter.warn(rules.RESERVED_STAGE_NAME, stage.lines, text)
+            message = f'Stage name should not use the same name as reserved stage "{stage.alias}"'
+            linter.warn(rules.RESERVED_STAGE_NAME, stage.lines, message)
         if stage.alias in seen:
-            text = f'Duplicate stage name "{stage.alias}", stage names should be unique'
-            linter.warn(rules.DUPLICATE_STAGE_NAME, stage.lines, text)
+            message = f'Duplicate stage name "{stage.alias}", stage names should be unique'
+            linter.warn(rules.DUPLICATE_STAGE_NAME, stage.lines, message)
         seen.add(stage.alias)
 
 
@@ -57,38 +57,38 @@ def check_bases(dockerfile: Dockerfile, linter: Linter) -> None:
     """Check the variables and platform of each FROM, using the ARG defaults."""
     names = {name for argument in dockerfile.arguments for name, _ in argument.variables}
     budget = ExpansionBudget()
-    defaults = _default_args(dockerfile, budget)
+    defaults = _compute_default_args(dockerfile, budget)
     for stage in dockerfile.stages:
         undefined: set[str] = set()
         image = _try_expand(stage.image, defaults, dockerfile.escape, undefined, budget)
         _try_expand(stage.platform, defaults, dockerfile.escape, undefined, budget)
         for name in sorted(undefined - names):
             hint = suggest(name, [*names, *_BUILTIN_ARGS]) if may_suggest(linter, names) else ""
-            text = f"FROM argument '{name}' is not declared{hint}"
-            linter.warn(rules.UNDEFINED_ARG_IN_FROM, stage.lines, text)
+            message = f"FROM argument '{name}' is not declared{hint}"
+            linter.warn(rules.UNDEFINED_ARG_IN_FROM, stage.lines, message)
         if image is not None and not _is_valid_reference(image):
-            text = (
+            message = (
                 f"Default value for ARG {stage.image} results in empty or invalid base image name"
             )
-            linter.warn(rules.INVALID_DEFAULT_ARG, stage.lines, text)
+            linter.warn(rules.INVALID_DEFAULT_ARG, stage.lines, message)
         _check_platform(stage, linter)
 
 
 def _check_platform(stage: Stage, linter: Linter) -> None:
     if _TARGET_PLATFORM.fullmatch(stage.platform):
-        text = (
+        message = (
             f"Setting platform to predefined {stage.platform} in FROM is redundant "
             "as this is the default behavior"
         )
-        linter.warn(rules.REDUNDANT_TARGET_PLATFORM, stage.lines, text)
+        linter.warn(rules.REDUNDANT_TARGET_PLATFORM, stage.lines, message)
     elif stage.platform and "$" not in stage.platform:
         parts = stage.platform.split("/")[:2]  # allowed in a stage named for its platform
         if not any(part in stage.alias for part in parts):
-            text = f'FROM --platform flag should not use constant value "{stage.platform}"'
-            linter.warn(rules.CONSTANT_PLATFORM, stage.lines, text)
+            message = f'FROM --platform flag should not use constant value "{stage.platform}"'
+            linter.warn(rules.CONSTANT_PLATFORM, stage.lines, message)
 
 
-def _default_args(dockerfile: Dockerfile, budget: ExpansionBudget) -> dict[str, str]:
+def _compute_default_args(dockerfile: Dockerfile, budget: ExpansionBudget) -> dict[str, str]:
     """Return the values that the global ARGs have without any `--build-arg`."""
     values = dict(_BUILTIN_ARGS)
     for argument in dockerfile.arguments:

@@ -44,7 +44,10 @@ class LintWarning:
 
 @dataclass(frozen=True, slots=True)
 class LintConfig:
-    """Rules to skip and experimental rules to run, by name or "all"; whether warnings are fatal."""
+    """The settings of `# check=`.
+
+    `skipped` and `experimental` hold rule names or "all". `is_error` makes warnings fatal.
+    """
 
     skipped: frozenset[str] = frozenset()
     experimental: frozenset[str] = frozenset()
@@ -89,7 +92,7 @@ class Linter:
         self._config = config or LintConfig()
         self._skipped = skipped or {}
         self._warnings: dict[LintWarning, None] = {}
-        self.attempts = 0  # calls of `warn`, including skipped rules
+        self.warn_count = 0  # calls of `warn`, including skipped rules
 
     @property
     def warnings(self) -> list[LintWarning]:
@@ -98,7 +101,7 @@ class Linter:
 
     def warn(self, rule: LintRule, lines: LineRange, text: str) -> None:
         """Record a warning, unless its rule is disabled or skipped for this instruction."""
-        self.attempts += 1
+        self.warn_count += 1
         if len(self._warnings) >= _MAX_WARNINGS:
             return
         skipped = self._skipped.get(lines.first, frozenset())

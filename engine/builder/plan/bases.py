@@ -8,7 +8,7 @@ from dataclasses import replace
 from msgspec import UNSET, structs
 
 from api.types.containers import ContainerConfig
-from engine.builder.dockerfile.image_config import variables_of, with_variables
+from engine.builder.dockerfile.image_config import get_variables, with_variables
 from engine.builder.dockerfile.instructions import Copy, Instruction, Run, SimpleInstruction
 from engine.builder.linter.plan_checks import check_base_platform
 from engine.builder.plan.dependencies import resolve_from_flag
@@ -16,7 +16,7 @@ from engine.builder.plan.paths import to_absolute
 from engine.builder.plan.resolve_name import SCRATCH
 from engine.builder.plan.scope import PlatformScope
 from engine.builder.plan.stages import ResolvedStage
-from engine.builder.plan.state import StageState, step_id
+from engine.builder.plan.state import StageState, compute_step_id
 from engine.builder.plan.steps import (
     BaseImage,
     BuildStep,
@@ -67,15 +67,15 @@ def start_stage(
     if resolved.stage.reset and not resolved.is_replaced:
         state = apply_reset(state, resolved.stage.reset)
     config = state.config
-    if "PATH" not in variables_of(config):
+    if "PATH" not in get_variables(config):
         config = with_variables(config, {"PATH": _DEFAULT_PATH})
-    variables = {**state.variables, **variables_of(config)}
+    variables = {**state.variables, **get_variables(config)}
     directory = to_absolute("/", config.WorkingDir)
     return replace(state.with_config(config), variables=variables, directory=directory)
 
 
 def resolve_from_source(state: StageState, name: str) -> tuple[StageState, Source]:
-    """Resolve `COPY --from` or a mount's `from`, adding a step if it names an image.
+    """Resolve `COPY --from` or `--mount=from=`, adding a step if it refers to an image.
 
     Errors:  InvalidArgument.
     """
@@ -89,7 +89,9 @@ def resolve_from_source(state: StageState, name: str) -> tuple[StageState, Sourc
         return state, origin
     image = state.scope.images[origin] if origin else None
     action = _use_image_action(image)
-    step = BuildStep(id=step_id(action, None), name=f"FROM {action.reference}", action=action)
+    step = BuildStep(
+        id=compute_step_id(action, None), name=f"FROM {action.reference}", action=action
+    )
     return replace(state, steps=(*state.steps, step)), StepFiles(step.id)
 
 

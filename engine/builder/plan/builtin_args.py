@@ -31,7 +31,7 @@ def is_enabled(build_args: Mapping[str, str | None], name: str) -> bool:
 
 
 def check_build_args(build_args: Mapping[str, str | None], dockerfile: Dockerfile) -> list[str]:
-    """Return a warning for each `BUILDKIT_` argument that neither builder nor Dockerfile uses."""
+    """Return a warning for each `BUILDKIT_` build argument that is invalid or unused."""
     instructions = [
         instruction for stage in dockerfile.stages for instruction in stage.instructions
     ]

@@ -1,4 +1,4 @@
-"""Instructions that change only the image's configuration.
+"""Apply the instructions that change only the image config: ARG, ENV, LABEL, CMD and others.
 
 The history entries match BuildKit's.
 """
@@ -33,7 +33,7 @@ from engine.builder.dockerfile.instructions import (
 from engine.builder.plan.state import StageState
 from engine.core.containers.health import format_duration
 
-_PORT_BYTES = 200
+_PORT_BYTES = 200  # estimated memory per exposed port, charged to the expansion budget
 
 
 def apply_arg(state: StageState, instruction: Arg) -> StageState:
@@ -47,7 +47,7 @@ def apply_arg(state: StageState, instruction: Arg) -> StageState:
         else:
             value = state.scope.arguments.get(name)
         if value is not None:
-            state.scope.budget.spend_on([name, value])
+            state.scope.budget.charge_strings([name, value])
             state.variables[name] = value
         state.arguments[name] = None
         entries.append(name if value is None else f"{name}={value}")
@@ -71,7 +71,7 @@ def apply_env_or_label(state: StageState, instruction: KeyValueInstruction) -> S
 
 def apply_cmd_or_entrypoint(state: StageState, instruction: CmdOrEntrypoint) -> StageState:
     """Apply CMD or ENTRYPOINT. An ENTRYPOINT clears a CMD inherited from the base."""
-    args = command_args(state, instruction.command)
+    args = to_argv(state, instruction.command)
     if instruction.name == "CMD":
         state = replace(state, has_cmd=True)
         state = state.with_config(structs.replace(state.config, Cmd=args, ArgsEscaped=True))
@@ -98,7 +98,7 @@ def apply_simple_instruction(state: StageState, instruction: SimpleInstruction) 
     match instruction.name:
         case "EXPOSE":
             ports = parse_ports(port for word in words for port in word.split())
-            state.scope.budget.spend(_PORT_BYTES * len(ports))
+            state.scope.budget.charge(_PORT_BYTES * len(ports))
             config, history_text = with_ports(config, ports), f"[{' '.join(ports)}]"
         case "VOLUME":
             config = with_volumes(config, words)
@@ -115,11 +115,11 @@ def apply_simple_instruction(state: StageState, instruction: SimpleInstruction) 
     return state.with_config(config).with_history(f"{instruction.name} {history_text}")
 
 
-def command_args(state: StageState, command: CommandSpec) -> list[str]:
+def to_argv(state: StageState, command: CommandSpec) -> list[str]:
     """Return a command's argv; the shell form runs in the stage's shell."""
     if command.shell_text is None:
         return list(command.args)
-    state.scope.budget.spend_on(state.config.Shell or ())
+    state.scope.budget.charge_strings(state.config.Shell or ())
     return shell_command(state.config, command.shell_text)
 
 

@@ -1,4 +1,4 @@
-"""Plan the steps of COPY, ADD and WORKDIR."""
+"""Plan the steps of COPY (`--from`, `--link`, `--chown`, `--parents`), ADD and WORKDIR."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def apply_workdir(state: StageState, instruction: SimpleInstruction) -> StageSta
         check_workdir(state.scope.linter, instruction.lines, workdir)
     state = state.with_config(with_workdir(state.config, workdir))
     path = to_absolute("/", state.config.WorkingDir)
-    state.scope.budget.spend_on([path, path])
+    state.scope.budget.charge_strings([path, path])
     state = replace(state, directory=path, has_workdir=True)
     if path != "/":
         state = state.with_layer_step(MakeDirectory(path=path, user=state.config.User), instruction)
@@ -65,8 +65,8 @@ def apply_copy(state: StageState, instruction: Copy) -> StageState:
         mode=mode,
         exclude=tuple(map(state.expand_word, instruction.exclude)),
         keeps_parents=instruction.parents,
-        # User names are looked up in the lower layers, so such a copy depends on them. BuildKit
-        # does not link a copy with --chmod either, so existing directories keep their owners.
+        # `COPY --link` is ignored with a named owner, which must be looked up in the lower layers.
+        # As in BuildKit, it is also ignored with --chmod, so existing directories keep owners.
         is_link=instruction.link and not mode and _NUMERIC_OWNER.fullmatch(owner) is not None,
         is_add=is_add,
         unpack=instruction.unpack if isinstance(instruction, Add) else False,
@@ -74,12 +74,12 @@ def apply_copy(state: StageState, instruction: Copy) -> StageState:
     flags = ["--parents"] if instruction.parents else []
     flags += [f"--chown={owner}"] if owner else []
     flags += [f"--chmod={mode}"] if mode else []
-    text = " ".join(
+    history_text = " ".join(
         [instruction.name, *flags, *map(redact_credentials, sources), target, "# buildkit"]
     )
-    state.scope.budget.spend_on([action.destination])
+    state.scope.budget.charge_strings([action.destination])
     _check_ignored(state, instruction, action)
-    return state.with_layer_step(action, instruction).with_history(text, has_layer=True)
+    return state.with_layer_step(action, instruction).with_history(history_text, has_layer=True)
 
 
 def _check_checksum(instruction: Copy, sources: list[str]) -> None:
@@ -109,9 +109,9 @@ def _build_parts(
     parts: list[CopyPart] = []
     for path in sources:
         if path in heredocs:
-            part = _heredoc_part(state, heredocs[path])
+            part = _create_heredoc_part(state, heredocs[path])
         elif isinstance(instruction, Add) and (is_git_url(path) or is_http_url(path)):
-            part = CopyPart(source=_remote_source(state, instruction, path))
+            part = CopyPart(source=_create_remote_source(state, instruction, path))
         elif is_git_url(path) or is_http_url(path):
             kind = "a git ref" if is_git_url(path) else "a URL"
             raise InvalidArgument(f"source can't be {kind} for COPY")
@@ -128,15 +128,15 @@ def _build_parts(
     return tuple(merged)
 
 
-def _heredoc_part(state: StageState, heredoc: Heredoc) -> CopyPart:
+def _create_heredoc_part(state: StageState, heredoc: Heredoc) -> CopyPart:
     content = heredoc.content
-    state.scope.budget.spend(len(content))
+    state.scope.budget.charge(len(content))
     if heredoc.expand:
         content = expand(content, state.variables, keeps_quotes=True, budget=state.scope.budget)
     return CopyPart(source=InlineFiles(((heredoc.name, content.encode()),)), paths=(heredoc.name,))
 
 
-def _remote_source(state: StageState, instruction: Add, url: str) -> Source:
+def _create_remote_source(state: StageState, instruction: Add, url: str) -> Source:
     checksum = state.expand_word(instruction.checksum)
     if is_git_url(url):
         return GitFiles(url, keep_git_dir=instruction.keep_git_dir, checksum=checksum)

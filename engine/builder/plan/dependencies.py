@@ -40,7 +40,7 @@ def find_dependencies(
             continue
         origins = [
             (resolved.base, resolved.stage.lines),
-            *_instruction_origins(scope, stages, resolved),
+            *_find_instruction_origins(scope, stages, resolved),
         ]
         for origin, lines in origins:
             if isinstance(origin, int):
@@ -54,7 +54,7 @@ def resolve_from_flag(
     scope: PlatformScope, stages: Sequence[ResolvedStage], resolved: ResolvedStage, name: str
 ) -> Origin:
     """Resolve `COPY --from` or a mount's `from` in a stage. Errors: InvalidArgument."""
-    scope.budget.spend(len(stages))  # the search is linear
+    scope.budget.charge(len(stages))  # the search is linear
     number = find_stage(stages[: resolved.number], name)
     if number is not None:
         return number
@@ -73,7 +73,7 @@ def resolve_from_flag(
     return resolve_external_name(scope.options, name, scope.platform)
 
 
-def triggers_of(
+def parse_triggers(
     scope: PlatformScope, stages: Sequence[ResolvedStage], resolved: ResolvedStage
 ) -> tuple[Instruction, ...]:
     """Return the ONBUILD triggers of a stage's base. Errors: DockerfileError."""
@@ -88,23 +88,23 @@ def triggers_of(
             texts = scope.images[request].config.config.OnBuild or ()
         case _:
             return ()
-    scope.budget.spend(sum(map(len, texts)) * ITEM_BYTES)  # each stage parses them again
+    scope.budget.charge(sum(map(len, texts)) * ITEM_BYTES)  # each stage parses them again
     return tuple(parse_trigger(text, resolved.stage.lines) for text in texts)
 
 
-def _instruction_origins(
+def _find_instruction_origins(
     scope: PlatformScope, stages: Sequence[ResolvedStage], resolved: ResolvedStage
 ) -> Iterator[tuple[Origin, LineRange]]:
-    """Yield the origins that a stage's instructions read, with each instruction's lines."""
-    for instruction in (*triggers_of(scope, stages, resolved), *resolved.instructions):
+    """Yield each stage, image or context that a stage's instructions read, with its lines."""
+    for instruction in (*parse_triggers(scope, stages, resolved), *resolved.instructions):
         try:
-            for name in _referenced_names(instruction):
+            for name in _find_referenced_names(instruction):
                 yield resolve_from_flag(scope, stages, resolved, name), instruction.lines
         except InvalidArgument as error:
             raise DockerfileError(error.message, lines=[instruction.lines]) from None
 
 
-def _referenced_names(instruction: Instruction) -> list[str]:
+def _find_referenced_names(instruction: Instruction) -> list[str]:
     """Return the names of stages, images and contexts that an instruction reads."""
     match instruction:
         case Copy(from_=name) if name:

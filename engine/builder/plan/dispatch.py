@@ -31,10 +31,10 @@ from engine.builder.plan.unset import apply_unset
 def dispatch(state: StageState, instruction: Instruction) -> StageState:  # noqa: C901, PLR0911  (one case per kind)
     """Apply an instruction to a stage and return the new state. Errors: InvalidArgument."""
     if isinstance(instruction, (SimpleInstruction, KeyValueInstruction, Unset)):
-        # These instructions may copy a collection of the config.
+        # These instructions may copy the config's labels, ports or volumes, so charge for the copy.
         config = state.config
         sizes = (len(items or ()) for items in (config.Labels, config.ExposedPorts, config.Volumes))
-        state.scope.budget.spend(sum(sizes) // 4)
+        state.scope.budget.charge(sum(sizes) // 4)
     match instruction:
         case Run():
             return apply_run(state, instruction)

@@ -1,6 +1,7 @@
 """Validate the attributes of `--output`, `--cache-to` and `--cache-from`.
 
-An attribute is supported, rejected here before the build starts, or named in a warning.
+An unsupported attribute is never silently ignored: it causes a warning, or an error before the
+build starts.
 Source:  BuildKit's exporters and cache backends.
 """
 
@@ -17,31 +18,34 @@ from engine.core.images.platform import normalized, parse_platform
 
 _ANNOTATION = re.compile(r"annotation(?:-([a-z-]+))?(?:\[([\w/.-]+)\])?\.(\S+)")
 _LEVELS = frozenset({"manifest", "index", "manifest-descriptor", "index-descriptor"})
-_FLAGS = frozenset({
+_BOOLEAN_ATTRIBUTES = frozenset({
     "attestation-inline", "force-compression", "ignore-error", "image-manifest", "name-canonical",
     "oci-artifact", "oci-mediatypes", "platform-split", "prefer-nondist-layers", "push",
     "push-by-digest", "registry.insecure", "rewrite-timestamp", "store", "tar", "unpack",
 })  # fmt: skip
 _ON_BY_DEFAULT = frozenset({"image-manifest", "oci-mediatypes", "store"})
 # Clients act on `context`, `dest`, `digest`, `reset`, `src` and `tag` themselves. buildx adds
-# `unpack=false` to a push, as a hint that the image need not run here; Compose adds `load`.
-_IMAGE = frozenset({
+# `unpack=false` to a push, as a hint that the image need not run locally; Compose adds `load`.
+_IMAGE_ATTRIBUTES = frozenset({
     "name", "push", "unpack", "oci-mediatypes", "attestation-inline", "source-date-epoch",
     "context", "load",
 })  # fmt: skip
-_ARCHIVE = frozenset({
+_ARCHIVE_ATTRIBUTES = frozenset({
     "name", "dest", "tar", "compression", "force-compression", "attestation-inline",
     "source-date-epoch", "context", "load",
 })  # fmt: skip
-_FILES = frozenset({"name", "dest", "platform-split", "attestation-prefix", "attestation-inline"})
-_CACHE = frozenset({"mode", "compression", "force-compression", "ignore-error"})
+_FILE_ATTRIBUTES = frozenset(
+    {"name", "dest", "platform-split", "attestation-prefix", "attestation-inline"}
+)
+_CACHE_ATTRIBUTES = frozenset({"mode", "compression", "force-compression", "ignore-error"})
 _SUPPORTED = {
-    "moby": _IMAGE, "image": _IMAGE, "docker": _ARCHIVE, "oci": _ARCHIVE,
-    "local": _FILES, "tar": _FILES,
+    "moby": _IMAGE_ATTRIBUTES, "image": _IMAGE_ATTRIBUTES,
+    "docker": _ARCHIVE_ATTRIBUTES, "oci": _ARCHIVE_ATTRIBUTES,
+    "local": _FILE_ATTRIBUTES, "tar": _FILE_ATTRIBUTES,
 }  # fmt: skip
 _SUPPORTED_BY_CACHE = {
-    "registry": _CACHE | {"ref"},
-    "local": _CACHE | {"dest", "src", "tag", "digest", "reset"},
+    "registry": _CACHE_ATTRIBUTES | {"ref"},
+    "local": _CACHE_ATTRIBUTES | {"dest", "src", "tag", "digest", "reset"},
     "inline": frozenset({"ignore-error"}),
 }
 _MAX_EPOCH_S = 253_402_300_799  # the end of the year 9999
@@ -71,11 +75,11 @@ def parse_bool_attribute(attributes: Mapping[str, str], name: str) -> bool | Non
 
 
 def parse_epoch_s(text: str, name: str) -> int | None:
-    """Return seconds since 1970, None for an empty text. Errors: InvalidArgument."""
+    """Parse a Unix timestamp in seconds; None if empty. Errors: InvalidArgument."""
     if not text:
         return None
     if not (text.isascii() and text.isdecimal()) or int(text[:20]) > _MAX_EPOCH_S:
-        raise InvalidArgument(f"invalid {name}: {text[:64]}: it is seconds since 1970")
+        raise InvalidArgument(f"invalid {name}: {text[:64]}: must be a Unix timestamp in seconds")
     return int(text[:20])
 
 
@@ -129,10 +133,10 @@ def check_exporter(kind: str, attributes: Mapping[str, str]) -> list[str]:
     parse_epoch_s(attributes.get("source-date-epoch", ""), "source-date-epoch")
     parse_annotations(attributes)
     supported = _SUPPORTED[kind]
-    if supported is _IMAGE and attributes.get("compression") == "gzip":
+    if supported is _IMAGE_ATTRIBUTES and attributes.get("compression") == "gzip":
         supported |= {"compression"}  # a push compresses new layers with gzip
-    names = _unsupported_names(attributes, supported)
-    if supported is not _FILES:
+    names = _find_unsupported(attributes, supported)
+    if supported is not _FILE_ATTRIBUTES:
         names = (name for name in names if not _is_supported_annotation(name))
     return [_format_warning(f"the {kind} exporter", name, attributes) for name in names]
 
@@ -144,7 +148,7 @@ def check_cache(kind: str, attributes: Mapping[str, str]) -> list[str]:
     """
     if kind not in _SUPPORTED_BY_CACHE:
         return []  # the import or export itself reports an unknown type
-    names = _unsupported_names(attributes, _SUPPORTED_BY_CACHE[kind])
+    names = _find_unsupported(attributes, _SUPPORTED_BY_CACHE[kind])
     return [
         _format_warning(f"the {kind} cache", name, attributes)
         for name in names
@@ -152,10 +156,10 @@ def check_cache(kind: str, attributes: Mapping[str, str]) -> list[str]:
     ]
 
 
-def _unsupported_names(attributes: Mapping[str, str], supported: frozenset[str]) -> Iterator[str]:
+def _find_unsupported(attributes: Mapping[str, str], supported: frozenset[str]) -> Iterator[str]:
     """Yield the unsupported attributes, except flags that are set to their default."""
     for name in sorted(attributes):
-        is_default = name in _FLAGS and parse_bool_attribute(attributes, name) == (
+        is_default = name in _BOOLEAN_ATTRIBUTES and parse_bool_attribute(attributes, name) == (
             name in _ON_BY_DEFAULT
         )
         if name not in supported and not is_default:
@@ -173,5 +177,7 @@ def _is_platform(text: str, platform: OciPlatform) -> bool:
 
 def _format_warning(subject: str, name: str, attributes: Mapping[str, str]) -> str:
     # Values of unknown attributes may be credentials.
-    value = f"={attributes[name][:64]}" if name in _FLAGS or name == "compression" else ""
+    value = (
+        f"={attributes[name][:64]}" if name in _BOOLEAN_ATTRIBUTES or name == "compression" else ""
+    )
     return f"option {name[:100]}{value} of {subject} is not supported and has no effect"

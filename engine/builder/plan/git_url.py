@@ -32,7 +32,7 @@ class InvalidGitUrl(InvalidArgument):
     """A Git URL is malformed or contradicts itself."""
 
     def __init__(self, url: str, reason: str) -> None:
-        super().__init__(f"invalid git address {redact_credentials(url)[:200]}: {reason}")
+        super().__init__(f"invalid git URL {redact_credentials(url)[:200]}: {reason}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -127,7 +127,7 @@ def _split_url(url: str) -> tuple[str, str, str]:
     except ValueError as error:
         raise InvalidGitUrl(url, str(error)) from None
     if parts.scheme not in _SCHEMES or not host or host.startswith("-"):
-        raise InvalidGitUrl(url, "it must begin with https://, http://, ssh://, git:// or git@")
+        raise InvalidGitUrl(url, "it must start with https://, http://, ssh://, git:// or git@")
     return urlunsplit(parts._replace(query="", fragment="")), parts.query, parts.fragment
 
 
@@ -156,7 +156,7 @@ def _apply_query(url: str, parsed: GitUrl, query: str) -> GitUrl:
 
 
 def _merge_value(url: str, name: str, current: str, value: str) -> str:
-    """Return a value that may be given twice, but must not conflict."""
+    """Merge a value that is specified twice. Errors: InvalidGitUrl if the values conflict."""
     if not value:
         raise InvalidGitUrl(url, f"query {name!r} has no value")
     if current and current != value:

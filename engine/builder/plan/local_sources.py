@@ -1,4 +1,4 @@
-"""Collect the paths that a plan reads from local contexts, so that the client sends no more."""
+"""Collect the paths that a plan reads from local contexts, so that only these are transferred."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ def collect_local_paths(steps: Iterable[BuildStep]) -> dict[str, tuple[str, ...]
     """Return the paths read from each local context, with wildcards; () means everything."""
     by_context: dict[str, set[str]] = {}
     for step in steps:
-        for source, paths in _sources_of(step):
+        for source, paths in _list_sources(step):
             if isinstance(source, LocalFiles):
                 names = {to_absolute("/", path)[1:] for path in paths}
                 by_context.setdefault(source.name, set()).update(names)
     return {name: () if "" in paths else tuple(sorted(paths)) for name, paths in by_context.items()}
 
 
-def _sources_of(step: BuildStep) -> list[tuple[Source | None, tuple[str, ...]]]:
+def _list_sources(step: BuildStep) -> list[tuple[Source | None, tuple[str, ...]]]:
     match step.action:
         case CopyFiles(parts=parts):
             return [(part.source, part.paths) for part in parts]

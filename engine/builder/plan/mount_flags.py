@@ -1,4 +1,4 @@
-"""Parse and validate `RUN --mount` flags, and apply their defaults.
+"""Parse `RUN --mount=type=bind|cache|tmpfs|secret|ssh` flags, and apply their defaults.
 
 Source:  the Dockerfile reference, "RUN --mount"; error messages are BuildKit's.
 """
@@ -28,12 +28,12 @@ _ALIASES = {
 _BOOLEAN_KEYS = frozenset({"readonly", "readwrite", "required"})
 _KEYS = ["type", "from", "source", "target", "readonly", "readwrite", "id", "sharing", "required"]
 _KEYS += ["mode", "uid", "gid", "size", "env", *_ALIASES]
-_ONLY_FOR = {
+_TYPES_BY_RESTRICTED_KEY = {
     "required": {"secret", "ssh"},
     "size": {"tmpfs"},
     "env": {"secret"},
 }
-_WITH_OWNER = frozenset({"cache", "secret", "ssh"})
+_TYPES_WITH_OWNER = frozenset({"cache", "secret", "ssh"})
 _DEFAULT_MODES = {"secret": 0o400, "ssh": 0o600}
 _VARIABLE = re.compile(r"\$.")
 _OCTAL, _DECIMAL = re.compile(r"[0-7]{1,6}"), re.compile(r"[0-9]{1,10}")
@@ -95,7 +95,7 @@ def _parse_fields(text: str, expand_word: Callable[[str], str]) -> dict[str, str
     if kind not in _KINDS:
         raise InvalidArgument(f'unsupported mount type "{kind[:64]}"{suggest(kind, _KINDS)}')
     for name in values:
-        if kind not in _ONLY_FOR.get(name, _KINDS):
+        if kind not in _TYPES_BY_RESTRICTED_KEY.get(name, _KINDS):
             raise InvalidArgument(f"unexpected key '{name}' for mount type '{kind}'")
     return values
 
@@ -104,15 +104,15 @@ def _build_mount(values: Mapping[str, str], directory: str) -> MountFlag:
     kind = values["type"]
     _check_keys(kind, values)
     source, target = values.get("source", ""), values.get("target", "")
-    name = values.get("id", "")
+    mount_id = values.get("id", "")
     variable = values.get("env", "")
     if kind == "secret":
-        name = name or source or posixpath.basename(target) or variable
-        target = target if target or variable else f"/run/secrets/{posixpath.basename(name)}"
+        mount_id = mount_id or source or posixpath.basename(target) or variable
+        target = target if target or variable else f"/run/secrets/{posixpath.basename(mount_id)}"
     elif kind == "ssh":
-        name = name or "default"
+        mount_id = mount_id or "default"
     elif kind == "cache":
-        name = name or posixpath.normpath(target)
+        mount_id = mount_id or posixpath.normpath(target)
     path = "" if variable and not target else _clean_path(posixpath.join(directory, target))
     if path == "/":
         raise InvalidArgument('invalid mount target "/"')
@@ -121,7 +121,7 @@ def _build_mount(values: Mapping[str, str], directory: str) -> MountFlag:
         target=path,
         source_path=_clean_path(source) if kind in {"bind", "cache"} else "/",
         read_only=_is_read_only(kind, values),
-        id=name,
+        id=mount_id,
         sharing=_parse_sharing(values),
         is_required=_parse_bool(values, "required"),
         mode=_parse_number(values, "mode", _OCTAL, 8, _DEFAULT_MODES.get(kind, 0o755)),
@@ -139,7 +139,7 @@ def _clean_path(path: str) -> str:
 
 def _check_keys(kind: str, values: Mapping[str, str]) -> None:
     """Reject conflicting keys, and keys that the mount type does not accept."""
-    if kind not in _WITH_OWNER:
+    if kind not in _TYPES_WITH_OWNER:
         for name in ("mode", "uid", "gid"):
             if name in values:
                 raise InvalidArgument(f'{name} not allowed for "{kind}" type mounts')

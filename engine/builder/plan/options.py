@@ -23,8 +23,8 @@ class ContextKind(Enum):
     ARCHIVE = auto()
     """A tar for BuildKit: no ignore file applies, and files keep their owners."""
     CLASSIC = auto()
-    """A tar for the classic builder: root owns all files, and `.dockerignore` can exclude only
-    itself and the Dockerfile, which clients have to send."""
+    """A tar for the classic builder: root owns all files, and `.dockerignore` applies only to
+    itself and the Dockerfile. The client has already excluded all other files."""
 
 
 def remote_context_kind(url: str) -> ContextKind:
@@ -53,11 +53,11 @@ class StepLimits:
     ulimits: tuple[tuple[str, int, int], ...] = ()
 
     def capped_at(self, memory_bytes: int, cpus: float) -> StepLimits:
-        """Return these limits capped at the operator's. 0 is unlimited; memory includes swap."""
+        """Return these limits capped at the daemon's. 0 is unlimited; memory includes swap."""
         limits = self
         if memory_bytes:
-            lower = min(self.memory_bytes or memory_bytes, memory_bytes)
-            limits = replace(limits, memory_bytes=lower, memory_swap_bytes=lower)
+            capped_bytes = min(self.memory_bytes or memory_bytes, memory_bytes)
+            limits = replace(limits, memory_bytes=capped_bytes, memory_swap_bytes=capped_bytes)
         if cpus and not 0 < self.cpu_quota_us / (self.cpu_period_us or CPU_PERIOD_US) <= cpus:
             quota_us = round(cpus * CPU_PERIOD_US)
             limits = replace(limits, cpu_period_us=CPU_PERIOD_US, cpu_quota_us=quota_us)

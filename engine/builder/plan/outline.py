@@ -70,10 +70,8 @@ def build_outline(
     if isinstance(planned, MissingImages):
         return planned
     stage = planned.target.resolved.stage
-    comments = _comments_by_line(dockerfile)
-    build_args = sorted(
-        _collect_build_args(scope, planned).items(), key=lambda item: item[1][0].first
-    )
+    comments = _index_comments(dockerfile)
+    build_args = sorted(_collect_build_args(scope, planned).items(), key=_first_line)
     arguments = [
         _build_row(
             lines, name=name, description=_find_description(comments, lines, name), value=value
@@ -93,6 +91,11 @@ def build_outline(
     return SubrequestResult(_encode_json(dockerfile, {**header, **content}), "".join(parts))
 
 
+def _first_line(build_arg: tuple[str, tuple[LineRange, str]]) -> int:
+    _, (lines, _) = build_arg
+    return lines.first
+
+
 def _collect_build_args(
     scope: PlatformScope, planned: PlannedStages
 ) -> dict[str, tuple[LineRange, str]]:
@@ -105,7 +108,7 @@ def _collect_build_args(
     used: list[str] = []
     build_args: dict[str, tuple[LineRange, str]] = {}
     for state in planned.stages:
-        used += _variables_in(state.resolved.stage.image) + _variables_in(
+        used += _find_variables(state.resolved.stage.image) + _find_variables(
             state.resolved.stage.platform
         )
         for instruction in state.resolved.instructions:
@@ -116,15 +119,15 @@ def _collect_build_args(
                     used.append(name)
                 else:
                     build_args.setdefault(name, (instruction.lines, state.variables.get(name, "")))
-    for name in used:  # the list grows by the variables that the defaults use
+    for name in used:  # the loop appends the variables that default values refer to
         if name in declared and name not in build_args:
             lines, default = declared[name]
             build_args[name] = (lines, scope.arguments.get(name, ""))
-            used += _variables_in(default)
+            used += _find_variables(default)
     return build_args
 
 
-def _variables_in(word: str) -> list[str]:
+def _find_variables(word: str) -> list[str]:
     """Return the variables that a word uses."""
     names: set[str] = set()
     with suppress(InvalidArgument):
@@ -143,7 +146,7 @@ def _collect_mounts(planned: PlannedStages, kind: str) -> list[Row]:
     return list(rows.values())
 
 
-def _comments_by_line(dockerfile: Dockerfile) -> dict[int, list[str]]:
+def _index_comments(dockerfile: Dockerfile) -> dict[int, list[str]]:
     """Return the comments above the instructions, by first line."""
     statements = read_statements(decode_source(dockerfile.source))
     return {statement.lines.first: list(statement.comments) for statement in statements}

@@ -38,7 +38,7 @@ def plan_build(
 ) -> BuildPlan | MissingImages:
     """Return the steps of a build, or the images that must be resolved first.
 
-    A second call may request more images, because ONBUILD triggers can name others. `linter`
+    A second call may request more images, because ONBUILD triggers can refer to them. `linter`
     collects warnings. `ignored` holds the paths that the ignore file excludes from the context.
     Errors:  DockerfileError with the lines.
     """
@@ -84,7 +84,7 @@ def _find_sbom_generator(
 
 
 def _deduplicate(steps: Iterable[BuildStep]) -> tuple[BuildStep, ...]:
-    """Merge steps with the same id, keeping the first name."""
+    """Merge steps with the same ID, keeping the first name."""
     merged: dict[str, BuildStep] = {}
     for step in steps:
         first = merged.setdefault(step.id, step)

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import chain
 
-from engine.builder.dockerfile.heredocs import script_heredoc, shell_text
+from engine.builder.dockerfile.heredocs import find_script_heredoc, shell_text
 from engine.builder.dockerfile.instructions import CommandSpec, Run
 from engine.builder.plan.bases import resolve_from_source
 from engine.builder.plan.builtin_args import CACHE_MOUNT_NS
-from engine.builder.plan.configure import command_args
+from engine.builder.plan.configure import to_argv
 from engine.builder.plan.mount_flags import MountFlag, parse_mounts
 from engine.builder.plan.options import CONTEXT
 from engine.builder.plan.state import StageState
@@ -26,34 +26,38 @@ def apply_run(state: StageState, instruction: Run) -> StageState:
     if command.shell_text is not None:
         command = CommandSpec(shell_text=shell_text(instruction))
     mounts: list[Mount] = []
-    heredoc = script_heredoc(instruction)
+    heredoc = find_script_heredoc(instruction)
     if heredoc is not None and heredoc.content.startswith("#!"):
-        state.scope.budget.spend_on([heredoc.content])
+        state.scope.budget.charge_strings([heredoc.content])
         command = CommandSpec(shell_text=f"{_SCRIPT_DIR}/{heredoc.name}")
-        mounts.append(_script_mount(heredoc.name, heredoc.content))
-    args = command_args(state, command)
+        mounts.append(_create_script_mount(heredoc.name, heredoc.content))
+    args = to_argv(state, command)
     for flag in parse_mounts(instruction.mounts, state.directory, state.expand_word):
         state, mount = _resolve_mount(state, flag)
         mounts.append(mount)
-    # Charge for three copies before they are made: in the step, in its id, and in the history.
-    state.scope.budget.spend_on(chain(args * 3, state.variables, state.variables.values()))
+    # Charge in advance for three copies of the arguments: in the step, its ID and the history.
+    state.scope.budget.charge_strings(chain(args * 3, state.variables, state.variables.values()))
     action = RunCommand(
         arguments=tuple(args),
         environment=tuple(f"{name}={value}" for name, value in state.variables.items()),
-        proxies=_proxy_variables(state),
+        proxies=_get_proxy_variables(state),
         directory=state.directory,
         user=state.config.User,
         mounts=tuple(mounts),
         network=instruction.network,
         is_privileged=instruction.security == "insecure",
     )
-    state.scope.budget.spend_on([state.directory, action.user, *(mount.target for mount in mounts)])
+    state.scope.budget.charge_strings(
+        [state.directory, action.user, *(mount.target for mount in mounts)]
+    )
     redacted = {mount.variable: _REDACTED for mount in mounts if mount.variable}
-    text = " ".join(["RUN", *_history_build_args(state), *args, "# buildkit"])
-    return state.with_layer_step(action, instruction, redacted).with_history(text, has_layer=True)
+    history_text = " ".join(["RUN", *_format_history_args(state), *args, "# buildkit"])
+    return state.with_layer_step(action, instruction, redacted).with_history(
+        history_text, has_layer=True
+    )
 
 
-def _history_build_args(state: StageState) -> list[str]:
+def _format_history_args(state: StageState) -> list[str]:
     """Format the stage's ARGs as the image history records them: `|1 NAME=value`."""
     pairs = [f"{name}={state.variables.get(name, '')}" for name in state.arguments]
     return [f"|{len(pairs)}", *pairs] if pairs else []
@@ -72,12 +76,12 @@ def _resolve_mount(state: StageState, flag: MountFlag) -> tuple[StageState, Moun
     return state, flag.mount
 
 
-def _script_mount(name: str, content: str) -> Mount:
+def _create_script_mount(name: str, content: str) -> Mount:
     source = InlineFiles(((name, content.encode()),), mode=0o755)
     return Mount(kind="bind", target=_SCRIPT_DIR, source=source, read_only=True)
 
 
-def _proxy_variables(state: StageState) -> tuple[str, ...]:
+def _get_proxy_variables(state: StageState) -> tuple[str, ...]:
     """Return the proxy build arguments in upper and lower case; they need no ARG."""
     proxies = {
         name.lower(): value

@@ -11,11 +11,11 @@ from api.errors import InvalidArgument
 from api.go_text import parse_bool
 from api.references import parse_normalized
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.dockerfile.image_config import variables_of
+from engine.builder.dockerfile.image_config import get_variables
 from engine.builder.plan.options import CONTEXT, BuildOptions
 from engine.builder.plan.paths import to_absolute
 from engine.builder.plan.scope import PlatformScope
-from engine.builder.plan.state import StageState, step_id
+from engine.builder.plan.state import StageState, compute_step_id
 from engine.builder.plan.steps import (
     Action,
     BaseImage,
@@ -63,9 +63,9 @@ def plan_sbom_scan(
     args = (*(config.Entrypoint or ()), *(config.Cmd or ()))
     if not args:
         raise DockerfileError(f"SBOM generator {generator.reference} has no command")
-    extras = _extra_scan_sources(planned)
+    extras = _find_extra_sources(planned)
     variables = {
-        **variables_of(config),
+        **get_variables(config),
         "BUILDKIT_SCAN_DESTINATION": SBOM_OUTPUT_DIR,
         "BUILDKIT_SCAN_SOURCE": f"{_CORE}/{MAIN_SBOM_NAME}",
         **({"BUILDKIT_SCAN_SOURCE_EXTRAS": _EXTRAS} if extras else {}),
@@ -87,8 +87,8 @@ def plan_sbom_scan(
     )
     platform = format_platform(scope.platform)
     title = f"[{platform}] generating sbom using {generator.reference}"
-    use = UseImage(reference=generator.reference, chain_ids=generator.chain_ids)
-    steps = [_create_step(use, f"docker-image://{generator.reference}", None)]
+    use_image = UseImage(reference=generator.reference, chain_ids=generator.chain_ids)
+    steps = [_create_step(use_image, f"docker-image://{generator.reference}", None)]
     mkdir = MakeDirectory(path=SBOM_OUTPUT_DIR)
     steps.append(_create_step(mkdir, f"[{platform}] creating the sbom output directory", steps[-1]))
     steps.append(
@@ -102,11 +102,15 @@ def _create_step(
 ) -> BuildStep:
     base = parent.id if parent else None
     return BuildStep(
-        id=step_id(action, base), name=name, action=action, base=base, ignores_cache=ignores_cache
+        id=compute_step_id(action, base),
+        name=name,
+        action=action,
+        base=base,
+        ignores_cache=ignores_cache,
     )
 
 
-def _extra_scan_sources(planned: PlannedStages) -> dict[str, Source]:
+def _find_extra_sources(planned: PlannedStages) -> dict[str, Source]:
     """Return the other sources that the Dockerfile asks to scan: earlier stages, the context."""
     sources: dict[str, Source] = {}
     for state in planned.stages:

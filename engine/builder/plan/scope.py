@@ -59,14 +59,14 @@ def create_scopes(
             options=options,
             images=images,
             platform=platform,
-            arguments=_global_arguments(dockerfile, options, platform, build_platform, budget),
+            arguments=_compute_global_args(dockerfile, options, platform, build_platform, budget),
             budget=budget,
         )
         for platform in map(normalized, options.platforms or (build_platform,))
     ]
 
 
-def _global_arguments(
+def _compute_global_args(
     dockerfile: Dockerfile,
     options: BuildOptions,
     platform: OciPlatform,
@@ -79,8 +79,8 @@ def _global_arguments(
     """
     last_alias = dockerfile.stages[-1].alias
     values = {
-        **_platform_arguments("BUILD", build_platform),
-        **_platform_arguments("TARGET", platform),
+        **_get_platform_args("BUILD", build_platform),
+        **_get_platform_args("TARGET", platform),
         "TARGETSTAGE": options.target or last_alias or "default",
     }
     build_args = options.build_args
@@ -95,12 +95,12 @@ def _global_arguments(
                     value = expand(value, values, dockerfile.escape, budget=budget)
                 except InvalidArgument as error:
                     raise DockerfileError(error.message, lines=[argument.lines]) from None
-            budget.spend(ITEM_BYTES)
+            budget.charge(ITEM_BYTES)
             values[name] = value
     return values
 
 
-def _platform_arguments(prefix: str, platform: OciPlatform) -> dict[str, str]:
+def _get_platform_args(prefix: str, platform: OciPlatform) -> dict[str, str]:
     return {
         f"{prefix}PLATFORM": format_platform(platform),
         f"{prefix}OS": platform.os,

@@ -16,14 +16,14 @@ from engine.builder.plan.scope import PlatformScope
 from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import parse_platform
 
-_STAGE_BYTES = 512
+_STAGE_BYTES = 512  # estimated memory per stage, charged to the expansion budget
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ResolvedStage:
     """A stage with its base resolved.
 
-    `label` is its name in step names. If a named context replaces the stage, that context is its
+    `label` prefixes its step names. If a named context replaces the stage, that context is its
     base and its instructions are dropped.
     """
 
@@ -50,7 +50,7 @@ def resolve_stages(scope: PlatformScope) -> tuple[ResolvedStage, ...]:
 
 
 def find_stage(stages: Sequence[ResolvedStage], name: str) -> int | None:
-    """Return the index of the last stage with this name (case-insensitive) or this index."""
+    """Find a stage by name (case-insensitive, the last match wins) or by index."""
     alias = name.lower()
     for candidate in reversed(stages):
         if candidate.stage.alias == alias:
@@ -79,7 +79,7 @@ def _resolve_stage(
     image = expand(stage.image, scope.arguments, scope.dockerfile.escape, budget=scope.budget)
     if not image:
         raise InvalidArgument(f"base name ({stage.image[:200]}) should not be blank")
-    scope.budget.spend(_STAGE_BYTES)
+    scope.budget.charge(_STAGE_BYTES)
     platform = _resolve_platform(scope, stage)
     parent = earlier_stages.get(image.lower())
     is_replaced = bool(stage.alias and find_named_context(scope.options, stage.alias, platform))

@@ -30,21 +30,25 @@ from engine.builder.plan.steps import (
 from engine.core.images.image_config import History, ImageConfigFile
 
 _COMMENT = "buildkit.dockerfile.v0"
-_STEP_BYTES = 1024
+_STEP_BYTES = 1024  # estimated memory per step, charged to the expansion budget
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StageState:
-    """A stage after some of its instructions. Each instruction consumes it and returns the next.
+    """The planner's state for one stage. Each instruction takes a state and returns the next.
 
-    `variables`, `arguments`, `environment` and `history` grow in place, because a stage may have
-    thousands of instructions; `finalize` copies the last two into the image.
+    variables: the environment of a RUN, which has both the ENV and the ARG values.
+    arguments: the names of the stage's ARGs.
+    environment: the ENV values only.
+    rootfs_step: the step that produces the current root file system.
+    layers: the steps that add a layer to the base image.
+    steps: all steps, including images that are only read by `COPY --from` or a mount.
+    step_count: the number of steps that are numbered in progress output.
+    lines: the location of the current instruction.
+    is_trigger: whether the current instruction is an ONBUILD trigger of the base image.
 
-    `variables` is the environment of a RUN: the ENV values, also in `environment`, and the ARG
-    values, whose names are in `arguments`. `rootfs_step` produces the current root file system.
-    `layers` are the steps that add a layer to the base image; `steps` also includes the steps that
-    are only read. `step_count` counts the steps that have a number in their name. `lines` locate
-    the current instruction, and `is_trigger` marks it as an ONBUILD trigger of the base image.
+    `variables`, `arguments`, `environment` and `history` are mutated in place, because a stage may
+    have thousands of instructions. `finalize` copies the environment and history into the image.
     """
 
     scope: PlatformScope
@@ -81,14 +85,14 @@ class StageState:
         undefined: set[str] = set()
         escape, budget = self.scope.dockerfile.escape, self.scope.budget
         expanded = expand(word, self.variables, escape, undefined=undefined, budget=budget)
-        budget.spend_on([expanded])
+        budget.charge_strings([expanded])
         if unknown := undefined.difference(self.arguments):
             check_variables(self.scope.linter, self.lines, unknown, self.variables)
         return expanded
 
     def with_history(self, text: str, *, has_layer: bool = False) -> StageState:
         """Return the state with one more entry in the image's history."""
-        self.scope.budget.spend_on([text])
+        self.scope.budget.charge_strings([text])
         entry = History(created_by=text, comment=_COMMENT, empty_layer=not has_layer)
         self.history.append(entry)
         return self
@@ -97,12 +101,12 @@ class StageState:
         """Return the final state, with the environment and history copied into the image."""
         config = with_variables(self.config, self.environment)
         history = [*self.image.history, *self.history]
-        self._spend_on_stage(config, len(history))
+        self._charge_for_stage(config, len(history))
         return replace(self, image=structs.replace(self.image, config=config, history=history))
 
-    def _spend_on_stage(self, config: ContainerConfig, history_length: int) -> None:
+    def _charge_for_stage(self, config: ContainerConfig, history_length: int) -> None:
         """Charge for the data that each stage copies from its base. Errors: BudgetExceeded."""
-        self.scope.budget.spend_on(config.Env or ())
+        self.scope.budget.charge_strings(config.Env or ())
         entries = [
             config.Labels,
             config.ExposedPorts,
@@ -110,7 +114,7 @@ class StageState:
             self.variables,
             self.arguments,
         ]
-        self.scope.budget.spend(
+        self.scope.budget.charge(
             ITEM_BYTES * sum(len(items or ()) for items in entries) + 8 * history_length
         )
 
@@ -132,7 +136,7 @@ class StageState:
         text = format_instruction(
             instruction, variables, self.scope.dockerfile.escape, self.scope.budget
         )
-        self.scope.budget.spend(_STEP_BYTES + len(self.layers))  # the tuples are copied
+        self.scope.budget.charge(_STEP_BYTES + len(self.layers))  # the tuples are copied
         step = self.create_step(action, text)
         return replace(
             self,
@@ -149,7 +153,7 @@ class StageState:
             format_platforms(self.resolved.platform, self.variables) if is_multi_platform else ""
         )
         return BuildStep(
-            id=step_id(action, self.rootfs_step),
+            id=compute_step_id(action, self.rootfs_step),
             name=format_step_name(
                 text,
                 label=self.resolved.label,
@@ -172,7 +176,7 @@ class StageState:
         return not names or self.resolved.stage.alias in map(str.lower, names)
 
 
-def step_id(action: Action, base: str | None) -> str:
+def compute_step_id(action: Action, base: str | None) -> str:
     """Return a step's vertex digest, computed from its action and its base step.
 
     The digest covers the `repr` of the action, and so its class names and field names.

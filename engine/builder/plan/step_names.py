@@ -9,7 +9,7 @@ from api.errors import InvalidArgument
 from api.url_credentials import redact_credentials
 from engine.builder.dockerfile.budget import BudgetExceeded, ExpansionBudget
 from engine.builder.dockerfile.expand import expand
-from engine.builder.dockerfile.heredocs import script_heredoc
+from engine.builder.dockerfile.heredocs import find_script_heredoc
 from engine.builder.dockerfile.instructions import Instruction, Run
 from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform
@@ -49,7 +49,7 @@ def format_instruction(
 
     Errors:  BudgetExceeded.
     """
-    budget.spend_on([instruction.text])
+    budget.charge_strings([instruction.text])
     name, _, rest = instruction.text.partition(" ")
     if isinstance(instruction, Run):
         return f"{name.upper()} {_format_run_command(instruction, rest, variables, budget)}"
@@ -68,10 +68,10 @@ def _format_run_command(
 
     def substitute(match: re.Match[str]) -> str:
         value = variables.get(match[1] or match[2] or "", match[0])
-        budget.spend_on([value])
+        budget.charge_strings([value])
         return value
 
-    heredoc = script_heredoc(run)
+    heredoc = find_script_heredoc(run)
     if heredoc is not None:
         first, more, _ = heredoc.content.strip().partition("\n")
         text = f"{text} ({first.rstrip()}{'...' if more else ''})"

@@ -167,8 +167,9 @@ class CopyFiles:
     entries and new directories. If it is "", copied entries keep their owners (0:0 in a local
     context) and new directories get 0:0.
 
-    `unpack` is True to unpack all archives, None to unpack only local ones. With `is_link` the
-    layer is independent of the lower layers, and symlinks in the destination are not followed.
+    `unpack` is True to unpack all archives, None to unpack only local ones. With `is_link`
+    (`COPY --link`), the layer is independent of the lower layers, and symlinks in the destination
+    are not followed.
     """
 
     parts: tuple[CopyPart, ...]

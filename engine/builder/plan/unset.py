@@ -13,7 +13,7 @@ from msgspec import structs
 
 from api.errors import InvalidArgument
 from api.types.containers import ContainerConfig
-from engine.builder.dockerfile.image_config import variables_of
+from engine.builder.dockerfile.image_config import get_variables
 from engine.builder.dockerfile.instructions import Unset
 from engine.builder.plan.state import StageState
 
@@ -44,7 +44,7 @@ def apply_unset(state: StageState, instruction: Unset) -> StageState:
             raise InvalidArgument("VOLUME specified can not be an empty string")
         raise InvalidArgument(f"{instruction.name} --unset names can not be blank")
     removed = set(names)
-    state.scope.budget.spend(
+    state.scope.budget.charge(
         4 * sum(len(items or ()) for items in (config.Env, config.Labels, config.Volumes))
     )
     match instruction.name:
@@ -74,7 +74,7 @@ def apply_reset(state: StageState, values: Collection[str]) -> StageState:
     """Return the state without the config fields that `FROM --reset` names."""
     fields = list(_FIELDS) if "all" in values else values
     if "env" in fields:
-        state = _remove_variables(state, list(variables_of(state.config)))
+        state = _remove_variables(state, list(get_variables(state.config)))
     changes = {name: getattr(_EMPTY_CONFIG, name) for name in map(_FIELDS.__getitem__, fields)}
     has_workdir = state.has_workdir or "workdir" in fields
     state = state.with_config(structs.replace(state.config, **changes))

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.plan.bases import start_stage
-from engine.builder.plan.dependencies import find_dependencies, triggers_of
+from engine.builder.plan.dependencies import find_dependencies, parse_triggers
 from engine.builder.plan.dispatch import dispatch
 from engine.builder.plan.scope import PlatformScope
 from engine.builder.plan.stages import ResolvedStage, find_target, resolve_stages
@@ -47,7 +47,7 @@ def _dispatch_stages(
     planned: dict[int, StageState] = {}
     for number in numbers:
         resolved = stages[number]
-        triggers = triggers_of(scope, stages, resolved)
+        triggers = parse_triggers(scope, stages, resolved)
         instructions = (*triggers, *resolved.instructions)
         state = start_stage(scope, stages, planned, resolved, instructions)
         for index, instruction in enumerate(instructions):

@@ -1,4 +1,4 @@
-"""Progress events of a build, as clients display them.
+"""Progress events of a build: the vertexes, statuses, logs and warnings of `Control.Status`.
 
 Source:  the fields of BuildKit's status stream.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 CANCELED = "context canceled"  # clients show an error with this suffix as CANCELED
-IMAGE_EXISTS = "image exists already"  # the exporter's status if nothing changed
+IMAGE_EXISTS = "image exists already"  # the exporter's status line for an unchanged image
 
 
 class Vertex(Struct, frozen=True, kw_only=True, tag="step"):

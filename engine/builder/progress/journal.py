@@ -23,13 +23,13 @@ class ProgressJournal:
 
     def add(self, event: ProgressEvent) -> None:
         """Append an event and wake the followers."""
-        if isinstance(event, VertexLog) and not self._may_log(event):
+        if isinstance(event, VertexLog) and not self._admit_log(event):
             return
         self._events.append(event)
         self._changed.notify()
 
     def close(self) -> None:
-        """Let followers end once they have read everything."""
+        """Close the journal. Followers stop after they have read the remaining events."""
         self._is_closed = True
         self._changed.notify()
 
@@ -50,8 +50,11 @@ class ProgressJournal:
             else:
                 await self._changed.wait()
 
-    def _may_log(self, event: VertexLog) -> bool:
-        """Count output against the step's and the build's limit; at a limit, append a notice."""
+    def _admit_log(self, event: VertexLog) -> bool:
+        """Charge output to the step's and the build's log limits; return whether to keep it.
+
+        When a limit is reached, a truncation notice is appended instead.
+        """
         logged_bytes = self._step_log_bytes.get(event.step, 0)
         if logged_bytes >= _MAX_STEP_LOG_BYTES:
             return False
@@ -67,8 +70,8 @@ class ProgressJournal:
 
     def _clip(self, event: VertexLog, limit_bytes: int) -> None:
         self._step_log_bytes[event.step] = _MAX_STEP_LOG_BYTES
-        note = f"\n[output clipped, log limit {limit_bytes >> 20}MiB reached]\n".encode()
+        notice = f"\n[output clipped, log limit {limit_bytes >> 20}MiB reached]\n".encode()
         self._events.append(
-            VertexLog(step=event.step, stream=event.stream, data=note, at_ns=event.at_ns)
+            VertexLog(step=event.step, stream=event.stream, data=notice, at_ns=event.at_ns)
         )
         self._changed.notify()

@@ -53,7 +53,7 @@ class StatusLines:
         self._journal.add(self._last)
 
     def warn(self, text: str) -> None:
-        """Have the client print a warning at the end of the build."""
+        """Report a warning, which the client prints at the end of the build."""
         self._journal.add(VertexWarning(step=self._step, short=text))
 
     def finish(self) -> None:

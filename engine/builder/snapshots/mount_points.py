@@ -34,17 +34,17 @@ class MountStub:
 def create_mount_points(
     root: Path, stub_dir: Path, mount_points: Sequence[MountStub], owner: tuple[int, int]
 ) -> bool:
-    """Create in `stub_dir` the mount points that `root` lacks; return whether it lacked any.
+    """Create stubs in `stub_dir` for mount points missing from `root`; return whether any was.
 
     Errors:  OSError.
     """
     root_fd = os.open(root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         for mount_point in mount_points:
-            present, missing = _resolve(root_fd, mount_point.path)
+            existing, missing = _resolve(root_fd, mount_point.path)
             if missing:
                 stub_dir.mkdir(mode=_MODE, exist_ok=True)
-                _create(root_fd, stub_dir, present, missing, mount_point, owner)
+                _create(root_fd, stub_dir, existing, missing, mount_point, owner)
     finally:
         os.close(root_fd)
     return stub_dir.exists()
@@ -53,9 +53,9 @@ def create_mount_points(
 def _resolve(root_fd: int, path: str) -> tuple[list[str], list[str]]:
     """Resolve the symlinks in a path; return its existing components and its missing ones.
 
-    The runtime refuses paths through a file or with circular links.
+    A path through a file or a symlink loop has no missing components: the runtime rejects it later.
     """
-    present: list[str] = []
+    existing: list[str] = []
     pending = path.split("/")[::-1]
     links = 0
     while pending:
@@ -63,47 +63,47 @@ def _resolve(root_fd: int, path: str) -> tuple[list[str], list[str]]:
         if name in {"", "."}:
             continue
         if name == "..":
-            present = present[:-1]
+            existing = existing[:-1]
             continue
         try:
-            fd = open_in_root(root_fd, "/".join([*present, name]), os.O_PATH | os.O_NOFOLLOW)
+            fd = open_in_root(root_fd, "/".join([*existing, name]), os.O_PATH | os.O_NOFOLLOW)
         except FileNotFoundError:
-            return present, [name, *(part for part in pending[::-1] if part not in {"", "."})]
+            return existing, [name, *(part for part in pending[::-1] if part not in {"", "."})]
         except OSError as error:
             if error.errno in {errno.ENOTDIR, errno.ENAMETOOLONG}:
-                return present, []
+                return existing, []
             raise
         try:
             if not stat.S_ISLNK(os.fstat(fd).st_mode):
-                present.append(name)
+                existing.append(name)
                 continue
             target = os.readlink("", dir_fd=fd)
         finally:
             os.close(fd)
         links += 1
         if links > _MAX_SYMLINKS:
-            return present, []
-        present = [] if target.startswith("/") else present
+            return existing, []
+        existing = [] if target.startswith("/") else existing
         pending += target.split("/")[::-1]
-    return present, []
+    return existing, []
 
 
 def _create(
     root_fd: int,
     stub_dir: Path,
-    present: Sequence[str],
+    existing: Sequence[str],
     missing: Sequence[str],
     mount_point: MountStub,
     owner: tuple[int, int],
 ) -> None:
     if ".." in missing:
-        return  # behind a dangling link
+        return  # the path goes through a dangling symlink
     current = stub_dir
-    for count, name in enumerate(present, 1):
+    for count, name in enumerate(existing, 1):
         current /= name
         if not current.exists():
             current.mkdir()
-            _copy_attributes(root_fd, "/".join(present[:count]), current)
+            _copy_attributes(root_fd, "/".join(existing[:count]), current)
     for name in missing[: len(missing) - mount_point.is_file]:
         current /= name
         if not current.exists():

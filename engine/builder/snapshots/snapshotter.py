@@ -1,6 +1,6 @@
 """Snapshots of build steps: writable overlay mounts whose upper directories become layers.
 
-<data root>/roots/<snapshot>/places   mount points that the layers lack, see mount_points.py
+<data root>/roots/<snapshot>/places   stubs for missing mount points, see mount_points.py
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ class StepSnapshotter(OverlaySnapshotter):
     async def create_unmounted(self, snapshot_id: str, layers: Sequence[str]) -> NewLayer:
         """Create a snapshot whose upper directory is written directly, without a mount.
 
-        The layers are mounted read-only. End it with `commit` or `discard`.
+        The layers are mounted read-only. The caller must `commit` or `discard` the snapshot.
 
         Errors:  as `create_snapshot`.
         """
@@ -124,17 +124,17 @@ class StepSnapshotter(OverlaySnapshotter):
     async def open_layers(
         self, layers: Sequence[str], view: Path | None = None
     ) -> AsyncIterator[list[Path]]:
-        """Yield the directories of the layers, in order; no rename or removal affects them.
+        """Yield the directories of the layers, in order; they survive renames and removals.
 
         The paths refer to open file descriptors. With `view`, the layers, base first, are also
         mounted there; the caller unmounts it.
 
         Errors:  NotFound, Internal.
         """
-        links, reader = [self._link(layer) for layer in layers], secrets.token_hex(8)
+        links, view_id = [self._link(layer) for layer in layers], secrets.token_hex(8)
         with ExitStack() as stack:
-            self._views[reader] = links
-            stack.callback(self._views.pop, reader)
+            self._views[view_id] = links
+            stack.callback(self._views.pop, view_id)
             if view is not None:
                 await self.mount_view(layers, view)
             yield await self._run(self._open_all, links, stack)

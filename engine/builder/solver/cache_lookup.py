@@ -1,4 +1,4 @@
-"""Compute a step's cache keys, such as that of COPY, and look them up in the build cache."""
+"""Compute a step's cache keys, including content hashes, and look them up in the build cache."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from msgspec.structs import replace
 
 from engine.builder.cache.core.keys import (
     RunEnvironment,
-    cache_key,
+    compute_cache_key,
     inline_digest,
-    inputs_of,
     layers_digest,
+    list_inputs,
 )
 from engine.builder.cache.record import LayerChain, StepRecord
 from engine.builder.fileops.file_tree import FileTree
@@ -53,7 +53,7 @@ async def create_query(
 
     Errors:  NoSuchSource, and errors of fetching a source.
     """
-    parts = inputs_of(step.action)
+    parts = list_inputs(step.action)
     sources = [results[part.source.step] for part in parts if isinstance(part.source, StepFiles)]
     input_digests = [await _digest_input(job, step, part, results) for part in parts]
     keys = [_compute_key(job, step, parents, input_digests)]
@@ -79,7 +79,7 @@ async def find_cached(job: BuildJob, query: CacheQuery) -> StepRecord | None:
     candidate = cache.find(query.keys[1])
     if candidate is None or not _has_sources(job, candidate):
         return None
-    parts = [part for part in inputs_of(query.step.action) if isinstance(part.source, StepFiles)]
+    parts = [part for part in list_inputs(query.step.action) if isinstance(part.source, StepFiles)]
     with cache.hold([candidate.id, *(layer for chain in candidate.sources for layer in chain)]):
         for part, current, previous in zip(parts, query.sources, candidate.sources, strict=True):
             if current == tuple(previous):
@@ -108,8 +108,8 @@ async def _digest_input(
 ) -> str:
     """Return the digest that represents one input in the cache key."""
     match part.source:
-        case StepFiles(step=other):
-            return layers_digest(results[other])
+        case StepFiles(step=source_step):
+            return layers_digest(results[source_step])
         case InlineFiles():
             return inline_digest(part.source)
         case _:
@@ -151,4 +151,4 @@ def _compute_key(
     environment = RunEnvironment(
         add_hosts=options.add_hosts, network=options.network, hostname=options.hostname
     )
-    return cache_key(parents, step.action, input_digests, environment)
+    return compute_cache_key(parents, step.action, input_digests, environment)

@@ -26,7 +26,7 @@ async def commit_layer(job: BuildJob, snapshot_id: str, query: CacheQuery) -> St
         id=layer_id,
         name=query.step.name,
         keys=query.keys,
-        below=[] if is_linked else list(query.parents),
+        parents=[] if is_linked else list(query.parents),
         sources=[list(chain) for chain in query.sources],
         size=-1,
         created_ns=now,

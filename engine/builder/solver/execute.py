@@ -73,14 +73,14 @@ async def _copy(
     results: Mapping[str, LayerChain],
 ) -> None:
     env = job.env
-    async with AsyncExitStack() as views:
+    async with AsyncExitStack() as stack:
         sources = [
-            await views.enter_async_context(view_layers(job.env, results[part.source.step]))
+            await stack.enter_async_context(view_layers(job.env, results[part.source.step]))
             if isinstance(part.source, StepFiles)
             else await job.open_source(part.source)
             for part in action.parts
         ]
-        await views.enter_async_context(env.running_steps.slots)
+        await stack.enter_async_context(env.running_steps.semaphore)
         layer = await env.snapshotter.create_unmounted(
             snapshot_id, () if action.is_link else env.cache.disk_names(parents)
         )

@@ -61,11 +61,11 @@ class ImportedCache:
     async def import_layer(self, key: str, name: str, parents: Sequence[str]) -> StepRecord | None:
         """Fetch the layer with this cache key and add it to the local cache; None on a miss.
 
-        Its parent layers must be the same as when it was built.
+        The layer is used only if it was built on the same parent layers.
         """
         imported = self._layers.get(key)
         chains = self._get_chain_ids(parents)
-        if imported is None or list(parents) != imported.step.below or chains is None:
+        if imported is None or list(parents) != imported.step.parents or chains is None:
             return None
         title = f"importing layer of {name}"
         vertex = Vertex(id=vertex_id(f"{title} {key}"), name=title)
@@ -119,9 +119,9 @@ class ImportedCache:
         """Read a remote cache manifest, or the inline cache of a remote image."""
         manifest = await store.fetch_manifest(self._images.platform)
         config = await store.fetch_blob(manifest.config, MAX_CACHE_BYTES)
-        is_standalone = manifest.config.mediaType == CACHE_CONFIG
+        is_cache_manifest = manifest.config.mediaType == CACHE_CONFIG
         self._add_layers(
-            store, config if is_standalone else get_inline_cache(config), manifest.layers
+            store, config if is_cache_manifest else get_inline_cache(config), manifest.layers
         )
 
     def _add_layers(
@@ -158,7 +158,7 @@ class ImportedCache:
             now = images.clock.now_ns()
             record = StepRecord(
                 id=exported.id, name=exported.name, keys=exported.keys,
-                below=list(parents), sources=exported.sources, size=layer.size,
+                parents=list(parents), sources=exported.sources, size=layer.size,
                 created_ns=exported.created_ns, used_ns=now,
                 diff_id=layer.diff_id, chain_id=layer.chain_id,
             )  # fmt: skip

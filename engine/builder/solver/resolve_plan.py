@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 CHECK_ARG = "BUILDKIT_DOCKERFILE_CHECK"
 """The build arg that configures the build checks; it overrides the `# check=` directive."""
-_MAX_QUOTED_BYTES = 4 << 20
+_MAX_QUOTED_BYTES = 4 << 20  # total size of the Dockerfile copies attached to warnings
 
 
 async def plan_with_images(

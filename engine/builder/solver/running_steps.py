@@ -13,12 +13,12 @@ from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.executor.runc import Output
 
 _MAX_BACKLOG_BYTES = 2 << 20
-_MIN_SLOTS = 4
+_MIN_CONCURRENCY = 4
 
 
 @dataclass(slots=True)
 class _RunningStep:
-    """A running step. `outcome` stays None if it is cancelled or fails for its own build only."""
+    """A running step. `outcome` is None after a cancellation or a build-specific error."""
 
     finished: asyncio.Event = field(default_factory=asyncio.Event)
     outcome: StepRecord | StepFailed | None = None
@@ -38,17 +38,17 @@ class _RunningStep:
 class RunningSteps:
     """The running steps by cache key, and the running builds.
 
-    `slots` limits how many steps run concurrently, across all builds.
+    `semaphore` limits how many steps run concurrently, across all builds.
     """
 
     def __init__(self, cpus: int) -> None:
         self._running: dict[str, _RunningStep] = {}
-        self.slots = asyncio.Semaphore(max(_MIN_SLOTS, 2 * cpus))
+        self.semaphore = asyncio.Semaphore(max(_MIN_CONCURRENCY, 2 * cpus))
         self._builds: dict[asyncio.Event, asyncio.Task[Any]] = {}
 
     @contextmanager
     def track_build(self) -> Iterator[None]:
-        """Register the current task as a build: `close` cancels it and waits for the block."""
+        """Register the current task as a build, so that `close` can cancel and await it."""
         task = asyncio.current_task()
         assert task is not None
         finished = asyncio.Event()

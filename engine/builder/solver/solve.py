@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from api.errors import SkepError
-from engine.builder.cache.core.keys import inputs_of
+from engine.builder.cache.core.keys import list_inputs
 from engine.builder.cache.record import LayerChain
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.executor.runc import Output
@@ -57,7 +57,7 @@ async def solve(job: BuildJob, steps: Sequence[BuildStep]) -> dict[str, LayerCha
 
 
 async def _iterate_in_batches(steps: Sequence[BuildStep]) -> AsyncIterator[BuildStep]:
-    """Yield the steps, and let the event loop serve other work between batches of them."""
+    """Yield the steps, pausing after each batch so that other tasks can run."""
     for number, step in enumerate(steps, 1):
         yield step
         if number % _STEPS_PER_BATCH == 0:
@@ -103,7 +103,7 @@ async def _get_layers(state: _SolveState, step: BuildStep) -> LayerChain:
 
 def _list_dependencies(step: BuildStep) -> tuple[str, ...]:
     """Return the IDs of the step's base and of the steps whose files it reads."""
-    sources = [part.source for part in inputs_of(step.action)]
+    sources = [part.source for part in list_inputs(step.action)]
     step_ids = [step.base, *(source.step for source in sources if isinstance(source, StepFiles))]
     return tuple(step_id for step_id in dict.fromkeys(step_ids) if step_id)
 

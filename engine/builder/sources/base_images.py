@@ -31,7 +31,7 @@ _FINAL_STATUSES = {"Pull complete", "Already exists"}
 
 
 class BaseImages:
-    """The resolved images of one build. Their layers and blobs are held until `release`."""
+    """The resolved images of one build. Their layers and blobs are kept until `release`."""
 
     def __init__(
         self, env: BuildEnv, request: BuildRequest, client: BuildClient, journal: ProgressJournal

@@ -1,4 +1,4 @@
-"""One interface for remote blob stores: registry repositories, and content stores of clients."""
+"""Access remote blob stores uniformly: registry repositories, and the client's content stores."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from engine.ports.storage import Layer
 
 @dataclass(frozen=True, slots=True)
 class RemoteBlobStore:
-    """A store with the manifest that `reference` names, and its blobs.
+    """A remote store of blobs, and the `reference` of a manifest in it.
 
     `images.registry` points to the store, so that pull and push also work for a client's store.
     """
@@ -68,9 +68,9 @@ async def open_registry_store(
 def open_client_store(
     images: ImagesEnv, client: BuildClient, store: str, digest: str = ""
 ) -> RemoteBlobStore:
-    """Return a content store of the client, with the manifest that has this digest.
+    """Return one of the client's content stores; `digest` selects a manifest in it.
 
-    Errors:  Unsupported (the client has none), InvalidReference.
+    Errors:  Unsupported (the client has no content stores), InvalidReference.
     """
     # Transfers are deduplicated by repository and blob, so each store needs a unique name.
     reference = Reference("client", new_id())

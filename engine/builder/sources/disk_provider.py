@@ -60,7 +60,7 @@ class DiskSourceProvider:
         return await (await self._get_downloader()).acquire(source, progress, authorization)
 
     async def _get_downloader(self) -> HttpDownloader:
-        """Return the HTTP downloader, imported at first use because few builds need it."""
+        """Return the HTTP downloader, imported on first use because few builds need it."""
         if self._downloader is None:
             module = await asyncio.to_thread(
                 importlib.import_module, "engine.builder.sources.http_download"
@@ -138,7 +138,7 @@ class DiskSourceProvider:
     def _write_heredocs(self, source: InlineFiles) -> Path:
         for name, _ in source.files:
             if "/" in name or "\0" in name or name in {"", ".", ".."}:
-                raise InvalidArgument(f"invalid name of a here-document: {name[:200]!r}")
+                raise InvalidArgument(f"invalid here-document name: {name[:200]!r}")
         staging = self._cache.create_staging()
         try:
             for name, content in source.files:

@@ -15,7 +15,7 @@ from api.url_credentials import redact_credentials
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.fileops.file_tree import FileTree
-from engine.builder.mounts import FileAccess
+from engine.builder.mounts import FilePermissions
 from engine.builder.plan.git_url import GitUrl, is_http_url, parse_git_url
 from engine.builder.plan.steps import GitFiles, InlineFiles, RemoteFile
 from engine.builder.progress.events import Vertex, VertexStatus
@@ -55,25 +55,25 @@ class SourceFetcher:
         """The provider that fetches and caches the sources."""
         return self._env.sources
 
-    async def tree(self, source: FetchedSource) -> FileTree:
+    async def fetch_source(self, source: FetchedSource) -> FileTree:
         """Return the files of a source. Errors: as `SourceProvider`."""
         url = "" if isinstance(source, InlineFiles) else source.url
         return await self._fetch_once(source, lambda: self._fetch(source), url)
 
-    async def context(
+    async def fetch_context(
         self, url: str, dockerfile: str, *, keeps_git_dir: bool = False, owner: str = ""
     ) -> FileTree:
-        """Return a remote build context. A URL of a lone Dockerfile is saved as `dockerfile`.
+        """Return a remote build context. A plain Dockerfile is saved as `dockerfile`.
 
         `owner` replaces the owners of an archive's files.
         """
         sources = self._env.sources
         if not is_http_url(url):
-            return await self.tree(GitFiles(url, keep_git_dir=keeps_git_dir))
+            return await self.fetch_source(GitFiles(url, keep_git_dir=keeps_git_dir))
 
         async def fetch() -> SourceLease:
             title = "[internal] load remote build context"
-            authorization = await self._http_authorization(url)
+            authorization = await self._get_http_authorization(url)
             return await self._download_with_progress(
                 title,
                 lambda progress: sources.context(
@@ -104,7 +104,7 @@ class SourceFetcher:
             case InlineFiles():
                 return await sources.inline(source)
             case RemoteFile():
-                authorization = await self._http_authorization(source.url)
+                authorization = await self._get_http_authorization(source.url)
                 return await self._download_with_progress(
                     redact_credentials(source.url),
                     lambda progress: sources.download(source, progress, authorization),
@@ -144,7 +144,7 @@ class SourceFetcher:
         async with AsyncExitStack() as stack:
             if git_url.remote.startswith(("http://", "https://")):
                 yield GitCredentials(
-                    header=await self._git_auth_header(urlsplit(git_url.remote).netloc)
+                    header=await self._get_git_auth_header(urlsplit(git_url.remote).netloc)
                 )
             elif git_url.remote.startswith("git://") or not await self._client.has_ssh_agent(
                 _DEFAULT_AGENT
@@ -153,7 +153,7 @@ class SourceFetcher:
             else:
                 yield GitCredentials(agent=await self._serve_ssh_agent(stack))
 
-    async def _http_authorization(self, url: str) -> str:
+    async def _get_http_authorization(self, url: str) -> str:
         """Return a download's Authorization header from the client's secrets, "" for none.
 
         Errors:  InvalidArgument (a malformed URL).
@@ -167,7 +167,7 @@ class SourceFetcher:
         header = await self._client.secret(f"HTTP_AUTH_HEADER_{host}")
         return header.decode(errors="replace").strip() if header else ""
 
-    async def _git_auth_header(self, host: str) -> str:
+    async def _get_git_auth_header(self, host: str) -> str:
         """Build the header from the client's secrets; host-specific secrets take precedence."""
         for suffix in (f".{host.rpartition('@')[2]}", ""):
             header = await self._client.secret(_GIT_HEADER_SECRET + suffix)
@@ -185,10 +185,10 @@ class SourceFetcher:
         stack.push_async_callback(pins.release, key)
         directory = await pins.create_mount_point(key, 0)
 
-        async def exchange(sent: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-            return await self._client.forward_ssh_agent(_DEFAULT_AGENT, sent)
+        async def forward(requests: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+            return await self._client.forward_ssh_agent(_DEFAULT_AGENT, requests)
 
-        listener = self._env.mounts.listen(directory, FileAccess(mode=0o600), exchange)
+        listener = self._env.mounts.listen(directory, FilePermissions(mode=0o600), forward)
         return await stack.enter_async_context(listener)
 
 

@@ -59,7 +59,7 @@ class GitFailed(InvalidArgument):
 
     def __init__(self, remote: str, stderr: str) -> None:
         lines = [line for line in stderr.splitlines() if line.strip()][-3:]
-        message = f"git: {remote}: {' '.join(lines) or 'it failed'}"
+        message = f"git: {remote}: {' '.join(lines) or 'command failed'}"
         super().__init__(redact_credentials(message)[:1000])
 
 
@@ -67,12 +67,14 @@ class GitNotInstalled(Unsupported):
     """The `git` binary is missing."""
 
     def __init__(self) -> None:
-        super().__init__("git is not installed on this machine: install it to read repositories")
+        super().__init__(
+            "git is not installed on this host: install it to build from Git repositories"
+        )
 
 
 @dataclass(frozen=True, slots=True)
 class _Revision:
-    """A commit, the full name of the ref that led to it, and the object that the ref points to."""
+    """A commit, the full name of the ref that resolved to it, and the ref's (tag) object ID."""
 
     commit: str
     ref: str = ""
@@ -92,13 +94,13 @@ class GitSource:
         if shutil.which("git") is None:
             raise GitNotInstalled
         revision = _Revision(url.commit)
-        # A pinned ref is verified once: the key of its checkout has both the ref and the commit.
+        # Skip `ls-remote` if this ref and commit were verified before: the cache key includes both.
         is_pinned = url.commit and (
             url.ref == url.commit or self._cache.find(_cache_key(url, url.commit))
         )
         if not is_pinned:
             revision = await run_with_processes(
-                self._executor, lambda git: _GitCli(git, url, credentials).resolve()
+                self._executor, lambda processes: _GitCli(processes, url, credentials).resolve()
             )
         commit = revision.commit
         if not any(
@@ -127,8 +129,8 @@ class GitSource:
         try:
             files = staging / "files"
 
-            def work(git: ProcessRunner) -> int:
-                _GitCli(git, url, credentials).check_out(revision, files)
+            def work(processes: ProcessRunner) -> int:
+                _GitCli(processes, url, credentials).check_out(revision, files)
                 return _disk_usage(files)
 
             size = await run_with_processes(self._executor, work)
@@ -148,7 +150,7 @@ class _GitCli:
         self._processes = processes
         self._url = url
         self._remote = strip_credentials(url.remote)
-        self._environment = _git_environment(url.remote, credentials)
+        self._environment = _build_git_environment(url.remote, credentials)
 
     def resolve(self) -> _Revision:
         """Resolve the URL's ref to a revision."""
@@ -228,7 +230,7 @@ def _cache_key(url: GitUrl, commit: str) -> str:
     return f"git {url_cache_key(url.remote)} {commit} {flags}{ref}"
 
 
-def _git_environment(remote: str, credentials: GitCredentials) -> dict[str, str]:
+def _build_git_environment(remote: str, credentials: GitCredentials) -> dict[str, str]:
     """Return the complete environment for `git`."""
     settings = dict(_SETTINGS)
     if remote.startswith(("http://", "https://")):

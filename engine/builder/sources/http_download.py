@@ -64,7 +64,7 @@ class HttpDownloader:
         checksum = source.checksum
         if checksum and not (is_digest(checksum) and checksum.startswith("sha256:")):
             raise InvalidArgument(
-                f"unsupported checksum {checksum[:100]!r}: it is sha256:<64 digits>"
+                f"unsupported checksum {checksum[:100]!r}: must be sha256:<64 hex digits>"
             )
         key = f"http {url_cache_key(source.url)}"
         async with self._locks.setdefault(key, asyncio.Lock()):
@@ -109,17 +109,23 @@ class HttpDownloader:
         headers: Mapping[str, str],
         authorization: str,
     ) -> aiohttp.ClientResponse:
-        """Follow redirects, each through its own proxy; only the first host gets credentials."""
+        """Send a GET and follow redirects. Only the original host receives the credentials.
+
+        The proxy is selected again for each redirect.
+        """
         target = url
         for _ in range(_MAX_REDIRECTS + 1):
-            exact, request_headers = exact_url(target), dict(headers)
-            if authorization and _may_authorize(exact_url(url), exact):
-                exact, request_headers["Authorization"] = exact.with_user(None), authorization
+            request_url, request_headers = exact_url(target), dict(headers)
+            if authorization and _may_authorize(exact_url(url), request_url):
+                request_url, request_headers["Authorization"] = (
+                    request_url.with_user(None),
+                    authorization,
+                )
             response = await session.get(
-                exact,
+                request_url,
                 headers=request_headers,
                 proxy=proxy_for(read_proxies(os.environ), target) or None,
-                ssl=await self._tls_context() if exact.scheme == "https" else True,
+                ssl=await self._tls_context() if request_url.scheme == "https" else True,
                 allow_redirects=False,
             )
             if response.status not in _REDIRECTS or "Location" not in response.headers:
@@ -144,15 +150,15 @@ class HttpDownloader:
         response: aiohttp.ClientResponse,
         progress: DownloadProgress,
     ) -> SourceMetadata:
-        expected = response.content_length
-        if (expected or 0) > self._max_bytes:
-            raise _too_large(source.url, self._max_bytes)
+        content_length = response.content_length
+        if (content_length or 0) > self._max_bytes:
+            raise _too_large_error(source.url, self._max_bytes)
         staging = await asyncio.to_thread(self._cache.create_staging)
         try:
             path = staging / "files" / _file_name(source.url)
             stream = _HashingStream(response.content.iter_any())
             async with BlobFile.open(
-                path, self._max_bytes, lambda size: progress(size, expected or 0)
+                path, self._max_bytes, lambda size: progress(size, content_length or 0)
             ) as file:
                 await file.append(stream.chunks())
             digest = f"sha256:{stream.digest.hexdigest()}"
@@ -185,7 +191,7 @@ class _HashingStream:
 
 
 def _may_authorize(first: URL, target: URL) -> bool:
-    """Return whether a redirect's target is the first server, or that host over default HTTPS."""
+    """Return whether a redirect may get credentials: same origin, or an upgrade to HTTPS."""
     is_upgrade = target.scheme == "https" and target.is_default_port() and first.is_default_port()
     is_same = (target.scheme, target.port) == (first.scheme, first.port)
     return target.host == first.host and (is_same or is_upgrade)
@@ -205,13 +211,13 @@ def _check_status(url: str, status: int) -> None:
         return
     reason = HTTPStatus(status).phrase if status in set(HTTPStatus) else ""
     detail = f"invalid response status {status} {reason}".rstrip()
-    text = f"failed to download {redact_credentials(url)}: {detail}"
+    message = f"failed to download {redact_credentials(url)}: {detail}"
     if status in {HTTPStatus.NOT_FOUND, HTTPStatus.GONE}:
-        raise NotFound(text)
-    kind: type[SkepError] = (
+        raise NotFound(message)
+    error_type: type[SkepError] = (
         Unavailable if status >= HTTPStatus.INTERNAL_SERVER_ERROR else InvalidArgument
     )
-    raise kind(text)
+    raise error_type(message)
 
 
 def _verify_checksum(digest: str, source: RemoteFile) -> None:
@@ -232,5 +238,5 @@ def _set_mode_and_mtime(path: Path, modified: str) -> None:
         os.utime(path, ns=(mtime_ns, mtime_ns))
 
 
-def _too_large(url: str, limit: int) -> InvalidArgument:
+def _too_large_error(url: str, limit: int) -> InvalidArgument:
     return InvalidArgument(f"{redact_credentials(url)} is larger than {limit >> 20} MiB")

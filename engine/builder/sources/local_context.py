@@ -40,11 +40,13 @@ class LocalContexts:
         for name, follow in paths.items():
             request = LocalFilesRequest(name, follow, ignored if name == CONTEXT else ())
             future = self._trees[name] = asyncio.get_running_loop().create_future()
-            holder = asyncio.create_task(self._hold(request), name=f"local-context:{name}")
+            holder = asyncio.create_task(
+                self._transfer_and_hold(request), name=f"local-context:{name}"
+            )
             holder.add_done_callback(partial(_propagate_failure, future=future))
             self._holders.append(holder)
 
-    async def tree(self, name: str) -> FileTree:
+    async def wait_for_files(self, name: str) -> FileTree:
         """Wait for a local context and return its files. Errors: as `open_directory`."""
         return await asyncio.shield(self._trees[name])
 
@@ -53,8 +55,11 @@ class LocalContexts:
         for holder in self._holders:
             await cancel(holder)
 
-    async def _hold(self, request: LocalFilesRequest) -> None:
-        """Hold a context until cancelled: the task that acquires it must also release it."""
+    async def _transfer_and_hold(self, request: LocalFilesRequest) -> None:
+        """Transfer a context, and keep it open until this task is cancelled.
+
+        The task that enters the context manager must also exit it.
+        """
         name = request.name
         is_main = name == CONTEXT
         title = "[internal] load build context" if is_main else f"[context {name}] load from client"

@@ -32,7 +32,7 @@ async def fetch_from_layout(
     images = env.images
     store_name, at, digest = request.reference.removeprefix(OCI_LAYOUT_SCHEME).partition("@")
     if not at:
-        raise InvalidArgument(f"{request.reference[:200]} names no digest")
+        raise InvalidArgument(f"{request.reference[:200]} has no digest")
     blob_store = open_client_store(images, client, f"oci:{store_name.partition(':')[0]}", digest)
     manifest = await blob_store.fetch_manifest(parse_platform(request.platform, images.platform))
     check_image(manifest)
@@ -74,7 +74,7 @@ async def _fetch_missing_layers(
         for plan, task in zip(missing, tasks, strict=True):
             record = StepRecord(
                 id=plan.chain_id, name=f"pulled from {name}", size=task.result().size,
-                below=chain_ids[: chain_ids.index(plan.chain_id)],
+                parents=chain_ids[: chain_ids.index(plan.chain_id)],
                 created_ns=now_ns, used_ns=now_ns, diff_id=plan.diff_id, chain_id=plan.chain_id,
                 blob=plan.blob.digest,
             )  # fmt: skip

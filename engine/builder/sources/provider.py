@@ -17,7 +17,7 @@ DownloadProgress = Callable[[int, int], None]
 
 @dataclass(frozen=True, slots=True)
 class SourceLease:
-    """Files that stay unchanged until `release`, which may be called once.
+    """A lease on files, which stay unchanged until `release`. Call `release` only once.
 
     `digest` identifies the content: `sha1:` and a commit, or the `sha256:` of a download.
     """
@@ -61,10 +61,11 @@ class SourceProvider(Protocol):
     async def download(
         self, source: RemoteFile, progress: DownloadProgress, authorization: str = ""
     ) -> SourceLease:
-        """Provide a directory with one file: mode 0600, named after the URL, with Last-Modified.
+        """Download a file, and provide a directory that contains only this file.
 
+        The file is named after the URL, has mode 0600, and has Last-Modified as its mtime.
         A cached file is downloaded again only if the server has a newer one. `authorization` is
-        the value of that header for the URL's host.
+        the Authorization header for the URL's host.
         Errors:  InvalidArgument (checksum mismatch, too large), NotFound, Unavailable, NoSpaceLeft.
         """
 

@@ -84,13 +84,13 @@ async def read_definition(
     parsed = request.parsed
     return BuildDefinition(
         parsed if parsed and parsed.source == content else await parse_in_thread(request, content),
-        await asyncio.to_thread(_ignore_patterns, request, ignore_file),
+        await asyncio.to_thread(_parse_ignore_patterns, request, ignore_file),
         vertex_id(title),
     )
 
 
 def dockerfile_names(name: str) -> list[str]:
-    """Return the paths at which to look for a Dockerfile: the default may be in lower case."""
+    """Return the candidate paths of a Dockerfile: `Dockerfile` falls back to `dockerfile`."""
     directory, base = posixpath.split(name)
     return [name, posixpath.join(directory, base.lower())] if base == _DEFAULT_NAME else [name]
 
@@ -101,7 +101,7 @@ async def parse_in_thread(request: BuildRequest, content: bytes) -> Dockerfile:
     return await asyncio.to_thread(parse_dockerfile, content, request.dockerfile, syntax)
 
 
-def _ignore_patterns(request: BuildRequest, ignore_file: bytes) -> tuple[str, ...]:
+def _parse_ignore_patterns(request: BuildRequest, ignore_file: bytes) -> tuple[str, ...]:
     patterns = parse_dockerignore(ignore_file)
     if request.options.context_kind is ContextKind.CLASSIC:
         return () if request.context else ignored_build_files(patterns, request.dockerfile)

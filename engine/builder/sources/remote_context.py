@@ -80,11 +80,11 @@ async def with_remote_context(
 ) -> BuildClient:
     """Fetch the request's remote context, if any, and return a client that serves it.
 
-    Errors:  as `SourceFetcher.context`.
+    Errors:  as `SourceFetcher.fetch_context`.
     """
     if not request.context:
         return client
-    tree = await sources.context(
+    tree = await sources.fetch_context(
         request.context,
         request.dockerfile,
         keeps_git_dir=is_enabled(request.options.build_args, KEEP_GIT_DIR),

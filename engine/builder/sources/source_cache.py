@@ -50,7 +50,7 @@ class SourceCache:
         self._trash = Trash(root / _TRASH)
         self._trash.sweep()
         self._clock = clock
-        self._users: Counter[str] = Counter()
+        self._ref_counts: Counter[str] = Counter()
         self._entries = self._load()
         self._by_key = {metadata.key: name for name, metadata in self._entries.items()}
 
@@ -79,22 +79,22 @@ class SourceCache:
         await finish_in_thread(_write_metadata, staging, metadata)
         previous = self._by_key.get(metadata.key, "")
         self._entries[staging.name], self._by_key[metadata.key] = metadata, staging.name
-        self._retire(previous)
+        self._delete_if_unused(previous)
 
     def acquire(self, key: str, subdir: str = "") -> SourceLease:
         """Lease an existing entry, or a subdirectory of it."""
         name = self._by_key[key]
         metadata = self._entries[name]
-        self._users[name] += 1
+        self._ref_counts[name] += 1
         self._entries[name] = replace(
             metadata, used_ns=self._clock.now_ns(), uses=metadata.uses + 1
         )
         root = self._root / name / "files" / subdir
 
         def release() -> None:
-            self._users[name] -= 1
+            self._ref_counts[name] -= 1
             if self._by_key.get(key) != name:
-                self._retire(name)
+                self._delete_if_unused(name)
 
         return SourceLease(FileTree(root, (root,)), release, metadata.digest)
 
@@ -104,7 +104,7 @@ class SourceCache:
             CachedSource(
                 id=name, kind=metadata.kind, description=metadata.description, size=metadata.size,
                 created_ns=metadata.created_ns, used_ns=metadata.used_ns, uses=metadata.uses,
-                is_in_use=self._users[name] > 0,
+                is_in_use=self._ref_counts[name] > 0,
             )
             for name, metadata in self._entries.items()
         ]  # fmt: skip
@@ -112,18 +112,18 @@ class SourceCache:
     def remove(self, ids: Sequence[str]) -> None:
         """Delete the entries that are not leased."""
         for name in ids:
-            if name in self._entries and not self._users[name]:
+            if name in self._entries and not self._ref_counts[name]:
                 self._by_key.pop(self._entries[name].key, None)
-                self._retire(name)
+                self._delete_if_unused(name)
 
     def close(self) -> None:
-        """Stop the background deletion; it resumes at the next start."""
+        """Stop the background deletion; it resumes after a restart."""
         self._trash.close()
 
-    def _retire(self, name: str) -> None:
+    def _delete_if_unused(self, name: str) -> None:
         """Delete a replaced or removed entry, unless it is still leased."""
-        if name in self._entries and not self._users[name]:
-            del self._entries[name], self._users[name]
+        if name in self._entries and not self._ref_counts[name]:
+            del self._entries[name], self._ref_counts[name]
             self._trash.discard(self._root / name)
 
     def _load(self) -> dict[str, SourceMetadata]:
@@ -141,7 +141,7 @@ class SourceCache:
 
 
 def _write_metadata(staging: Path, metadata: SourceMetadata) -> None:
-    sync_filesystems(staging)  # about.json marks the files as complete, also after a power cut
+    sync_filesystems(staging)  # about.json marks the files as complete, even after a power failure
     replace_file(
         staging / "about.json",
         msgspec.json.encode(metadata),

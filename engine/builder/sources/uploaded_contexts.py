@@ -49,7 +49,7 @@ class UploadedContexts:
                 self._trash.discard(path)
 
     def close(self) -> None:
-        """Stop the background deletion; it resumes at the next start."""
+        """Stop the background deletion; it resumes after a restart."""
         self._trash.close()
 
     @asynccontextmanager
@@ -75,7 +75,7 @@ class UploadedContexts:
     async def _unpack(self, files: Path, chunks: AsyncIterator[bytes], is_classic: bool) -> None:
         head = await _read_head(chunks, BLOCK)
         if head and not (is_classic or compression(head[:6]) or b"\0" in head[:BLOCK]):
-            # One byte above the limit is enough for `read` to refuse the file.
+            # A plain Dockerfile. Keep one byte more than the limit, so that `read` rejects it.
             text = head + await _read_head(chunks, SMALL_FILE_BYTES + 1 - len(head))
             await finish_in_thread((files / "Dockerfile").write_bytes, text)
             return
@@ -165,7 +165,7 @@ class UploadedClient:
         return None
 
     def _move_ignored(self, ignored: PathPatterns) -> None:
-        """Move ignored files away. A directory stays if an exception re-includes an entry."""
+        """Move ignored files out of the context, except those that a `!` pattern re-includes."""
         pending = [""] if ignored else []
         emptied: list[Path] = []
         while pending:
@@ -207,7 +207,7 @@ def _check_context_name(name: str) -> None:
 
 
 def _read_file(root: Path, path: str) -> bytes:
-    """Return a file's content, links resolved inside the root. Errors: OSError, InvalidArgument."""
+    """Read a file, resolving symlinks inside `root`. Errors: OSError, InvalidArgument."""
     root_fd = os.open(root, os.O_PATH | os.O_DIRECTORY)
     try:
         fd = open_in_root(root_fd, path, os.O_RDONLY | os.O_NONBLOCK)

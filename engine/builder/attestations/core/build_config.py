@@ -11,7 +11,7 @@ from typing import Any
 
 from api.url_credentials import redact_credentials
 from engine.builder.attestations.core.capture import ProvenanceCapture, required_steps
-from engine.builder.cache.core.keys import inputs_of
+from engine.builder.cache.core.keys import list_inputs
 from engine.builder.plan.steps import (
     Action,
     BaseImage,
@@ -31,7 +31,7 @@ from engine.builder.plan.steps import (
 )
 
 _MOUNT_TYPES = {"bind": 0, "secret": 1, "ssh": 2, "cache": 3, "tmpfs": 4}
-_NONE = -1
+_NO_INDEX = -1  # LLB's value for "no input" and "no output"
 
 Json = dict[str, Any]
 
@@ -44,14 +44,14 @@ class LlbDefinition:
         self._indexes: dict[Source, int] = {}
         self._steps: list[Json] = []
         self._dockerfile = capture.dockerfile
-        self.names: dict[str, str] = {}
+        self.op_names: dict[str, str] = {}  # maps each step ID to its LLB name, `step<N>`
         self._locations: Json = {}
         for step in required_steps(capture.steps, [target.rootfs_step]):
             self._add(step)
 
     def to_build_config(self) -> Json:
         """Return the provenance's `buildConfig`."""
-        return {"llbDefinition": self._steps, "digestMapping": self.names}
+        return {"llbDefinition": self._steps, "digestMapping": self.op_names}
 
     def to_source_map(self) -> Json:
         """Return the Dockerfile, and the location of each step in it."""
@@ -63,22 +63,22 @@ class LlbDefinition:
         return {"locations": self._locations, "infos": [info]}
 
     def _add(self, step: BuildStep) -> None:
-        source_inputs = [self._index_of(part.source) for part in inputs_of(step.action)]
+        source_inputs = [self._ensure_source(part.source) for part in list_inputs(step.action)]
         base_input = [self._indexes[StepFiles(step.base)]] if step.base else []
         # List each input once, starting with the step's base.
         inputs = list(dict.fromkeys([*base_input, *source_inputs]))
         positions = [inputs.index(index) for index in source_inputs]
-        op = _action_op(step.action, self._images, 0 if base_input else _NONE, positions)
+        op = _encode_action_op(step.action, self._images, 0 if base_input else _NO_INDEX, positions)
         name = self._append(op, inputs)
         self._indexes[StepFiles(step.id)] = len(self._steps) - 1
-        self.names[step.id] = name
+        self.op_names[step.id] = name
         if step.lines.first:
             line_range = {"start": {"line": step.lines.first}, "end": {"line": step.lines.last}}
             self._locations[name] = {"locations": [{"ranges": [line_range]}]}
 
-    def _index_of(self, source: Source) -> int:
+    def _ensure_source(self, source: Source) -> int:
         if source not in self._indexes:
-            self._append(_source_op(source), [])
+            self._append(_encode_source_op(source), [])
             self._indexes[source] = len(self._steps) - 1
         return self._indexes[source]
 
@@ -91,7 +91,7 @@ class LlbDefinition:
         return name
 
 
-def _source_op(source: Source) -> Json:
+def _encode_source_op(source: Source) -> Json:
     match source:
         case LocalFiles(name=name):
             return {"source": {"identifier": f"local://{name}"}}
@@ -107,12 +107,12 @@ def _source_op(source: Source) -> Json:
                 {"path": f"/{name}", "mode": mode, "data": base64.b64encode(content).decode()}
                 for name, content in files
             ]
-            return _file_op([{"mkfile": mkfile} for mkfile in mkfiles], _NONE)
+            return _encode_file_op([{"mkfile": mkfile} for mkfile in mkfiles], _NO_INDEX)
         case StepFiles():
             raise AssertionError("a step is listed before the steps that read it")
 
 
-def _action_op(
+def _encode_action_op(
     action: Action,
     images: Mapping[tuple[str, ...], BaseImage],
     base_input: int,
@@ -124,24 +124,24 @@ def _action_op(
             digest = f"@{image.digest}" if image and "@" not in reference else ""
             return {"source": {"identifier": f"docker-image://{reference}{digest}"}}
         case RunCommand():
-            return {"exec": _exec_op(action, base_input, source_inputs)}
+            return {"exec": _encode_exec_op(action, base_input, source_inputs)}
         case CopyFiles():
-            return _copy_op(action, base_input, source_inputs)
+            return _encode_copy_op(action, base_input, source_inputs)
         case MakeDirectory(path=path):
-            return _file_op(
+            return _encode_file_op(
                 [{"mkdir": {"path": path, "mode": 0o755, "makeParents": True}}], base_input
             )
 
 
-def _file_op(actions: Sequence[Json], base_input: int) -> Json:
+def _encode_file_op(actions: Sequence[Json], base_input: int) -> Json:
     entries = [
-        {"input": base_input, "secondaryInput": _NONE, "output": 0, "Action": action}
+        {"input": base_input, "secondaryInput": _NO_INDEX, "output": 0, "Action": action}
         for action in actions
     ]
     return {"file": {"actions": entries}}
 
 
-def _copy_op(action: CopyFiles, base_input: int, source_inputs: Sequence[int]) -> Json:
+def _encode_copy_op(action: CopyFiles, base_input: int, source_inputs: Sequence[int]) -> Json:
     options = {
         "owner": _encode_owner(action.owner), "modeStr": action.mode,
         "exclude_patterns": list(action.exclude),
@@ -153,44 +153,48 @@ def _copy_op(action: CopyFiles, base_input: int, source_inputs: Sequence[int]) -
             "actions": [
                 {
                     "input": base_input,
-                    "secondaryInput": number,
+                    "secondaryInput": input_index,
                     "output": 0,
                     "Action": {"copy": {"src": path, "dest": action.destination, **non_empty}},
                 }
-                for part, number in zip(action.parts, source_inputs, strict=True)
+                for part, input_index in zip(action.parts, source_inputs, strict=True)
                 for path in part.paths
             ]
         }
     }
 
 
-def _encode_owner(text: str) -> Json:
+def _encode_owner(owner: str) -> Json:
     """Encode `user:group` as LLB's `ChownOpt`."""
-    user, _, group = text.partition(":")
+    user, _, group = owner.partition(":")
     return {
-        part: {"User": {"byId": int(word)} if word.isdecimal() else {"byName": {"name": word}}}
-        for part, word in (("user", user), ("group", group))
-        if word
+        part: {
+            "User": {"byId": int(name_or_id)}
+            if name_or_id.isdecimal()
+            else {"byName": {"name": name_or_id}}
+        }
+        for part, name_or_id in (("user", user), ("group", group))
+        if name_or_id
     }
 
 
-def _exec_op(action: RunCommand, base_input: int, source_inputs: Sequence[int]) -> Json:
+def _encode_exec_op(action: RunCommand, base_input: int, source_inputs: Sequence[int]) -> Json:
     """Encode a command, omitting the proxy variables, which may contain a password."""
     meta = {
         "args": list(action.arguments), "env": list(action.environment), "cwd": action.directory,
         "user": action.user,
     }  # fmt: skip
-    numbers = iter(source_inputs)
+    input_indexes = iter(source_inputs)
     mounts = [{"input": base_input, "dest": "/", "output": 0}]
     secrets = []
     for mount in action.mounts:
-        number = next(numbers) if mount.source is not None else _NONE
+        input_index = next(input_indexes) if mount.source is not None else _NO_INDEX
         if mount.variable:
             secrets.append(
                 {"ID": mount.id, "name": mount.variable, "optional": not mount.is_required}
             )
         if mount.target:
-            mounts.append(_encode_mount(mount, number))
+            mounts.append(_encode_mount(mount, input_index))
     op: Json = {"meta": {name: value for name, value in meta.items() if value}, "mounts": mounts}
     if secrets:
         op["secretenv"] = secrets
@@ -201,8 +205,8 @@ def _exec_op(action: RunCommand, base_input: int, source_inputs: Sequence[int]) 
     return op
 
 
-def _encode_mount(mount: Mount, number: int) -> Json:
-    encoded: Json = {"input": number, "dest": mount.target, "output": _NONE}
+def _encode_mount(mount: Mount, input_index: int) -> Json:
+    encoded: Json = {"input": input_index, "dest": mount.target, "output": _NO_INDEX}
     if mount.kind != "bind":
         encoded["mountType"] = _MOUNT_TYPES.get(mount.kind, 0)
     if mount.source is not None and mount.source_path != "/":

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from engine.builder.cache.core.keys import inputs_of
+from engine.builder.cache.core.keys import list_inputs
 from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.plan.steps import BaseImage, BuildStep, BuildTarget, ImageRequest, StepFiles
 from engine.core.images.manifest import OciPlatform
@@ -45,7 +45,7 @@ def required_steps(
     for step in reversed(steps):
         if step.id in needed:
             required.append(step)
-            sources = [part.source for part in inputs_of(step.action)]
+            sources = [part.source for part in list_inputs(step.action)]
             needed |= {source.step for source in sources if isinstance(source, StepFiles)}
             needed |= {step.base} if step.base else set()
     return required[::-1]

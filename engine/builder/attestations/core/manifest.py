@@ -29,13 +29,13 @@ PREDICATE_TYPE = "in-toto.io/predicate-type"
 _UNKNOWN = "unknown"
 
 
-def attestation_manifest(
+def create_attestation_manifest(
     attestations: Sequence[Attestation], subjects: Sequence[Subject]
 ) -> tuple[Manifest, list[bytes]]:
     """Return the manifest and its blobs: the config first, then the statements."""
     documents = [encode_statement(attestation, subjects) for attestation in attestations]
     layers = [
-        _describe(IN_TOTO_MEDIA_TYPE, document, {PREDICATE_TYPE: attestation.predicate_type})
+        _to_descriptor(IN_TOTO_MEDIA_TYPE, document, {PREDICATE_TYPE: attestation.predicate_type})
         for attestation, document in zip(attestations, documents, strict=True)
     ]
     config: dict[str, Any] = {
@@ -48,7 +48,7 @@ def attestation_manifest(
     manifest = Manifest(
         schemaVersion=2,
         mediaType=OCI_MANIFEST,
-        config=_describe(OCI_CONFIG, configuration, {}),
+        config=_to_descriptor(OCI_CONFIG, configuration, {}),
         layers=layers,
     )
     return manifest, [configuration, *documents]
@@ -67,14 +67,14 @@ def to_oci_manifest(manifest: Manifest) -> Manifest:
 
 
 def annotate_manifest(document: bytes, annotations: Mapping[str, str]) -> bytes:
-    """Add annotations to an image manifest, converting it to OCI: Docker's format has none."""
+    """Add annotations to an image manifest, converting it to OCI, which supports them."""
     manifest = read_manifest(document)
     assert isinstance(manifest, Manifest)
     merged = {**manifest.annotations, **annotations}
     return encode_manifest(replace(to_oci_manifest(manifest), annotations=merged))
 
 
-def _describe(media_type: str, document: bytes, annotations: dict[str, str]) -> Descriptor:
+def _to_descriptor(media_type: str, document: bytes, annotations: dict[str, str]) -> Descriptor:
     return Descriptor(
         mediaType=media_type, digest=digest_of(document), size=len(document),
         annotations=annotations,

@@ -9,7 +9,7 @@ from typing import Any
 from api.url_credentials import redact_credentials
 from engine.builder.attestations.core.capture import ProvenanceCapture, required_steps
 from engine.builder.attestations.core.purl import image_purl
-from engine.builder.cache.core.keys import inputs_of
+from engine.builder.cache.core.keys import list_inputs
 from engine.builder.plan.options import CONTEXT
 from engine.builder.plan.steps import (
     BaseImage,
@@ -31,9 +31,9 @@ _DOCKERFILE = "dockerfile"
 
 @dataclass(slots=True)
 class Materials:
-    """The inputs of a build: digests by URI, and the names of local contexts, secrets and agents.
+    """The inputs of a build: digests by URI, local context names, secret IDs and SSH agent IDs.
 
-    `secrets` and `ssh_agents` map each id to whether it is optional. They hold no secret values.
+    `secrets` and `ssh_agents` map each ID to whether it is optional. They hold no secret values.
     """
 
     digests: dict[str, str] = field(default_factory=dict)
@@ -43,19 +43,19 @@ class Materials:
     uses_network: bool = False
 
     @property
-    def is_complete(self) -> bool:
+    def is_pinned(self) -> bool:
         """Whether every input has a digest. A local context has none."""
         return not self.locals and all(self.digests.values())
 
     def to_json(self) -> list[dict[str, Any]]:
-        """Return the materials as a provenance lists them."""
+        """Return the materials in the JSON form of SLSA provenance."""
         return [
-            {"uri": uri, "digest": digest_set(digest)} if digest else {"uri": uri}
+            {"uri": uri, "digest": to_digest_set(digest)} if digest else {"uri": uri}
             for uri, digest in self.digests.items()
         ]
 
 
-def digest_set(digest: str) -> dict[str, str]:
+def to_digest_set(digest: str) -> dict[str, str]:
     """Convert `sha256:<hex>` to an in-toto digest set."""
     algorithm, _, value = digest.partition(":")
     return {algorithm: value} if value else {}
@@ -75,19 +75,19 @@ def _collect(materials: Materials, capture: ProvenanceCapture, target: BuildTarg
         uri = redact_credentials(capture.context)
         materials.digests[uri] = capture.digests.get(capture.context, "")
     steps = required_steps(capture.steps, [target.rootfs_step, target.sbom_step])
-    for request, image in _used_images(capture, target, steps):
+    for request, image in _find_used_images(capture, target, steps):
         if request.reference.startswith(_INPUT):
             _collect(materials, *capture.inputs[request.reference.removeprefix(_INPUT)])
         else:
             materials.digests[_image_uri(capture, request)] = image.digest
     for step in steps:
-        for part in inputs_of(step.action):
+        for part in list_inputs(step.action):
             _add_source(materials, capture, part.source)
         if isinstance(step.action, RunCommand):
             _add_command(materials, capture, step.action)
 
 
-def _used_images(
+def _find_used_images(
     capture: ProvenanceCapture, target: BuildTarget, steps: list[BuildStep]
 ) -> Iterator[tuple[ImageRequest, BaseImage]]:
     """Yield the images that the steps use. An image without layers is matched by its digest."""

@@ -23,12 +23,12 @@ _COMMON_KEYS = frozenset({"disabled", "type"})
 class ProvenanceOptions:
     """Options of a provenance attestation.
 
-    `is_full` (`mode=max`) adds the build arguments, the Dockerfile and the steps. `version` is the
-    SLSA version, "v0.2" or "v1". `is_inline_only` attaches it only to images and never writes it
-    as a separate file; buildx requests such a provenance by default.
+    `is_max_mode` (`mode=max`) adds the build arguments, the Dockerfile and the steps. `version` is
+    the SLSA version, "v0.2" or "v1". With `is_inline_only`, the provenance is only attached to
+    images and never written as a separate file; buildx requests this by default.
     """
 
-    is_full: bool = False
+    is_max_mode: bool = False
     version: str = "v0.2"
     builder_id: str = ""
     is_reproducible: bool = False
@@ -50,7 +50,7 @@ class AttestationOptions:
 def parse_attestations(attributes: Mapping[str, str]) -> AttestationOptions:
     """Parse the attestation options in frontend attributes. Errors: InvalidArgument."""
     provenance, generator, unknown = None, "", []
-    for name, text in _requested_attestations(attributes).items():
+    for name, text in _select_attestation_attributes(attributes).items():
         options = _parse_options(name, text)
         if _parse_bool(options, "disabled"):
             continue
@@ -68,7 +68,7 @@ def parse_attestations(attributes: Mapping[str, str]) -> AttestationOptions:
     )
 
 
-def _requested_attestations(attributes: Mapping[str, str]) -> dict[str, str]:
+def _select_attestation_attributes(attributes: Mapping[str, str]) -> dict[str, str]:
     return {
         name.removeprefix(prefix).lower(): text
         for prefix in _PREFIXES
@@ -89,11 +89,13 @@ def _parse_options(name: str, text: str) -> dict[str, str]:
 def _parse_provenance(options: Mapping[str, str]) -> ProvenanceOptions:
     mode, version = options.get("mode", ""), options.get("version", "")
     if mode not in _IS_MAX_BY_MODE:
-        raise InvalidArgument(f'invalid mode "{mode[:64]}" of the provenance: it is min or max')
+        raise InvalidArgument(f'invalid mode "{mode[:64]}" for provenance: must be min or max')
     if version not in _VERSIONS:
-        raise InvalidArgument(f"invalid provenance SLSA version: {version[:64]}: it is v0.2 or v1")
+        raise InvalidArgument(
+            f"invalid provenance SLSA version: {version[:64]}: must be v0.2 or v1"
+        )
     return ProvenanceOptions(
-        is_full=_IS_MAX_BY_MODE[mode],
+        is_max_mode=_IS_MAX_BY_MODE[mode],
         version=_VERSIONS[version],
         builder_id=options.get("builder-id", ""),
         is_reproducible=_parse_bool(options, "reproducible"),

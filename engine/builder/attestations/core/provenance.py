@@ -1,4 +1,4 @@
-"""The SLSA provenance of an image: who built it, from which inputs, when and how.
+"""Generate the SLSA provenance of an image: its builder, inputs, build times and parameters.
 
 Source:  SLSA provenance v0.2 and v1, and BuildKit's documentation, "SLSA definitions".
 """
@@ -12,7 +12,7 @@ from typing import Any
 from api.url_credentials import redact_credentials
 from engine.builder.attestations.core.build_config import LlbDefinition
 from engine.builder.attestations.core.capture import ProvenanceCapture
-from engine.builder.attestations.core.materials import Materials, collect_materials, digest_set
+from engine.builder.attestations.core.materials import Materials, collect_materials, to_digest_set
 from engine.builder.attestations.core.options import ProvenanceOptions
 from engine.builder.plan.steps import BuildTarget
 from engine.core.images.manifest import Descriptor
@@ -50,7 +50,7 @@ def build_provenance(
 ) -> Json:
     """Return the provenance predicate. `layers` are the exported image's layers, if any.
 
-    Without `is_full` it contains no build argument, label or secret name.
+    Build arguments, labels and secret IDs are included only with `mode=max`.
     """
     data = _collect_data(capture, target, options, finished_ns, layers)
     return _to_slsa_v1(data) if options.version == "v1" else _to_slsa_v02(data)
@@ -63,7 +63,7 @@ class _ProvenanceData:
     builder_id: str
     config: Json
     request: Json
-    steps: Json
+    build_config: Json
     platform: str
     materials: Materials
     metadata: Json
@@ -76,7 +76,7 @@ class _ProvenanceData:
     @property
     def is_hermetic(self) -> bool:
         """Whether all inputs are pinned by digest and no step had network access."""
-        return self.materials.is_complete and not self.materials.uses_network
+        return self.materials.is_pinned and not self.materials.uses_network
 
 
 def _collect_data(
@@ -87,29 +87,31 @@ def _collect_data(
     layers: Sequence[Descriptor],
 ) -> _ProvenanceData:
     materials = collect_materials(capture, target)
-    arguments = _frontend_args(capture)
+    arguments = _select_frontend_args(capture)
     public = {
         name: value for name, value in arguments.items() if not name.startswith(_PRIVATE_PREFIXES)
     }
-    included = arguments if options.is_full else public
+    included = arguments if options.is_max_mode else public
     vcs = {
         name.removeprefix(_VCS): redact_credentials(value)
         for name, value in capture.attributes.items()
         if name.startswith(_VCS) and value
     }
     metadata: Json = {"vcs": vcs} if vcs else {}
-    steps: Json = {}
-    if options.is_full:
+    build_config: Json = {}
+    if options.is_max_mode:
         llb = LlbDefinition(capture, target)
-        steps = llb.to_build_config()
+        build_config = llb.to_build_config()
         metadata["source"] = llb.to_source_map()
-        if by_step := _layers_by_step(llb, target, layers):
+        if by_step := _map_layers_to_steps(llb, target, layers):
             metadata["layers"] = by_step
     return _ProvenanceData(
         builder_id=options.builder_id,
-        config=_config_source(capture),
-        request=_request_parameters(capture, included, materials, is_full=options.is_full),
-        steps=steps,
+        config=_build_config_source(capture),
+        request=_build_request_parameters(
+            capture, included, materials, is_max_mode=options.is_max_mode
+        ),
+        build_config=build_config,
         platform=format_platform(normalized(capture.build_platform)),
         materials=materials,
         metadata=metadata,
@@ -133,7 +135,7 @@ def _to_slsa_v02(data: _ProvenanceData) -> Json:
             "parameters": data.request,
             "environment": {"platform": data.platform},
         },
-        **({"buildConfig": data.steps} if data.steps else {}),
+        **({"buildConfig": data.build_config} if data.build_config else {}),
         "metadata": {
             "buildInvocationID": data.ref,
             "buildStartedOn": data.started,
@@ -141,7 +143,7 @@ def _to_slsa_v02(data: _ProvenanceData) -> Json:
             "completeness": {
                 "parameters": data.has_all_parameters,
                 "environment": True,
-                "materials": data.materials.is_complete,
+                "materials": data.materials.is_pinned,
             },
             "reproducible": data.is_reproducible,
             f"{_TYPE_V02}#hermetic": data.is_hermetic,
@@ -151,12 +153,12 @@ def _to_slsa_v02(data: _ProvenanceData) -> Json:
 
 
 def _to_slsa_v1(data: _ProvenanceData) -> Json:
-    steps = {"buildConfig": data.steps} if data.steps else {}
+    build_config = {"buildConfig": data.build_config} if data.build_config else {}
     return {
         "buildDefinition": {
             "buildType": _TYPE_V1,
             "externalParameters": {"configSource": data.config, "request": data.request},
-            "internalParameters": {**steps, "builderPlatform": data.platform},
+            "internalParameters": {**build_config, "builderPlatform": data.platform},
             "resolvedDependencies": data.materials.to_json(),
         },
         "runDetails": {
@@ -169,7 +171,7 @@ def _to_slsa_v1(data: _ProvenanceData) -> Json:
                 "buildkit_hermetic": data.is_hermetic,
                 "buildkit_completeness": {
                     "request": data.has_all_parameters,
-                    "resolvedDependencies": data.materials.is_complete,
+                    "resolvedDependencies": data.materials.is_pinned,
                 },
                 "buildkit_reproducible": data.is_reproducible,
             },
@@ -177,16 +179,16 @@ def _to_slsa_v1(data: _ProvenanceData) -> Json:
     }
 
 
-def _config_source(capture: ProvenanceCapture) -> Json:
+def _build_config_source(capture: ProvenanceCapture) -> Json:
     config: Json = {"path": capture.dockerfile.filename}
     if capture.context:
         config["uri"] = redact_credentials(capture.context)
         if digest := capture.digests.get(capture.context):
-            config["digest"] = digest_set(digest)
+            config["digest"] = to_digest_set(digest)
     return config
 
 
-def _frontend_args(capture: ProvenanceCapture) -> dict[str, str]:
+def _select_frontend_args(capture: ProvenanceCapture) -> dict[str, str]:
     """Return the frontend attributes that the client set, without credentials."""
     return {
         name: redact_credentials(value)
@@ -195,11 +197,15 @@ def _frontend_args(capture: ProvenanceCapture) -> dict[str, str]:
     }
 
 
-def _request_parameters(
-    capture: ProvenanceCapture, arguments: dict[str, str], materials: Materials, *, is_full: bool
+def _build_request_parameters(
+    capture: ProvenanceCapture,
+    arguments: dict[str, str],
+    materials: Materials,
+    *,
+    is_max_mode: bool,
 ) -> Json:
     request: Json = {"frontend": capture.frontend, "args": arguments}
-    if is_full:
+    if is_max_mode:
         for name, optional_by_id in (("secrets", materials.secrets), ("ssh", materials.ssh_agents)):
             if optional_by_id:
                 request[name] = [
@@ -208,13 +214,15 @@ def _request_parameters(
     return {**request, "locals": [{"name": name} for name in materials.locals]}
 
 
-def _layers_by_step(llb: LlbDefinition, target: BuildTarget, layers: Sequence[Descriptor]) -> Json:
+def _map_layers_to_steps(
+    llb: LlbDefinition, target: BuildTarget, layers: Sequence[Descriptor]
+) -> Json:
     """Return the full layer chain of each step that created a layer, lowest layer first."""
     first = len(layers) - len(target.layers)
     if not layers or first < 0:
         return {}
     return {
-        f"{llb.names[step]}:0": [layers[: first + number + 1]]
+        f"{llb.op_names[step]}:0": [layers[: first + number + 1]]
         for number, step in enumerate(target.layers)
-        if step in llb.names
+        if step in llb.op_names
     }

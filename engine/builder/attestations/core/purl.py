@@ -1,4 +1,4 @@
-"""Package URLs of images, as attestations name them.
+"""Format the package URL (purl) that identifies an image in attestations.
 
 Source:  the package-url specification, type `docker`.
 """

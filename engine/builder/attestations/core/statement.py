@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Struct, field
 
 from api.errors import InvalidArgument
-from engine.builder.attestations.core.materials import digest_set
+from engine.builder.attestations.core.materials import to_digest_set
 from engine.builder.plan.sbom_scan import MAIN_SBOM_NAME
 
 SPDX = "https://spdx.dev/Document"
@@ -30,7 +30,7 @@ class Subject(Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Attestation:
-    """A typed predicate. `name` is its file name; empty `subjects` mean the build result."""
+    """A predicate and its type. `name` is the file name; `subjects` default to the build result."""
 
     name: str
     predicate_type: str
@@ -53,11 +53,11 @@ class _SpdxDocument(Struct, frozen=True):
 
 def to_subject(name: str, digest: str) -> Subject:
     """Return the subject of a statement; `digest` is `sha256:<hex>`."""
-    return Subject(name, digest_set(digest))
+    return Subject(name, to_digest_set(digest))
 
 
 def encode_statement(attestation: Attestation, subjects: Iterable[Subject]) -> bytes:
-    """Encode an attestation as a statement about `subjects`, unless it has its own."""
+    """Encode an attestation as a statement about its own subjects, or else about `subjects`."""
     return msgspec.json.encode(
         _InTotoStatement(
             predicate_type=attestation.predicate_type,
@@ -76,7 +76,7 @@ def parse_sboms(files: dict[str, bytes]) -> list[Attestation]:
         _parse_sbom(name, content) for name, content in files.items() if name.endswith(_SUFFIX)
     ]
     if not sboms:
-        raise InvalidArgument("the SBOM generator wrote no list of packages")
+        raise InvalidArgument("the SBOM generator produced no SPDX document")
     return sorted(sboms, key=lambda sbom: (sbom.name.split(".")[0] != MAIN_SBOM_NAME, sbom.name))
 
 
@@ -89,7 +89,7 @@ def _parse_sbom(name: str, content: bytes) -> Attestation:
         ):
             return Attestation(name, SPDX, content)
     except (msgspec.MsgspecError, RecursionError) as error:
-        raise InvalidArgument(f"the SBOM generator's {name[:200]} is unreadable: {error}") from None
+        raise InvalidArgument(f"the SBOM generator's {name[:200]} is malformed: {error}") from None
     if statement.predicate_type != SPDX:
         kind = statement.predicate_type[:200]
         raise InvalidArgument(f"the SBOM generator's {name[:200]} is of type {kind!r}, not {SPDX}")

@@ -34,7 +34,7 @@ class Call:
         self._reader = MessageReader(MESSAGE_LIMIT_BYTES)
         self._messages: list[bytes] = []
         self._unacknowledged_bytes = 0  # received, and not yet returned to the peer's window
-        self._delivered_bytes = 0  # the part of these that the last `receive` returned
+        self._delivered_bytes = 0  # the portion that the last `receive` returned
         self._changed = Notifier()
         self._error: SkepError | None = None
         self.is_input_ended = False
@@ -56,20 +56,20 @@ class Call:
             self._connection.flush(self)
 
     def finish(self) -> None:
-        """End this side of the call after the queued messages."""
+        """Half-close the stream once the queued messages are sent."""
         if not self.is_ended:
             self._connection.finish(self)
 
     async def send(self, *messages: bytes) -> None:
         """Send messages, and wait until the connection has accepted all of them.
 
-        Errors:  the call's status; Unavailable if the peer has ended the call.
+        Errors:  the call's status; Unavailable if the peer has closed the stream.
         """
         self.send_nowait(*messages)
         while self.unsent:
             if self.is_ended:
                 self._raise_for_status()
-                raise Unavailable("the client has ended the call")
+                raise Unavailable("the client closed the stream")
             await self._changed.wait()
 
     async def receive(self) -> list[bytes]:

@@ -1,4 +1,8 @@
-"""The gRPC client, with which the daemon calls the services of a BuildKit session."""
+"""The gRPC client, with which the daemon calls the services of a BuildKit session.
+
+The roles are reversed here: the peer is the gRPC server, but error messages call it "the client",
+because it is the user's Docker client.
+"""
 
 from __future__ import annotations
 
@@ -13,17 +17,17 @@ from h2.exceptions import ProtocolError
 from api.errors import SkepError, Unavailable
 from engine.builder.buildkit.http2.call import Call, Headers
 from engine.builder.buildkit.http2.connection import (
-    CONNECTION_ENDED,
+    CONNECTION_CLOSED,
     ByteTransport,
     Http2Connection,
 )
-from engine.builder.buildkit.http2.status import error_of
+from engine.builder.buildkit.http2.status import parse_trailers
 
 _STREAM_TIMEOUT_S = 600
 
 
 class GrpcClient(Http2Connection):
-    """Makes calls while `serve` runs."""
+    """A gRPC client connection. Calls can be made while `serve` is running."""
 
     def __init__(self, transport: ByteTransport) -> None:
         super().__init__(transport, is_client=True)
@@ -31,7 +35,7 @@ class GrpcClient(Http2Connection):
 
     @asynccontextmanager
     async def call(self, path: str, metadata: Headers = ()) -> AsyncIterator[Call]:
-        """Yield a call, and cancel it after the block; first wait for the peer's stream limit.
+        """Open a call, and cancel it after the block. Waits while the peer's stream limit is hit.
 
         Errors:  Unavailable after a GOAWAY, or once the connection is closed.
         """
@@ -49,7 +53,7 @@ class GrpcClient(Http2Connection):
         try:
             self._h2.send_headers(stream_id, headers)
         except ProtocolError as error:
-            raise Unavailable(f"the client breaks the protocol: {error}") from error
+            raise Unavailable(f"HTTP/2 protocol error: {error}") from error
         self._queue_output()
         call = self._calls[stream_id] = Call(self, stream_id, headers)
         try:
@@ -76,19 +80,19 @@ class GrpcClient(Http2Connection):
                     await self._call_ended.wait()
         except TimeoutError:
             raise Unavailable(
-                f"the client accepts only {settings.max_concurrent_streams} calls at a time"
+                f"the client accepts only {settings.max_concurrent_streams} concurrent calls"
             ) from None
-        raise Unavailable(CONNECTION_ENDED)
+        raise Unavailable(CONNECTION_CLOSED)
 
     def _end_call(self, stream_id: int, error: SkepError | None) -> None:
-        """Also reset the stream, unless it is closed: it would count against the peer's limit."""
+        """End the call and reset its stream, which would otherwise count as open for the peer."""
         if stream_id in self._calls:
             self._reset(stream_id, ErrorCodes.CANCEL)
         super()._end_call(stream_id, error)
 
     def _on_headers(self, stream_id: int, headers: Headers, *, is_last: bool) -> None:
         if is_last:
-            self._end_call(stream_id, error_of(dict(headers)))
+            self._end_call(stream_id, parse_trailers(dict(headers)))
 
     def _on_stream_ended(self, call: Call) -> None:
         self._end_call(call.stream_id, Unavailable("the client ended a call without a status"))
@@ -97,5 +101,5 @@ class GrpcClient(Http2Connection):
         self._is_draining = True
         for stream_id in list(self._calls):
             if stream_id > last_stream_id:
-                self._end_call(stream_id, Unavailable(CONNECTION_ENDED))
+                self._end_call(stream_id, Unavailable(CONNECTION_CLOSED))
         self._call_ended.notify()

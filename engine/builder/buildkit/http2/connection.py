@@ -28,13 +28,13 @@ from engine.builder.buildkit.http2.limits import (
 from process.notifier import Notifier
 from process.tasks import cancel
 
-CONNECTION_ENDED = "the client has ended the connection"
+CONNECTION_CLOSED = "the client closed the connection"
 MAX_CALLS = 1000
 
 _PREFACE_BYTES = 24
 _MAX_WINDOW_BYTES = (1 << 31) - 1
 _READ_BYTES = 256 << 10
-_SEND_BUFFER_BYTES = 256 << 10  # DATA waits in its call beyond this
+_SEND_BUFFER_BYTES = 256 << 10  # above this, DATA stays queued in its call
 _UNREAD_LIMIT_BYTES = 16 << 20
 _PENDING_LIMIT_BYTES = 32 << 20
 _GOAWAY_TIMEOUT_S = 1.0
@@ -64,7 +64,7 @@ class Http2Connection(ABC):
         self._h2 = _start_h2(is_client=is_client)
         self._batcher = FrameBatcher(0 if is_client else _PREFACE_BYTES)
         self._calls: dict[int, Call] = {}
-        self._blocked_calls: dict[int, Call] = {}  # with data that waits for a window or the buffer
+        self._blocked_calls: dict[int, Call] = {}  # blocked by flow control or a full buffer
         self._is_closed = False
         self._call_ended = Notifier()
         self._unsent = bytearray()
@@ -75,13 +75,13 @@ class Http2Connection(ABC):
     async def serve(self) -> None:
         """Exchange frames until the peer disconnects or violates the protocol."""
         writer = asyncio.create_task(self._write_loop(), name="http2:write")
-        error: SkepError = Unavailable(CONNECTION_ENDED)
+        error: SkepError = Unavailable(CONNECTION_CLOSED)
         try:
             with suppress(ConnectionError):
                 await self._read_loop()
         except ProtocolError as cause:
             reason = str(cause)[:200]
-            error = Unavailable(f"the client breaks the protocol: {reason}")
+            error = Unavailable(f"HTTP/2 protocol error: {reason}")
             self._h2.clear_outbound_data_buffer()  # h2's own GOAWAY gives no reason
             # h2 drops the more precise code that its frame parser gives some errors.
             code = getattr(cause.__cause__, "error_code", None) or cause.error_code
@@ -94,7 +94,7 @@ class Http2Connection(ABC):
             await cancel(writer)
 
     def flush(self, call: Call) -> None:
-        """Send as much of a call's data as the windows allow; after the last byte, end it."""
+        """Send as much of a call's data as flow control allows; then end the stream, if due."""
         unsent = call.unsent
         with self._sending():
             budget = _SEND_BUFFER_BYTES - len(self._unsent)
@@ -120,7 +120,7 @@ class Http2Connection(ABC):
 
     @abstractmethod
     def finish(self, call: Call) -> None:
-        """End this side of a call after its queued messages."""
+        """Half-close a call's stream once its queued messages are sent."""
 
     @abstractmethod
     def _on_headers(self, stream_id: int, headers: Headers, *, is_last: bool) -> None:
@@ -128,7 +128,7 @@ class Http2Connection(ABC):
 
     @abstractmethod
     def _on_stream_ended(self, call: Call) -> None:
-        """Handle the end of the peer's side of a call."""
+        """Handle END_STREAM from the peer."""
 
     @abstractmethod
     def _on_goaway(self, last_stream_id: int) -> None:
@@ -138,7 +138,8 @@ class Http2Connection(ABC):
     def _sending(self) -> Iterator[None]:
         """Queue the frames that the block makes h2 emit, and ignore a stream that is closed.
 
-        h2 may know of a reset whose event comes later in the batch; that event ends the call.
+        h2 may already have processed a RST_STREAM whose event is still pending in the current
+        batch. That event ends the call.
         """
         with suppress(ProtocolError):
             yield
@@ -164,7 +165,7 @@ class Http2Connection(ABC):
                 await asyncio.sleep(0)  # `read` does not yield while data is available
 
     async def _write_loop(self) -> None:
-        with suppress(ConnectionError):  # the read loop notices it too
+        with suppress(ConnectionError):  # the read loop reports the disconnect
             while await self._has_unsent.wait():
                 self._has_unsent.clear()
                 unsent, self._unsent = bytes(self._unsent), bytearray()
@@ -174,13 +175,15 @@ class Http2Connection(ABC):
                 self._flush_calls()
 
     def _receive_batch(self, batch: bytes) -> None:
-        """Errors: ProtocolError."""
+        """Pass a batch of frames to h2 and handle its events. Errors: ProtocolError."""
         batch_events = self._h2.receive_data(batch)
         for event in batch_events:
             self._handle_event(event)
         self._refill_connection_window()
         if len(self._unsent) > _UNREAD_LIMIT_BYTES:
-            raise ProtocolViolation("it does not read responses", ErrorCodes.ENHANCE_YOUR_CALM)
+            raise ProtocolViolation(
+                "the peer does not read responses", ErrorCodes.ENHANCE_YOUR_CALM
+            )
         if any(isinstance(event, events.DataReceived) for event in batch_events):
             self._check_pending_bytes()
 
@@ -194,7 +197,7 @@ class Http2Connection(ABC):
             case events.StreamEnded() if call := self._calls.get(event.stream_id):
                 self._on_stream_ended(call)
             case events.StreamReset():
-                self._end_call(event.stream_id, Unavailable("the client has ended the call"))
+                self._end_call(event.stream_id, Unavailable("the client closed the stream"))
             case events.WindowUpdated(stream_id=0):
                 self._flush_calls()
             case events.WindowUpdated() if call := self._calls.get(event.stream_id):
@@ -219,7 +222,7 @@ class Http2Connection(ABC):
         self._queue_output()
 
     def _check_pending_bytes(self) -> None:
-        """Errors: ProtocolViolation."""
+        """Limit the memory that incomplete messages use. Errors: ProtocolViolation."""
         if sum(call.pending_bytes for call in self._calls.values()) > _PENDING_LIMIT_BYTES:
             raise ProtocolViolation(
                 f"more than {_PENDING_LIMIT_BYTES >> 20} MiB of incomplete messages",
@@ -249,7 +252,7 @@ class Http2Connection(ABC):
 
 def _start_h2(*, is_client: bool) -> H2Connection:
     """Return an h2 connection that has queued its preface and settings."""
-    # Metadata passes unchanged: BuildKit's clients put arbitrary paths into it.
+    # Do not validate or normalize headers: BuildKit clients put arbitrary paths into metadata.
     config = H2Configuration(
         client_side=is_client,
         validate_inbound_headers=False,
@@ -262,7 +265,8 @@ def _start_h2(*, is_client: bool) -> H2Connection:
     h2.max_inbound_frame_size = FRAME_LIMIT_BYTES
     h2.local_settings = Settings(is_client, _SETTINGS)
     h2.initiate_connection()
-    # At its limit h2 closes the whole connection; the server refuses just the excess streams.
+    # Advertise MAX_CALLS, but give h2 a higher limit: at its limit, h2 closes the whole connection,
+    # whereas `GrpcServer` refuses only the excess streams.
     limit = {SettingCodes.MAX_CONCURRENT_STREAMS: 2 * MAX_CALLS}
     h2.local_settings = Settings(is_client, _SETTINGS | limit)
     return h2

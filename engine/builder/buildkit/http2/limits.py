@@ -1,4 +1,4 @@
-"""Bounds on memory and on CPU time per turn of the event loop, which h2 does not enforce."""
+"""HTTP/2 limits that h2 does not enforce: on memory, and on CPU time per event loop iteration."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ HEADERS_LIMIT_BYTES = 64 << 10
 FRAME_HEADER_BYTES = 9
 
 _DATA, _HEADERS, _SETTINGS, _GOAWAY, _CONTINUATION = 0, 1, 4, 7, 9  # RFC 9113, section 6
-# The unit of work is the cost of one byte of DATA.
+# Estimated CPU costs, in units of the cost of processing one byte of DATA.
 _WORK_PER_BATCH = 128 << 10
 _FRAME_WORK, _HEADER_BYTE_WORK, _STREAM_WORK = 1024, 128, 16
 # RFC 7541, section 4.2, allows two dynamic table size updates in a row.
@@ -31,7 +31,7 @@ class ProtocolViolation(ProtocolError):
 
 
 class FrameBatcher:
-    """Cuts received bytes into batches of whole frames, by their headers alone.
+    """Splits received bytes into batches of whole frames, reading only the frame headers.
 
     h2 processes all of its input in one call, and checks a frame's size only after buffering it.
     It also rejects every frame after a GOAWAY, although open streams may still finish, so a GOAWAY
@@ -40,18 +40,18 @@ class FrameBatcher:
 
     def __init__(self, preface_bytes: int = 0) -> None:
         self._preface_bytes = preface_bytes
-        self._rest = b""
+        self._partial_frame = b""
 
     def feed(self, data: bytes, streams: Sized) -> Iterator[bytes | int]:
         """Yield batches, and the last stream ID of each GOAWAY. Errors: ProtocolViolation.
 
-        `streams` holds the open streams, all of which a control frame may make h2 visit.
+        `streams` holds the open streams. h2 may iterate over all of them for each control frame.
         """
         if self._preface_bytes:
             preface, data = data[: self._preface_bytes], data[self._preface_bytes :]
             self._preface_bytes -= len(preface)
             yield preface
-        data = self._rest + data
+        data = self._partial_frame + data
         start = offset = work = 0
         while len(data) - offset >= FRAME_HEADER_BYTES:
             size, kind = int.from_bytes(data[offset : offset + 3]), data[offset + 3]
@@ -61,26 +61,28 @@ class FrameBatcher:
                     f"a frame of {size} bytes; the limit is {FRAME_LIMIT_BYTES}",
                     ErrorCodes.FRAME_SIZE_ERROR,
                 )
-            payload = offset + FRAME_HEADER_BYTES
-            if payload + size > len(data):
+            payload_start = offset + FRAME_HEADER_BYTES
+            if payload_start + size > len(data):
                 break
-            if kind == _GOAWAY and size >= 8 and not any(data[offset + 5 : payload]):
+            if kind == _GOAWAY and size >= 8 and not any(data[offset + 5 : payload_start]):
                 yield data[start:offset]
-                yield int.from_bytes(data[payload : payload + 4]) & 0x7FFFFFFF
-                start, work = payload + size, 0
-            offset = payload + size
-            work += _FRAME_WORK + (size if kind == _DATA else _control_work(kind, size, streams))
+                yield int.from_bytes(data[payload_start : payload_start + 4]) & 0x7FFFFFFF
+                start, work = payload_start + size, 0
+            offset = payload_start + size
+            work += _FRAME_WORK + (
+                size if kind == _DATA else _estimate_control_work(kind, size, streams)
+            )
             if work > _WORK_PER_BATCH:
                 yield data[start:offset]
                 start, work = offset, 0
-        self._rest = data[offset:]
+        self._partial_frame = data[offset:]
         if start < offset:
             yield data[start:offset]
 
 
-def _control_work(kind: int, size: int, streams: Sized) -> int:
+def _estimate_control_work(kind: int, size: int, streams: Sized) -> int:
     if kind == _SETTINGS:
-        return _WORK_PER_BATCH  # h2 visits every setting that the peer has ever sent
+        return _WORK_PER_BATCH  # h2 iterates over every setting that the peer has ever sent
     byte_work = _HEADER_BYTE_WORK if kind in {_HEADERS, _CONTINUATION} else 1
     return size * byte_work + len(streams) * _STREAM_WORK
 

@@ -65,7 +65,7 @@ class GrpcServer(Http2Connection):
             return
         call = self._calls[stream_id] = Call(self, stream_id, headers)
         with self._sending():
-            if stream_id in self._h2.streams:  # or h2 would try to open it
+            if stream_id in self._h2.streams:  # otherwise h2 would open a new stream
                 self._h2.send_headers(stream_id, _RESPONSE_HEADERS)
         task = asyncio.create_task(self._run_handler(call), name=f"grpc:{call.header(':path')}")
         self._tasks[stream_id] = task
@@ -75,10 +75,10 @@ class GrpcServer(Http2Connection):
         call.end_input()
 
     def _on_goaway(self, last_stream_id: int) -> None:
-        """Continue the open calls: a server opens no streams."""
+        """Ignore the GOAWAY: it affects only streams that this side opened, and there are none."""
 
     def _end_call(self, stream_id: int, error: SkepError | None) -> None:
-        """Also cancel the handler, since the peer has reset the stream."""
+        """End the call and cancel its handler, because the peer has reset the stream."""
         task = self._tasks.get(stream_id)
         if task is not None and stream_id in self._calls:
             task.cancel()
@@ -89,15 +89,15 @@ class GrpcServer(Http2Connection):
         try:
             await self._handlers.get(path, _reject_unknown_method)(call)
         except SkepError as error:
-            self._queue_trailers(call, self._trailers_of(error))
+            self._queue_trailers(call, self._to_trailers(error))
         except Exception as error:
             log.exception("grpc.failed", method=path)
-            text = f"internal error: {type(error).__name__}: {error}"
-            self._queue_trailers(call, self._trailers_of(Internal(text)))
+            message = f"internal error: {type(error).__name__}: {error}"
+            self._queue_trailers(call, self._to_trailers(Internal(message)))
         else:
             self.finish(call)
 
-    def _trailers_of(self, error: SkepError) -> Headers:
+    def _to_trailers(self, error: SkepError) -> Headers:
         code, message, details = self._to_status(error)
         return [
             ("grpc-status", str(code)),

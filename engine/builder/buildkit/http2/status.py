@@ -40,18 +40,20 @@ _CLASSES: Mapping[str, type[SkepError]] = {
 }
 
 
-def code_of(error: SkepError) -> int:
+def to_grpc_code(error: SkepError) -> int:
     """Return the number of an error's gRPC code."""
     return _CODES.index(error.grpc) or UNKNOWN
 
 
-def error_of(trailers: Mapping[str, str]) -> SkepError | None:
+def parse_trailers(trailers: Mapping[str, str]) -> SkepError | None:
     """Return the error in a call's trailers, None for success."""
     code = trailers.get("grpc-status", "")
     if code == "0":
         return None
     if not code:
-        return Unavailable(f"the client answered {trailers.get(':status', 'without a status')}")
+        return Unavailable(
+            f"the client sent no gRPC status (HTTP status {trailers.get(':status', 'none')})"
+        )
     name = (
         _CODES[int(code)]
         if code.isdecimal() and len(code) < 3 and int(code) < len(_CODES)

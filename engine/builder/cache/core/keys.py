@@ -1,7 +1,7 @@
 """Cache keys: digests of a step's action and inputs. Equal keys mean equal results.
 
 Each input is represented by one digest: the content hash of the files that are read, or
-`layers_digest` for another step's result, which identifies it without reading its files.
+`layers_digest` for another step's result, which avoids reading that step's files.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class RunEnvironment:
     hostname: str = ""
 
 
-def inputs_of(action: Action) -> tuple[CopyPart, ...]:
+def list_inputs(action: Action) -> tuple[CopyPart, ...]:
     """Return the files that an action reads besides its own rootfs, in cache key order."""
     match action:
         case CopyFiles(parts=parts):
@@ -58,7 +58,7 @@ def inline_digest(source: InlineFiles) -> str:
     return _digest("inline", [(name, hashlib.sha256(text).digest()) for name, text in source.files])
 
 
-def cache_key(
+def compute_cache_key(
     parents: Sequence[str],
     action: Action,
     input_digests: Sequence[str],

@@ -28,7 +28,7 @@ class ExportedStep(Struct, frozen=True, kw_only=True):
     id: str
     name: str = ""
     keys: list[str] = field(default_factory=list)
-    below: list[str] = field(default_factory=list)
+    parents: list[str] = field(default_factory=list, name="below")
     sources: list[list[str]] = field(default_factory=list)
     created_ns: int = 0
     diff_id: str = ""

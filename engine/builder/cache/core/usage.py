@@ -78,7 +78,7 @@ def check_filters(filters: Mapping[str, Collection[str]]) -> None:
 
 
 def matches_filters(entry: CacheUsage, filters: Mapping[str, Collection[str]]) -> bool:
-    """Return whether an entry matches a value of each filter. A flag without a value matches."""
+    """Return whether an entry matches a value of each filter. A bare flag always matches."""
     return all(_matches(entry, name, values) for name, values in filters.items())
 
 

@@ -18,9 +18,10 @@ def finalize_config(
 ) -> ImageConfigFile:
     """Return a planned image config with its layers and timestamps, which are RFC 3339 text.
 
-    `layer_times` are the layers' creation times, "" for those of base images. Unchanged layers give
-    the same config in every build: a history entry without a layer gets the time of the next new
-    layer, or else that of the previous entry. `epoch` (SOURCE_DATE_EPOCH) clamps all times.
+    `layer_times` are the layers' creation times, "" for base image layers. The config is
+    reproducible if the layers are unchanged: a history entry without a layer gets the time of the
+    next new layer, or else the time of the previous entry. `epoch` (SOURCE_DATE_EPOCH) clamps all
+    times.
 
     Source:  how BuildKit fills in times.
     """

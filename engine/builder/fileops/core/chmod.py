@@ -20,30 +20,30 @@ class BadMode(InvalidArgument):
     def __init__(self, text: str) -> None:
         super().__init__(
             f"invalid chmod parameter: '{text}'. it should be octal string and between 0 and 07777,"
-            " or letters such as u=rwX,go=rX"
+            " or a symbolic mode such as u=rwX,go=rX"
         )
 
 
 class ChmodSpec:
     """A parsed `--chmod` value."""
 
-    __slots__ = ("_changes", "octal")
+    __slots__ = ("_operations", "octal")
 
     def __init__(self, text: str) -> None:
         """Parse a `--chmod` value. Errors: BadMode."""
         self.octal: int | None = None
-        self._changes: list[tuple[str, str, str]] = []
+        self._operations: list[tuple[str, str, str]] = []
         if text[:1].isdigit():
             self.octal = _parse_octal(text)
         else:
             for clause in text.split(","):
-                self._changes += _parse_clause(clause, text)
+                self._operations += _parse_clause(clause, text)
 
     def apply(self, mode: int, *, is_directory: bool) -> int:
         """Return the new permission bits, including setuid, setgid and sticky."""
         if self.octal is not None:
             return self.octal
-        for classes, operator, permissions in self._changes:
+        for classes, operator, permissions in self._operations:
             changed = _permission_bits(classes, permissions, mode, is_directory=is_directory)
             if operator == "+":
                 mode |= changed

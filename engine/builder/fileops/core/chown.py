@@ -19,7 +19,7 @@ class NamedOwnerWithLink(InvalidArgument):
 def resolve_owner(spec: str, passwd: bytes, group: bytes) -> tuple[int, int]:
     """Resolve `user[:group]` to a uid and gid, using the given passwd and group files.
 
-    A numeric user without a group is also the gid; a named user gets its primary group.
+    A numeric user without a group uses its uid as the gid; a named user gets its primary group.
     Errors:  NoSuchUser, NoSuchGroup, IdOutOfRange.
     Source:  the Dockerfile reference, `COPY --chown`.
     """

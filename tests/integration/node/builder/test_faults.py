@@ -146,7 +146,9 @@ async def test_build_cancelled_at_any_point_leaks_nothing(tmp_path: Path) -> Non
 
 async def test_step_timeout_kills_the_command() -> None:
     async with running_builder(builder=BuilderSettings(step_timeout_s=1)) as harness:
-        with pytest.raises(DockerfileError, match="ran longer than 1 seconds"):
+        with pytest.raises(
+            DockerfileError, match="ran longer than the daemon's limit of 1 seconds"
+        ):
             await harness.solve(harness.new_stage().run("sleep 1000"))
 
         assert {} == find_leaks(harness)
@@ -154,7 +156,9 @@ async def test_step_timeout_kills_the_command() -> None:
 
 async def test_build_timeout_fails_the_build() -> None:
     async with running_builder(builder=BuilderSettings(build_timeout_s=1)) as harness:
-        with pytest.raises(Expired, match="the build ran longer than 1 seconds"):
+        with pytest.raises(
+            Expired, match="the build ran longer than the daemon's limit of 1 seconds"
+        ):
             await harness.solve(
                 harness.new_stage("a").run("sleep 1000"), harness.new_stage("b").run("sleep 1001")
             )

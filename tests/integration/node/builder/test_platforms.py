@@ -188,7 +188,7 @@ def test_run_for_a_foreign_architecture_needs_a_binfmt_handler(
         printed = project.build(arm64, "-t", "foreign:2")
 
     assert (
-        "/bin/sh is a program for linux/arm64, which this machine does not run: install a handler, "
+        "/bin/sh is built for linux/arm64, which this host cannot execute: install a handler, "
         "with `apt-get install qemu-user-static`"
     ) in refused.err
     assert " runs for arm64\n" in printed.err

@@ -11,7 +11,7 @@ import pytest
 
 from api.errors import InvalidArgument
 from engine.builder.buildkit.file_modes import to_go
-from engine.builder.buildkit.file_sync import BadListing, DirectorySync
+from engine.builder.buildkit.file_sync import DirectorySync, InvalidFileList
 from engine.builder.buildkit.send_directory import DirectorySender
 from protos.buildkit.files_pb2 import Packet, Stat
 
@@ -50,14 +50,14 @@ def copy(tmp_path: Path) -> Path:
 def sync_directory(source: Path, copy: Path) -> list[str]:
     """Sync a directory; return the names of the files that were requested."""
     sender, sync = DirectorySender(os.fsencode(source)), DirectorySync(os.fsencode(copy))
-    listing = list(sender.entries())
+    listing = list(sender.stat_packets())
     replies = sync.process([*listing, END.SerializeToString()])
     packets = [Packet.FromString(reply) for reply in replies]
     sender.requested.extend(packet.ID for packet in packets if packet.type == Packet.PACKET_REQ)
     names = [
         os.fsdecode(Packet.FromString(listing[number]).stat.path) for number in sender.requested
     ]
-    sync.process(list(sender.contents()))
+    sync.process(list(sender.data_packets()))
     assert sync.is_complete
     return names
 
@@ -131,7 +131,7 @@ def test_only_changed_files_are_transferred(source: Path, copy: Path) -> None:
 
 def test_partially_received_file_is_requested_again(source: Path, copy: Path) -> None:
     sender, sync = DirectorySender(os.fsencode(source)), DirectorySync(os.fsencode(copy))
-    sync.process([*sender.entries(), END.SerializeToString()])
+    sync.process([*sender.stat_packets(), END.SerializeToString()])
     sync.process([Packet(type=Packet.PACKET_DATA, ID=2, data=b"deep").SerializeToString()])
     sync.close()
 
@@ -154,7 +154,7 @@ def test_partially_received_file_is_requested_again(source: Path, copy: Path) ->
     ],
 )
 def test_invalid_path_is_rejected(copy: Path, paths: Sequence[bytes]) -> None:
-    with pytest.raises(BadListing):
+    with pytest.raises(InvalidFileList):
         send_listing(copy, *(Stat(path=path, mode=FILE) for path in paths))
 
 
@@ -162,7 +162,7 @@ def test_path_through_a_symlink_is_rejected(copy: Path, tmp_path: Path) -> None:
     outside = tmp_path / "outside"
     outside.mkdir()
 
-    with pytest.raises(BadListing):
+    with pytest.raises(InvalidFileList):
         send_listing(
             copy,
             Stat(path=b"a", mode=LINK, linkname=os.fsencode(outside)),
@@ -177,7 +177,7 @@ def test_path_through_a_symlink_is_rejected(copy: Path, tmp_path: Path) -> None:
 def test_hard_link_must_point_to_a_listed_file(copy: Path, tmp_path: Path, target: bytes) -> None:
     (tmp_path / "secret").write_text("of the host")
 
-    with pytest.raises((BadListing, InvalidArgument)):
+    with pytest.raises((InvalidFileList, InvalidArgument)):
         send_listing(
             copy,
             Stat(path=b"d", mode=DIRECTORY),
@@ -189,7 +189,7 @@ def test_hard_link_must_point_to_a_listed_file(copy: Path, tmp_path: Path, targe
 def test_unrequested_content_is_rejected(copy: Path) -> None:
     sync = DirectorySync(os.fsencode(copy))
 
-    with pytest.raises(InvalidArgument, match="not asked for"):
+    with pytest.raises(InvalidArgument, match="not requested"):
         sync.process([Packet(type=Packet.PACKET_DATA, ID=7, data=b"x").SerializeToString()])
 
 

@@ -62,7 +62,7 @@ async def test_sessions_with_the_same_credentials_share_tokens() -> None:
 async def test_client_cannot_use_the_tokens_of_another() -> None:
     session = FakeSession(claimed_key=Ed25519PrivateKey.generate())
 
-    with pytest.raises(Forbidden, match="cannot prove its login for host"):
+    with pytest.raises(Forbidden, match="token authority verification failed for host"):
         await find_credentials(session, "host")
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from engine.builder.cache.directories import CacheDirectories
-from engine.builder.mounts import FileAccess
+from engine.builder.mounts import FilePermissions
 from tests.fakes.clock import FakeClock
 from tests.fakes.records import FakeRecords
 
@@ -20,7 +20,7 @@ class FakeDisk:
     def __init__(self) -> None:
         self.names: set[str] = set()
 
-    async def create_cache_dir(self, name: str, _access: FileAccess) -> Path:
+    async def create_cache_dir(self, name: str, _access: FilePermissions) -> Path:
         self.names.add(name)
         return Path(name)
 
@@ -46,7 +46,9 @@ class DirectoriesHarness:
 
     async def lease(self, stack: AsyncExitStack, sharing: str = "shared") -> Path:
         """Lease the directory of the cache ID "c" until the stack closes."""
-        return await stack.enter_async_context(self.directories.lease("c", sharing, FileAccess()))
+        return await stack.enter_async_context(
+            self.directories.lease("c", sharing, FilePermissions())
+        )
 
 
 async def test_shared_directory_has_concurrent_users_and_persists() -> None:
@@ -89,7 +91,7 @@ async def test_retired_directory_is_deleted_after_its_last_use() -> None:
     harness = DirectoriesHarness()
     async with AsyncExitStack() as stack:
         old = await harness.lease(stack)
-        await harness.directories.retire("c")
+        await harness.directories.invalidate("c")
         async with AsyncExitStack() as later:
             assert old != await harness.lease(later)
         assert 2 == len(harness.disk.names)
@@ -104,7 +106,7 @@ async def test_directory_is_deleted_if_filling_fails() -> None:
         raise OSError("disk full")
 
     with pytest.raises(OSError, match="disk full"):
-        async with harness.directories.lease("c", "shared", FileAccess(), fill):
+        async with harness.directories.lease("c", "shared", FilePermissions(), fill):
             pass
 
     assert (set(), []) == (harness.disk.names, harness.directories.all())

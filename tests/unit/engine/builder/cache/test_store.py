@@ -30,7 +30,7 @@ class CacheHarness:
 
 
 def step(name: str, *below: str, keys: tuple[str, ...] = ()) -> StepRecord:
-    return StepRecord(id=name, below=list(below), keys=list(keys or [f"key {name}"]))
+    return StepRecord(id=name, parents=list(below), keys=list(keys or [f"key {name}"]))
 
 
 async def test_written_record_is_found_after_a_restart() -> None:

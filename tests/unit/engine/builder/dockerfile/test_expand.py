@@ -63,7 +63,7 @@ def test_substitutions_follow_the_reference(word: str, expected: str) -> None:
         ("${EMPTY:?say $FOO}", "EMPTY: say xxyy"),
         ("'a", "unexpected end of statement while looking for matching single-quote"),
         ('"a', "unexpected end of statement while looking for matching double-quote"),
-        ("${NOT:-" * 5000, "substitutions nest too deep"),
+        ("${NOT:-" * 5000, "substitutions are nested too deeply"),
     ],
 )
 def test_invalid_substitution_has_buildkit_error_message(word: str, message: str) -> None:

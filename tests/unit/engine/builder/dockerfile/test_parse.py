@@ -318,11 +318,11 @@ ERROR_PREFIX = "dockerfile parse error on line "
         (b"\n" * 200_000, "Dockerfile exceeds maximum allowed size (16 MiB, 100000 lines)"),
         (
             b"FROM a\n" * 10_001,
-            f"{ERROR_PREFIX}10001: more than 10000 instructions, or 2 MiB of them",
+            f"{ERROR_PREFIX}10001: more than 10000 instructions, or 2 MiB of text",
         ),
         (
             b"FROM " + b"a" * (3 << 20),
-            f"{ERROR_PREFIX}1: more than 10000 instructions, or 2 MiB of them",
+            f"{ERROR_PREFIX}1: more than 10000 instructions, or 2 MiB of text",
         ),
     ],
 )

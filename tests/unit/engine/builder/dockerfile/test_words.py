@@ -7,7 +7,12 @@ import pytest
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.flags import FlagSpec, parse_flags
 from engine.builder.dockerfile.suggest import suggest
-from engine.builder.dockerfile.words import parse_json_array, split, split_at_blanks, split_flags
+from engine.builder.dockerfile.words import (
+    parse_json_array,
+    split,
+    split_at_whitespace,
+    split_flags,
+)
 
 
 def test_quotes_and_escapes_keep_words_together() -> None:
@@ -16,7 +21,7 @@ def test_quotes_and_escapes_keep_words_together() -> None:
 
 
 def test_copy_arguments_split_at_whitespace_despite_quotes() -> None:
-    assert ['"a', 'b"', "c"] == split_at_blanks('"a b"\t c ')
+    assert ['"a', 'b"', "c"] == split_at_whitespace('"a b"\t c ')
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.builder.executor.cgroup_limits import CgroupLimits, limit_files
+from engine.builder.executor.cgroup_limits import CgroupLimits, render_limit_files
 
 ALL = CgroupLimits(memory_bytes=1 << 30, cpus=1.5, pids=99)
 
@@ -13,7 +13,7 @@ def test_cgroup_v2_limits_swap_separately() -> None:
         "memory.swap.max": "0",
         "cpu.max": "150000 100000",
         "pids.max": "99",
-    } == limit_files(ALL, is_unified=True)
+    } == render_limit_files(ALL, is_unified=True)
 
 
 def test_cgroup_v1_sets_memory_before_memsw() -> None:
@@ -24,8 +24,8 @@ def test_cgroup_v1_sets_memory_before_memsw() -> None:
         ("cpu.cfs_period_us", "100000"),
         ("cpu.cfs_quota_us", "150000"),
         ("pids.max", "99"),
-    ] == list(limit_files(ALL, is_unified=False).items())
+    ] == list(render_limit_files(ALL, is_unified=False).items())
 
 
 def test_only_limits_that_are_set_are_written() -> None:
-    assert {"pids.max": "5"} == limit_files(CgroupLimits(pids=5), is_unified=True)
+    assert {"pids.max": "5"} == render_limit_files(CgroupLimits(pids=5), is_unified=True)

@@ -34,10 +34,10 @@ def test_git_url_is_parsed_into_remote_ref_and_subdir(url: str, expected: GitUrl
 @pytest.mark.parametrize(
     ("url", "reason"),
     [
-        ("file:///etc", "must begin with"),
-        ("/etc", "must begin with"),
-        ("ext::sh -c x", "must begin with"),
-        ("https://-oProxy/x.git", "must begin with"),
+        ("file:///etc", "must start with"),
+        ("/etc", "must start with"),
+        ("ext::sh -c x", "must start with"),
+        ("https://-oProxy/x.git", "must start with"),
         (f"{REPO}#--upload-pack=x", "cannot be the name"),
         (f"{REPO}#a..b", "cannot be the name"),
         (f"{REPO}?branch=a&tag=b", "conflicts"),

@@ -68,8 +68,8 @@ def test_largest_here_document_is_planned_within_the_memory_bound() -> None:
     ("content", "message"),
     [
         pytest.param(b"\n" * (2 << 20), "larger than 512 KiB", id="size"),
-        pytest.param(b"a\n" * 20_001, "more than 20000 patterns", id="patterns"),
-        pytest.param(b"a\n!a\n" * 2501, "more than 2500 patterns", id="exceptions"),
+        pytest.param(b"a\n" * 20_001, "more than 20000 path patterns", id="patterns"),
+        pytest.param(b"a\n!a\n" * 2501, "more than 2500 path patterns", id="exceptions"),
         pytest.param(b"????\n" * 10_000, "more than 30000 wildcards", id="wildcards"),
         pytest.param(b"a" * 5000, "longer than 4096", id="length"),
     ],

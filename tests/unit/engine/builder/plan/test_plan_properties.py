@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from engine.builder.cache.core.keys import inputs_of
+from engine.builder.cache.core.keys import list_inputs
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.plan.steps import BuildPlan, StepFiles
 from tests.examples import scaled
@@ -77,7 +77,7 @@ def test_steps_are_in_topological_order(text: str):
     for step in plan.steps if plan else ():
         needed = {
             part.source.step
-            for part in inputs_of(step.action)
+            for part in list_inputs(step.action)
             if isinstance(part.source, StepFiles)
         }
         assert needed | ({step.base} if step.base else set()) <= seen

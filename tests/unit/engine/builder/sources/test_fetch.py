@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from engine.builder.fileops.file_tree import FileTree
-from engine.builder.mounts import FileAccess
+from engine.builder.mounts import FilePermissions
 from engine.builder.plan.git_url import GitUrl
 from engine.builder.plan.steps import GitFiles, InlineFiles, RemoteFile
 from engine.builder.progress.events import Vertex, VertexStatus
@@ -43,7 +43,7 @@ class FetchHarness:
 
     @asynccontextmanager
     async def listen(
-        self, directory: Path, access: FileAccess, exchange: object
+        self, directory: Path, access: FilePermissions, exchange: object
     ) -> AsyncIterator[Path]:
         """Yield a socket path, as the real mounts do."""
         yield directory / "agent"
@@ -62,7 +62,9 @@ def harness() -> FetchHarness:
 async def test_source_is_fetched_once_and_released(harness: FetchHarness) -> None:
     source = RemoteFile("https://me:secret@host.test/file")
 
-    first, second = await asyncio.gather(harness.sources.tree(source), harness.sources.tree(source))
+    first, second = await asyncio.gather(
+        harness.sources.fetch_source(source), harness.sources.fetch_source(source)
+    )
 
     assert (first, 1) == (second, harness.provider.leases)
     assert {"https://xxxxx@host.test/file"} == set(harness.vertex_names())
@@ -74,7 +76,7 @@ async def test_source_is_fetched_once_and_released(harness: FetchHarness) -> Non
 
 
 async def test_here_document_reports_no_vertex(harness: FetchHarness) -> None:
-    await harness.sources.tree(InlineFiles((("EOF", b""),)))
+    await harness.sources.fetch_source(InlineFiles((("EOF", b""),)))
 
     assert [] == harness.vertex_names()
 
@@ -82,7 +84,7 @@ async def test_here_document_reports_no_vertex(harness: FetchHarness) -> None:
 async def test_repository_is_read_with_the_clients_token(harness: FetchHarness) -> None:
     harness.client.secrets = {"GIT_AUTH_TOKEN": b"general", "GIT_AUTH_TOKEN.host.test": b"own\n"}
 
-    await harness.sources.tree(GitFiles(f"{REPO}#v1", keep_git_dir=True))
+    await harness.sources.fetch_source(GitFiles(f"{REPO}#v1", keep_git_dir=True))
 
     assert [GitUrl(remote=REPO, ref="v1", keeps_git_dir=True)] == harness.provider.requests
     [access] = harness.provider.credentials
@@ -97,7 +99,7 @@ async def test_repository_is_read_with_the_clients_agent(
 ) -> None:
     harness.client.agents = {"default": b""} if has_agent else {}
 
-    await harness.sources.tree(GitFiles("git@host.test:repo"))
+    await harness.sources.fetch_source(GitFiles("git@host.test:repo"))
 
     [access] = harness.provider.credentials
     assert has_agent is (access.agent is not None)
@@ -105,8 +107,8 @@ async def test_repository_is_read_with_the_clients_agent(
 
 
 async def test_remote_context_is_a_repository_or_a_file(harness: FetchHarness) -> None:
-    await harness.sources.context(f"{REPO}#main:docs", "Dockerfile")
-    await harness.sources.context("https://host.test/context.tar", "Dockerfile")
+    await harness.sources.fetch_context(f"{REPO}#main:docs", "Dockerfile")
+    await harness.sources.fetch_context("https://host.test/context.tar", "Dockerfile")
 
     repository, file = harness.provider.requests
     assert GitUrl(remote=REPO, ref="main", subdir="docs") == repository

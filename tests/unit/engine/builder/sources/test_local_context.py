@@ -53,7 +53,9 @@ async def test_context_is_requested_once_and_released() -> None:
     client = RecordingClient()
     contexts, journal = start_fetch(client)
 
-    trees = await asyncio.gather(contexts.tree("context"), contexts.tree("context"))
+    trees = await asyncio.gather(
+        contexts.wait_for_files("context"), contexts.wait_for_files("context")
+    )
     await contexts.close()
 
     root = Path("/folder")
@@ -69,7 +71,7 @@ async def test_transfer_error_reaches_waiters_and_the_vertex(failure: Exception)
     contexts, journal = start_fetch(RecordingClient(failure))
 
     with pytest.raises(type(failure)):
-        await contexts.tree("context")
+        await contexts.wait_for_files("context")
     await contexts.close()
 
     assert [event.error for event in journal.events if isinstance(event, Vertex)][-1]

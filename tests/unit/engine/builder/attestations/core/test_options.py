@@ -25,7 +25,7 @@ def test_provenance_and_sbom_options_are_parsed() -> None:
     options = parse_attestations({"attest:provenance": text, "attest:sbom": "generator=mine:1"})
 
     expected = ProvenanceOptions(
-        is_full=True, version="v1", builder_id="https://ci/7", is_reproducible=True
+        is_max_mode=True, version="v1", builder_id="https://ci/7", is_reproducible=True
     )
     assert AttestationOptions(provenance=expected, sbom_generator="mine:1") == options
 

@@ -75,7 +75,7 @@ def render_provenance(text: str, capture: ProvenanceCapture, **options: Any) -> 
     ("name", "options"),
     [
         ("min-v1", {"version": "v1"}),
-        ("max-v0.2", {"is_full": True, "builder_id": "https://ci/7", "is_reproducible": True}),
+        ("max-v0.2", {"is_max_mode": True, "builder_id": "https://ci/7", "is_reproducible": True}),
     ],
 )
 def test_provenance_matches_slsa_golden_file(name: str, options: Any) -> None:
@@ -95,7 +95,7 @@ def test_min_mode_omits_private_data_and_no_mode_leaks_credentials(version: str)
     capture = make_capture(DOCKERFILE, ATTRIBUTES)
 
     minimal = json.dumps(render_provenance(DOCKERFILE, capture, version=version))
-    full = json.dumps(render_provenance(DOCKERFILE, capture, version=version, is_full=True))
+    full = json.dumps(render_provenance(DOCKERFILE, capture, version=version, is_max_mode=True))
 
     assert not [word for word in ("VERSION", "owner", "token", "make") if word in minimal]
     assert not [word for word in ("ann:", "pw@", "secret@") if word in minimal + full]

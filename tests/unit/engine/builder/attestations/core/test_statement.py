@@ -7,7 +7,7 @@ import json
 import pytest
 
 from api.errors import InvalidArgument
-from engine.builder.attestations.core.manifest import attestation_manifest, to_oci_manifest
+from engine.builder.attestations.core.manifest import create_attestation_manifest, to_oci_manifest
 from engine.builder.attestations.core.statement import (
     SPDX,
     Attestation,
@@ -64,8 +64,8 @@ def test_statement_keeps_its_own_subjects() -> None:
 @pytest.mark.parametrize(
     ("files", "message"),
     [
-        ({}, "wrote no list of packages"),
-        ({"a.json": b"{"}, "a.json is unreadable"),
+        ({}, "produced no SPDX document"),
+        ({"a.json": b"{"}, "a.json is malformed"),
         (
             {"a.json": generator_statement("https://slsa.dev/provenance/v1")},
             "not https://spdx.dev/Document",
@@ -81,7 +81,9 @@ def test_manifest_lists_statements_by_their_type() -> None:
     """Source: BuildKit's documentation, "Image attestation storage"."""
     image = to_subject("pkg:docker/a@1", "sha256:77")
 
-    manifest, [config, document] = attestation_manifest([Attestation("s", SPDX, SBOM)], [image])
+    manifest, [config, document] = create_attestation_manifest(
+        [Attestation("s", SPDX, SBOM)], [image]
+    )
 
     [layer] = manifest.layers
     assert "application/vnd.in-toto+json" == layer.mediaType

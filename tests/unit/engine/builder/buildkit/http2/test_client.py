@@ -136,7 +136,7 @@ async def test_calls_fail_when_the_peer_disconnects(tmp_path: Path) -> None:
             await call.receive()
             await stack.aclose()
 
-            with pytest.raises(Unavailable, match="ended"):
+            with pytest.raises(Unavailable, match="closed the connection"):
                 await call.receive()
-    with pytest.raises(Unavailable, match="ended"):
+    with pytest.raises(Unavailable, match="closed the connection"):
         await exchange_messages(client, "/t/echo", [])

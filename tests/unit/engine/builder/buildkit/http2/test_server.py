@@ -16,7 +16,7 @@ from engine.builder.buildkit.http2.call import WINDOW_BYTES, Call
 from engine.builder.buildkit.http2.client import GrpcClient
 from engine.builder.buildkit.http2.methods import server_streaming_handler, unary_handler
 from engine.builder.buildkit.http2.server import GrpcServer
-from engine.builder.buildkit.http2.status import code_of
+from engine.builder.buildkit.http2.status import to_grpc_code
 from process.tasks import cancel
 from protos.buildkit.control_pb2 import BytesMessage
 from tests.fakes.carrier import SocketTransport, exchange_messages
@@ -66,7 +66,7 @@ class Service:
 
 def to_status(error: SkepError) -> tuple[int, str, bytes]:
     """Convert an error to the status that the server sends."""
-    return code_of(error), error.message, b"more"
+    return to_grpc_code(error), error.message, b"more"
 
 
 @pytest.fixture

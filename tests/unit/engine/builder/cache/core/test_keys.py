@@ -7,7 +7,12 @@ from typing import Any
 
 import pytest
 
-from engine.builder.cache.core.keys import RunEnvironment, cache_key, inputs_of, layers_digest
+from engine.builder.cache.core.keys import (
+    RunEnvironment,
+    compute_cache_key,
+    layers_digest,
+    list_inputs,
+)
 from engine.builder.plan.steps import (
     CopyFiles,
     CopyPart,
@@ -39,19 +44,19 @@ COPY = CopyFiles(parts=(CopyPart(source=LocalFiles("context"), paths=("f",)),), 
     ],
 )
 def test_run_key_changes_with_the_command(changed: dict[str, Any]) -> None:
-    before = cache_key(PARENTS, RUN, ["word"], ENVIRONMENT)
+    before = compute_cache_key(PARENTS, RUN, ["word"], ENVIRONMENT)
 
-    assert before != cache_key(PARENTS, replace(RUN, **changed), ["word"], ENVIRONMENT)
+    assert before != compute_cache_key(PARENTS, replace(RUN, **changed), ["word"], ENVIRONMENT)
 
 
 @pytest.mark.parametrize(
     "environment", [RunEnvironment(add_hosts=(("h", "10.0.0.1"),)), RunEnvironment(network="none")]
 )
 def test_extra_hosts_and_network_affect_run_but_not_copy(environment: RunEnvironment) -> None:
-    assert cache_key(PARENTS, RUN, ["w"], ENVIRONMENT) != cache_key(
+    assert compute_cache_key(PARENTS, RUN, ["w"], ENVIRONMENT) != compute_cache_key(
         PARENTS, RUN, ["w"], environment
     )
-    assert cache_key(PARENTS, COPY, ["w"], ENVIRONMENT) == cache_key(
+    assert compute_cache_key(PARENTS, COPY, ["w"], ENVIRONMENT) == compute_cache_key(
         PARENTS, COPY, ["w"], environment
     )
 
@@ -59,16 +64,16 @@ def test_extra_hosts_and_network_affect_run_but_not_copy(environment: RunEnviron
 def test_proxy_variables_do_not_affect_the_key() -> None:
     behind_proxy = replace(RUN, proxies=("http_proxy=http://proxy",))
 
-    assert cache_key(PARENTS, RUN, ["w"], ENVIRONMENT) == cache_key(
+    assert compute_cache_key(PARENTS, RUN, ["w"], ENVIRONMENT) == compute_cache_key(
         PARENTS, behind_proxy, ["w"], ENVIRONMENT
     )
 
 
 def test_key_depends_on_parent_layers_and_inputs() -> None:
     keys = {
-        cache_key(PARENTS, COPY, ["w"], ENVIRONMENT),
-        cache_key(PARENTS[:1], COPY, ["w"], ENVIRONMENT),
-        cache_key(PARENTS, COPY, ["v"], ENVIRONMENT),
+        compute_cache_key(PARENTS, COPY, ["w"], ENVIRONMENT),
+        compute_cache_key(PARENTS[:1], COPY, ["w"], ENVIRONMENT),
+        compute_cache_key(PARENTS, COPY, ["v"], ENVIRONMENT),
     }
 
     assert 3 == len(keys)
@@ -77,7 +82,7 @@ def test_key_depends_on_parent_layers_and_inputs() -> None:
 def test_copy_link_key_ignores_parent_layers() -> None:
     linked = replace(COPY, is_link=True)
 
-    assert cache_key(PARENTS, linked, ["w"], ENVIRONMENT) == cache_key(
+    assert compute_cache_key(PARENTS, linked, ["w"], ENVIRONMENT) == compute_cache_key(
         (), linked, ["w"], ENVIRONMENT
     )
 
@@ -85,15 +90,15 @@ def test_copy_link_key_ignores_parent_layers() -> None:
 def test_source_step_affects_the_key_only_through_its_digest() -> None:
     other = replace(RUN, mounts=(replace(BIND, source=StepFiles("t")),))
 
-    assert cache_key(PARENTS, RUN, ["w"], ENVIRONMENT) == cache_key(
+    assert compute_cache_key(PARENTS, RUN, ["w"], ENVIRONMENT) == compute_cache_key(
         PARENTS, other, ["w"], ENVIRONMENT
     )
 
 
 def test_inputs_are_listed_in_order() -> None:
-    assert (CopyPart(source=StepFiles("s"), paths=("/out",)),) == inputs_of(RUN)
-    assert COPY.parts == inputs_of(COPY)
-    assert () == inputs_of(MakeDirectory(path="/x")) + inputs_of(
+    assert (CopyPart(source=StepFiles("s"), paths=("/out",)),) == list_inputs(RUN)
+    assert COPY.parts == list_inputs(COPY)
+    assert () == list_inputs(MakeDirectory(path="/x")) + list_inputs(
         UseImage(reference="r", chain_ids=())
     )
 

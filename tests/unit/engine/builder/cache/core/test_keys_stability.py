@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from engine.builder.cache.core.keys import RunEnvironment, cache_key
+from engine.builder.cache.core.keys import RunEnvironment, compute_cache_key
 from engine.builder.fileops import jobs
-from engine.builder.plan.state import step_id
+from engine.builder.plan.state import compute_step_id
 from engine.builder.plan.steps import (
     Action,
     CopyFiles,
@@ -63,14 +63,14 @@ CONTENT_HASH = "sha256:5399380852f042127515d2da7f6193369a8bc2dc15798e98bb14d21d5
 
 @pytest.mark.parametrize("instruction", ACTIONS)
 def test_cache_key_is_stable(instruction: str) -> None:
-    key = cache_key(["sha256:a"], ACTIONS[instruction], ["sha256:b"], RunEnvironment())
+    key = compute_cache_key(["sha256:a"], ACTIONS[instruction], ["sha256:b"], RunEnvironment())
 
     assert key == CACHE_KEYS[instruction]
 
 
 @pytest.mark.parametrize("instruction", ACTIONS)
 def test_vertex_digest_is_stable(instruction: str) -> None:
-    assert step_id(ACTIONS[instruction], "sha256:a") == VERTEX_DIGESTS[instruction]
+    assert compute_step_id(ACTIONS[instruction], "sha256:a") == VERTEX_DIGESTS[instruction]
 
 
 def test_content_hash_is_stable(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from engine.builder.cache.core.manifest import (
     parse_cache_config,
 )
 
-STEP = ExportedStep(id="sha256:a", name="[2/2] RUN x", keys=["sha256:k", "sha256:l"], below=["b"])
+STEP = ExportedStep(id="sha256:a", name="[2/2] RUN x", keys=["sha256:k", "sha256:l"], parents=["b"])
 
 
 def test_inline_cache_round_trips() -> None:
