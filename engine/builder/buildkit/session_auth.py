@@ -1,9 +1,10 @@
 """Get registry credentials from a client's session, preferring client-side tokens to passwords.
 
-A client that supports `FetchToken` requests tokens from the registry itself, so the daemon never
-sees its password. The client identifies its credentials by a public key, the token authority. The
-key is the same in all of the client's sessions, so they can share cached tokens. Because the key is
-public, the client must prove that it holds the private key by signing a random challenge.
+A client that supports `FetchToken` requests bearer tokens from the registry itself, so the daemon
+does not need its password for them. The client identifies its credentials by a public key, the
+token authority. The key is the same in all of the client's sessions, so they can share cached
+tokens. Because the key is public, the client must prove that it holds the private key by signing a
+random challenge.
 """
 
 from __future__ import annotations

@@ -34,7 +34,7 @@ class MountStub:
 def create_mount_points(
     root: Path, stub_dir: Path, mount_points: Sequence[MountStub], owner: tuple[int, int]
 ) -> bool:
-    """Create stubs in `stub_dir` for mount points missing from `root`; return whether any was.
+    """Create stubs in `stub_dir` for missing mount points; return whether any were needed.
 
     Errors:  OSError.
     """
