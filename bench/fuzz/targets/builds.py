@@ -171,7 +171,7 @@ _CONTROL = (
 )
 FRAME_SHAPES = (
     *(Shape(_CALLS, frame) for frame in _CONTROL),
-    Shape(b"".join(_open(stream) for stream in range(1, 10_000, 2)), _CONTROL[0]),
+    Shape(b"".join(_open(stream) for stream in range(1, 100_000, 2)), _CONTROL[0]),
     Shape(pack(FrameType.SETTINGS, 0, 0, b"\0\5\0\0\0\0"), _open(1)),
     Shape(pack(FrameType.HEADERS, 0, 1), pack(FrameType.CONTINUATION, 0, 1)),
     Shape(_open(1), pack(FrameType.DATA, 0, 1, bytes(250_000))),
