@@ -10,12 +10,12 @@ import pytest
 
 _RESOLVE_SCRIPT = """
 import sys
-from agent.startup.remapping import remapped
+from agent.startup.remapping import apply_userns_remap
 from api.errors import SkepError
 from engine.settings import Settings
 try:
-    found = remapped(Settings(userns_remap=sys.argv[1]))
-    print("=", found.id_maps and found.id_maps.text(), found.data_root.name)
+    settings = apply_userns_remap(Settings(userns_remap=sys.argv[1]))
+    print("=", settings.id_maps and settings.id_maps.text(), settings.data_root.name)
 except SkepError as error:
     print("=", error.message)
 """
