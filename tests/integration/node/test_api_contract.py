@@ -39,9 +39,9 @@ _CONTAINER = {
 # Docker also returns null for these nil pointers, contrary to its reference.
 _ALLOWED_NULLS = frozenset(
     {
-        "$.HostConfig.MemorySwappiness: null is no integer",
-        "$.HostConfig.OomKillDisable: null is no boolean",
-        "$.ExitCode: null is no integer",
+        "$.HostConfig.MemorySwappiness: null is not of type integer",
+        "$.HostConfig.OomKillDisable: null is not of type boolean",
+        "$.ExitCode: null is not of type integer",
     }
 )
 GETS = [
