@@ -1,10 +1,10 @@
-"""Backup files: a readable first line, then the cluster's state in encrypted pieces.
+"""Backup files: a readable first line, then the cluster's state in encrypted chunks.
 
-Format:  `skep-backup 1 <JSON>` and a line feed; then per piece its encrypted length (uint32,
-         big-endian) and the piece: AES-256-GCM, nonce = 7 random bytes from the first line,
-         piece number (uint32), 1 for the last piece or 0. The first line is authenticated with
-         every piece.
-This detects pieces that were changed, moved, left out or cut off at the end.
+Format:  `skep-backup 1 <JSON>` and a line feed; then per chunk its encrypted length (uint32,
+         big-endian) and the chunk: AES-256-GCM, nonce = 7 random bytes from the first line,
+         chunk number (uint32), 1 for the last chunk or 0. The first line is authenticated with
+         every chunk.
+This detects chunks that were changed, moved, left out or cut off at the end.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from api.errors import InvalidArgument
 from manager.ports.backups import BackupHeader
 
-PIECE_BYTES = 4 << 20
+CHUNK_BYTES = 4 << 20
 _MAGIC = b"skep-backup 1 "
 _TAG_BYTES = 16
 _KEY_BYTES = 32
@@ -50,7 +50,7 @@ class BackupFiles:
     """Implements `Backups`."""
 
     def seal(
-        self, header: BackupHeader, pieces: Iterable[bytes], existing_key: str = ""
+        self, header: BackupHeader, chunks: Iterable[bytes], existing_key: str = ""
     ) -> tuple[str, Iterator[bytes]]:
         """Return the key in text form, and the bytes of the backup.
 
@@ -58,10 +58,10 @@ class BackupFiles:
         Errors:  BadBackupKey.
         """
         key = parse_key(existing_key) if existing_key else new_key()
-        return format_key(key), seal(header, pieces, key)
+        return format_key(key), seal(header, chunks, key)
 
     def open(self, path: Path, key: str) -> Iterator[bytes]:
-        """Yield the pieces of a backup. Errors: BadBackup, BadBackupKey."""
+        """Yield the chunks of a backup. Errors: BadBackup, BadBackupKey."""
         return unseal(path, parse_key(key))
 
 
@@ -87,29 +87,29 @@ def parse_key(text: str) -> bytes:
     return key
 
 
-def seal(header: BackupHeader, pieces: Iterable[bytes], key: bytes) -> Iterator[bytes]:
-    """Yield the bytes of a backup of the pieces, none larger than `PIECE_BYTES`."""
+def seal(header: BackupHeader, chunks: Iterable[bytes], key: bytes) -> Iterator[bytes]:
+    """Yield the bytes of a backup of the chunks, none larger than `CHUNK_BYTES`."""
     prefix = os.urandom(_PREFIX_BYTES)
     header = msgspec.structs.replace(header, NoncePrefix=prefix.hex())
     header_line = _MAGIC + msgspec.json.encode(header) + b"\n"
     yield header_line
     cipher = AESGCM(key)
-    for number, (piece, is_last) in enumerate(_flag_last(pieces)):
-        assert len(piece) <= PIECE_BYTES
-        sealed = cipher.encrypt(_nonce(prefix, number, is_last=is_last), piece, header_line)
+    for number, (chunk, is_last) in enumerate(_flag_last(chunks)):
+        assert len(chunk) <= CHUNK_BYTES
+        sealed = cipher.encrypt(_nonce(prefix, number, is_last=is_last), chunk, header_line)
         yield struct.pack(">I", len(sealed)) + sealed
 
 
 def unseal(path: Path, key: bytes) -> Iterator[bytes]:
-    """Yield the pieces of a backup. The content is verified only once the iterator has ended.
+    """Yield the chunks of a backup. The content is verified only once the iterator has ended.
 
-    Errors:  BadBackup, possibly after some good pieces.
+    Errors:  BadBackup, possibly after some good chunks.
     """
     with _open(path) as file:
         header_line, header = _read_header(file)
         prefix = bytes.fromhex(header.NoncePrefix)
         cipher = AESGCM(key)
-        for number, (sealed, is_last) in enumerate(_flag_last(_read_pieces(file))):
+        for number, (sealed, is_last) in enumerate(_flag_last(_read_chunks(file))):
             try:
                 yield cipher.decrypt(_nonce(prefix, number, is_last=is_last), sealed, header_line)
             except InvalidTag:
@@ -137,12 +137,12 @@ def _read_header(file: BinaryIO) -> tuple[bytes, BackupHeader]:
     return header_line, header
 
 
-def _read_pieces(file: BinaryIO) -> Iterator[bytes]:
-    """Yield the encrypted pieces; a complete backup has at least one."""
+def _read_chunks(file: BinaryIO) -> Iterator[bytes]:
+    """Yield the encrypted chunks; a complete backup has at least one."""
     count = 0
     while length := file.read(4):
         size = struct.unpack(">I", length.ljust(4, b"\0"))[0]
-        if len(length) < struct.calcsize(">I") or size > PIECE_BYTES + _TAG_BYTES:
+        if len(length) < struct.calcsize(">I") or size > CHUNK_BYTES + _TAG_BYTES:
             raise BadBackup("it is damaged")
         sealed = file.read(size)
         if len(sealed) < size:
@@ -153,13 +153,13 @@ def _read_pieces(file: BinaryIO) -> Iterator[bytes]:
         raise BadBackup("its end is missing")
 
 
-def _flag_last(pieces: Iterable[bytes]) -> Iterator[tuple[bytes, bool]]:
-    """Yield each piece, and whether it is the last; a single b"" if there are none."""
+def _flag_last(chunks: Iterable[bytes]) -> Iterator[tuple[bytes, bool]]:
+    """Yield each chunk, and whether it is the last; a single b"" if there are none."""
     pending: bytes | None = None
-    for piece in pieces:
+    for chunk in chunks:
         if pending is not None:
             yield pending, False
-        pending = piece
+        pending = chunk
     yield pending or b"", True
 
 

@@ -27,19 +27,19 @@ class InstrumentedStorage:
         self._observe(time.perf_counter() - started_s)
 
     async def stage_snapshot(self) -> int:
-        """Return a handle for new pieces."""
+        """Start a new snapshot; return the handle under which to write its chunks."""
         return await self._log.stage_snapshot()
 
-    async def write_piece(self, handle: int, number: int, piece: bytes) -> None:
-        """Store a piece."""
-        await self._log.write_piece(handle, number, piece)
+    async def write_chunk(self, handle: int, number: int, chunk: bytes) -> None:
+        """Store a chunk of a staged snapshot."""
+        await self._log.write_chunk(handle, number, chunk)
 
     async def drop(self, handle: int) -> None:
-        """Delete the pieces of a handle."""
+        """Delete the chunks of a handle."""
         await self._log.drop(handle)
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
-        """Make staged pieces the snapshot, unless a received one is newer."""
+        """Commit the staged snapshot, unless a newer snapshot was received meanwhile."""
         return await self._log.save_snapshot(snapshot)
 
     async def compact(self, start: EntryId) -> None:
@@ -47,12 +47,12 @@ class InstrumentedStorage:
         await self._log.compact(start)
 
     async def reseal(self) -> None:
-        """Encrypt all records with the newest key."""
+        """Re-encrypt all records with the newest key."""
         await self._log.reseal()
 
-    async def read_piece(self, handle: int, number: int) -> bytes:
-        """Return a piece."""
-        return await self._log.read_piece(handle, number)
+    async def read_chunk(self, handle: int, number: int) -> bytes:
+        """Return a snapshot chunk."""
+        return await self._log.read_chunk(handle, number)
 
     async def close(self) -> None:
         """Close the log."""

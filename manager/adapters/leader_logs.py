@@ -95,5 +95,5 @@ class LeaderLogs:
         )
         async with self._open_channel(address) as channel:
             with translate_rpc_errors():
-                async for piece in LogsStub(channel).Read(request):
-                    yield LogChunk(piece.data, positions_from_wire(piece.positions))
+                async for message in LogsStub(channel).Read(request):
+                    yield LogChunk(message.data, positions_from_wire(message.positions))

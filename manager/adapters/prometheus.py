@@ -85,7 +85,7 @@ class _GaugeCollector(Collector):
 
     def collect(self) -> Iterable[GaugeMetricFamily]:
         for gauge in self._read():
-            family = GaugeMetricFamily(gauge.name, gauge.text, labels=gauge.label_names)
+            family = GaugeMetricFamily(gauge.name, gauge.help_text, labels=gauge.label_names)
             for labels, value in gauge.values:
                 family.add_metric(labels, value)
             yield family

@@ -2,7 +2,9 @@
 
 SQLite in WAL mode with synchronous=FULL: a commit ends with an fsync of the write-ahead log.
 Checkpoints run here, because SQLite's own hook ignores a failed fsync. Only one thread may write;
-`read_piece` and `checkpoint` have their own connection for a second thread.
+`read_chunk` and `checkpoint` have their own connection for a second thread.
+
+Snapshots are stored in chunks, in the table `piece`.
 """
 
 from __future__ import annotations
@@ -25,27 +27,27 @@ from manager.ports.raft_storage import StoredSnapshot, WriteBatch
 _INSERT_ENTRY = "INSERT INTO log (position, term, kind, payload, checksum) VALUES (?, ?, ?, ?, ?)"
 _UPDATE_STATE = "UPDATE state SET payload = ?, checksum = ? WHERE id = 1"
 _INSERT_SNAPSHOT = "INSERT INTO snapshot (handle, payload, checksum) VALUES (?, ?, ?)"
-_INSERT_PIECE = "INSERT INTO piece (handle, number, payload, checksum) VALUES (?, ?, ?, ?)"
-_SELECT_PIECE = "SELECT payload, checksum FROM piece WHERE handle = ? AND number = ?"
+_INSERT_CHUNK = "INSERT INTO piece (handle, number, payload, checksum) VALUES (?, ?, ?, ?)"
+_SELECT_CHUNK = "SELECT payload, checksum FROM piece WHERE handle = ? AND number = ?"
 _SELECT_ENTRIES = (
     "SELECT position, term, kind, payload, checksum FROM log WHERE position > ? "
     "ORDER BY position LIMIT ?"
 )
-_SELECT_NEXT_PIECE = (
+_SELECT_NEXT_CHUNK = (
     "SELECT handle, number, payload, checksum FROM piece WHERE (handle, number) > (?, ?) "
     "ORDER BY handle, number LIMIT 1"
 )
 _SELECT_SNAPSHOT = "SELECT payload, checksum FROM snapshot WHERE handle = ?"
 _UPDATE_ENTRY = "UPDATE log SET payload = ?, checksum = ? WHERE position = ?"
 _UPDATE_SNAPSHOT = "UPDATE snapshot SET payload = ?, checksum = ? WHERE handle = ?"
-_UPDATE_PIECE = "UPDATE piece SET payload = ?, checksum = ? WHERE handle = ? AND number = ?"
+_UPDATE_CHUNK = "UPDATE piece SET payload = ?, checksum = ? WHERE handle = ? AND number = ?"
 _CHECKPOINT_BYTES = 4 << 20
 _PAGE_BYTES = 4096
 _JOURNAL_LIMIT_BYTES = 16 << 20
 
 
 class RaftFile:
-    """The open file. raft_open.py creates it after verifying the content."""
+    """An open raft.db. raft_open.py creates the instance after verifying the file's content."""
 
     def __init__(
         self,
@@ -86,8 +88,8 @@ class RaftFile:
     def _write_entries(self, batch: WriteBatch) -> None:
         """Write a batch without a snapshot.
 
-        Every change of the cluster passes here, so it uses SQLite's own driver, which takes a third
-        of the time of a transaction in SQLAlchemy. The first statement begins the transaction.
+        This is the hot path of every cluster write, so it uses the sqlite3 driver directly, which
+        takes a third of the time that SQLAlchemy does. The first statement begins the transaction.
         """
         state = self._state
         try:
@@ -100,15 +102,15 @@ class RaftFile:
             raise
         self._on_commit(state)
 
-    def write_piece(self, handle: int, number: int, piece: bytes) -> None:
-        """Store a piece of a staged snapshot."""
-        payload, checksum = self._records.seal_piece(handle, number, piece)
+    def write_chunk(self, handle: int, number: int, chunk: bytes) -> None:
+        """Store a chunk of a staged snapshot."""
+        payload, checksum = self._records.seal_chunk(handle, number, chunk)
         with self._writer.begin():
-            self._writer.exec_driver_sql(_INSERT_PIECE, (handle, number, payload, checksum))
+            self._writer.exec_driver_sql(_INSERT_CHUNK, (handle, number, payload, checksum))
         self._wal_bytes += len(payload) + _PAGE_BYTES
 
     def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
-        """Make staged pieces the snapshot; return False if a received one is newer."""
+        """Commit the staged snapshot; return False if a newer snapshot was received meanwhile."""
         if snapshot.meta.index < self._state.start_index:
             return False
         with self._writer.begin():
@@ -129,9 +131,9 @@ class RaftFile:
         self._on_commit(state)
 
     def reseal_entries(self, after: int, count: int) -> int | None:
-        """Encrypt some entries after an index with the newest key.
+        """Re-encrypt up to `count` entries after index `after` with the newest key.
 
-        Returns the index of the last one, None if there are none.
+        Returns the index of the last re-encrypted entry, or None if there were no entries.
         """
         with self._writer.begin():
             rows = self._writer.exec_driver_sql(_SELECT_ENTRIES, (after, count)).all()
@@ -146,7 +148,7 @@ class RaftFile:
         return int(rows[-1][0])
 
     def reseal_snapshot(self) -> None:
-        """Encrypt the snapshot's header with the newest key."""
+        """Re-encrypt the snapshot's header with the newest key."""
         handle = self._state.snapshot
         with self._writer.begin():
             if row := self._writer.exec_driver_sql(_SELECT_SNAPSHOT, (handle,)).one_or_none():
@@ -156,26 +158,26 @@ class RaftFile:
             state = self._put_state(self._state)
         self._on_commit(state)
 
-    def reseal_piece(self, after: tuple[int, int]) -> tuple[int, int] | None:
-        """Encrypt the piece after (handle, number) with the newest key.
+    def reseal_chunk(self, after: tuple[int, int]) -> tuple[int, int] | None:
+        """Re-encrypt the next chunk after (handle, number) with the newest key.
 
-        Returns its handle and number, None if there is none. Includes pieces of staged snapshots,
+        Returns its handle and number, None if there is none. Includes chunks of staged snapshots,
         which may have been started with an older key.
         """
         with self._writer.begin():
-            row = self._writer.exec_driver_sql(_SELECT_NEXT_PIECE, after).one_or_none()
+            row = self._writer.exec_driver_sql(_SELECT_NEXT_CHUNK, after).one_or_none()
             if row is None:
                 return None
             handle, number, *old_record = row
-            piece = self._records.open_piece(handle, number, *old_record)
-            sealed = self._records.seal_piece(handle, number, piece)
-            self._writer.exec_driver_sql(_UPDATE_PIECE, (*sealed, handle, number))
-        self._wal_bytes += len(piece)
+            chunk = self._records.open_chunk(handle, number, *old_record)
+            sealed = self._records.seal_chunk(handle, number, chunk)
+            self._writer.exec_driver_sql(_UPDATE_CHUNK, (*sealed, handle, number))
+        self._wal_bytes += len(chunk)
         return handle, number
 
     def drop(self, handle: int, count: int) -> bool:
-        """Delete some pieces of a handle; return whether there may be more."""
-        assert handle != self._state.snapshot, "the snapshot's own pieces stay"
+        """Delete up to `count` chunks of a handle; return whether there may be more."""
+        assert handle != self._state.snapshot, "cannot drop the current snapshot"
         with self._writer.begin():
             deleted = self._writer.exec_driver_sql(
                 "DELETE FROM piece WHERE handle = ? AND number IN "
@@ -185,18 +187,18 @@ class RaftFile:
         self._wal_bytes += _PAGE_BYTES
         return deleted == count
 
-    def read_piece(self, handle: int, number: int) -> bytes:
-        """Return a piece. Errors: LookupError, Damaged, CannotOpen."""
+    def read_chunk(self, handle: int, number: int) -> bytes:
+        """Return a snapshot chunk. Errors: LookupError, CorruptRecord, DecryptionFailed."""
         with self._reader.begin():
-            row = self._reader.exec_driver_sql(_SELECT_PIECE, (handle, number)).one_or_none()
+            row = self._reader.exec_driver_sql(_SELECT_CHUNK, (handle, number)).one_or_none()
         if row is None:
             raise LookupError(handle, number)
-        return self._records.open_piece(handle, number, *row)
+        return self._records.open_chunk(handle, number, *row)
 
     def checkpoint(self) -> None:
         """Copy the write-ahead log's pages into the database.
 
-        Call it in the thread that reads pieces. Writes continue meanwhile, and their pages remain.
+        Call this on the reader thread. Pages written concurrently are left for `finish_checkpoint`.
         """
         self._checkpoint(self._reader, "PASSIVE")
 
@@ -204,7 +206,7 @@ class RaftFile:
         """Copy the remaining pages: SQLite reuses the write-ahead log only when none are left."""
         self._checkpoint(self._writer, "PASSIVE")
 
-    def empty_write_ahead_log(self) -> None:
+    def truncate_wal(self) -> None:
         """Copy all pages into the database, and truncate the write-ahead log."""
         self._checkpoint(self._writer, "TRUNCATE")
 
@@ -222,7 +224,7 @@ class RaftFile:
     def _checkpoint(self, connection: Connection, mode: str) -> None:
         self._wal_bytes = 0
         connection.exec_driver_sql(f"PRAGMA wal_checkpoint({mode})").all()
-        connection.rollback()  # a pragma opens no transaction, but SQLAlchemy notes one
+        connection.rollback()  # a pragma opens no transaction, but SQLAlchemy autobegins one
         self._mark.sync()
 
     def _append(self, state: StateRecord, entries: Sequence[Entry]) -> StateRecord:
@@ -247,7 +249,11 @@ class RaftFile:
         )
 
     def _put_snapshot(self, state: StateRecord, snapshot: StoredSnapshot) -> StateRecord:
-        record = SnapshotRecord(meta=snapshot.meta, about=snapshot.about, pieces=snapshot.pieces)
+        record = SnapshotRecord(
+            meta=snapshot.meta,
+            encoded_roster=snapshot.encoded_roster,
+            chunk_count=snapshot.chunk_count,
+        )
         payload, checksum = self._records.seal_snapshot(snapshot.handle, record)
         self._writer.exec_driver_sql("DELETE FROM snapshot")
         self._writer.exec_driver_sql(_INSERT_SNAPSHOT, (snapshot.handle, payload, checksum))
@@ -274,11 +280,11 @@ def connect(path: Path, mode: Literal["ro", "rw", "rwc"]) -> Engine:
     mode:  as in SQLite: read only (which leaves even a damaged write-ahead log unchanged), read and
            write an existing file, or also create it.
     """
-    address = f"file:{quote(str(path))}?mode={mode}"
+    uri = f"file:{quote(str(path))}?mode={mode}"
     # Only one thread at a time uses the connection, but not always the same one.
     engine = create_engine(
         "sqlite://",
-        creator=lambda: sqlite3.connect(address, uri=True, check_same_thread=False),
+        creator=lambda: sqlite3.connect(uri, uri=True, check_same_thread=False),
         poolclass=NullPool,
     )
     if mode != "ro":
@@ -294,7 +300,7 @@ def _set_pragmas(connection: Any, _record: Any) -> None:
         "wal_autocheckpoint = 0",
         f"journal_size_limit = {_JOURNAL_LIMIT_BYTES}",
         "busy_timeout = 5000",
-        "cache_size = -1000",  # written pages are hardly ever read
+        "cache_size = -1000",  # small, since written pages are rarely read again
     ):
         cursor.execute(f"PRAGMA {pragma}")
     cursor.close()

@@ -1,8 +1,8 @@
 """Asynchronous access to raft.db for the event loop: implements `RaftStorage`.
 
-One thread does all writing, in the order of the calls; another one reads pieces and runs
-checkpoints. After a failed write, the content of the disk is unknown. So nothing is retried, and
-every waiting caller learns that the manager must stop.
+One thread performs all writes, in call order; a second thread reads snapshot chunks and runs WAL
+checkpoints. After a failed write, the state on disk is unknown. So nothing is retried, and every
+later call raises LogFailed, which stops the manager.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ import structlog
 from sqlalchemy.exc import SQLAlchemyError
 
 from manager.adapters.raft_file import RaftFile
-from manager.adapters.raft_open import create_file, has_file, open_file, reason_of
+from manager.adapters.raft_open import create_file, describe_error, has_file, open_file
 from manager.adapters.raft_records import CorruptRecord, RecordCodec
 from manager.adapters.serial_executor import SerialExecutor
 from manager.core.raft.messages import EntryId
@@ -30,13 +30,13 @@ from process.tasks import finish_in_thread
 log = structlog.get_logger(__name__)
 
 _T = TypeVar("_T")
-_COMPACT_STEP = 512
-_RESEAL_STEP = 128
-_DROP_STEP = 4
+_COMPACT_BATCH_SIZE = 512
+_RESEAL_BATCH_SIZE = 128
+_DROP_BATCH_SIZE = 4
 
 
 class SqliteRaftStorage:
-    """Implements `Log`; created by `open_log`, released by `close`."""
+    """Implements `RaftStorage`. Create it with `open_log`, and release it with `close`."""
 
     def __init__(self, path: Path, file: RaftFile, executor: SerialExecutor, handle: int) -> None:
         self._path = path
@@ -54,53 +54,55 @@ class SqliteRaftStorage:
         self._checkpoint_if_due()
 
     async def stage_snapshot(self) -> int:
-        """Return a handle for new pieces."""
+        """Start a new snapshot; return the handle under which to write its chunks."""
         self._next_handle += 1
         return self._next_handle
 
-    async def write_piece(self, handle: int, number: int, piece: bytes) -> None:
-        """Store a piece."""
-        await self._run(partial(self._file.write_piece, handle, number, piece))
+    async def write_chunk(self, handle: int, number: int, chunk: bytes) -> None:
+        """Store a chunk of a staged snapshot."""
+        await self._run(partial(self._file.write_chunk, handle, number, chunk))
         self._checkpoint_if_due()
 
     async def drop(self, handle: int) -> None:
-        """Delete pieces, a few at a time, so that writes of entries need not wait."""
-        while await self._run(partial(self._file.drop, handle, _DROP_STEP)):
+        """Delete a handle's chunks, in small batches so that appends are not blocked."""
+        while await self._run(partial(self._file.drop, handle, _DROP_BATCH_SIZE)):
             pass
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
-        """Make staged pieces the snapshot, unless a received one is newer."""
+        """Commit the staged snapshot, unless a newer snapshot was received meanwhile."""
         return await self._run(partial(self._file.save_snapshot, snapshot))
 
     async def compact(self, start: EntryId) -> None:
-        """Delete entries, some hundred at a time, so that writes of new ones need not wait."""
-        while (position := self._file.start_index()) < start.index:
-            step = min(position + _COMPACT_STEP, start.index)
-            await self._run(partial(self._file.compact, step))
+        """Delete the entries up to `start`, in batches so that appends are not blocked."""
+        while (compacted_index := self._file.start_index()) < start.index:
+            batch_end = min(compacted_index + _COMPACT_BATCH_SIZE, start.index)
+            await self._run(partial(self._file.compact, batch_end))
 
     async def reseal(self) -> None:
-        """Encrypt all records with the newest key, a few at a time."""
-        position: int | None = 0
-        while position is not None:
-            position = await self._run(partial(self._file.reseal_entries, position, _RESEAL_STEP))
+        """Re-encrypt all records with the newest key, in batches."""
+        last_index: int | None = 0
+        while last_index is not None:
+            last_index = await self._run(
+                partial(self._file.reseal_entries, last_index, _RESEAL_BATCH_SIZE)
+            )
             self._checkpoint_if_due()
         await self._run(self._file.reseal_snapshot)
-        piece: tuple[int, int] | None = (0, 0)
-        while piece is not None:
-            piece = await self._run(partial(self._file.reseal_piece, piece))
+        chunk_key: tuple[int, int] | None = (0, 0)
+        while chunk_key is not None:
+            chunk_key = await self._run(partial(self._file.reseal_chunk, chunk_key))
             self._checkpoint_if_due()
-        await self._run(self._file.empty_write_ahead_log)
+        await self._run(self._file.truncate_wal)
 
-    async def read_piece(self, handle: int, number: int) -> bytes:
-        """Return a piece."""
+    async def read_chunk(self, handle: int, number: int) -> bytes:
+        """Return a snapshot chunk."""
         loop = asyncio.get_running_loop()
         try:
-            return await loop.run_in_executor(self._readers, self._file.read_piece, handle, number)
+            return await loop.run_in_executor(self._readers, self._file.read_chunk, handle, number)
         except (CorruptRecord, DecryptionFailed, SQLAlchemyError) as error:
-            raise LogDamaged(f"the raft log {self._path}: {reason_of(error)}") from error
+            raise LogDamaged(f"the raft log {self._path}: {describe_error(error)}") from error
 
     async def close(self) -> None:
-        """Finish the requested writes and close the log."""
+        """Finish pending writes and close the log."""
         if not self._is_closed:
             self._is_closed = True
             await asyncio.to_thread(self._close)
@@ -128,9 +130,9 @@ class SqliteRaftStorage:
         return True
 
     async def _run(self, work: Callable[[], _T]) -> _T:
-        """Run work on the writing thread.
+        """Run `work` on the writer thread.
 
-        Errors:  LogFailed, after the first failure for every call.
+        Errors:  LogFailed if this call or any earlier call has failed.
         """
         return await self._executor.run(partial(self._call_guarded, work))
 
@@ -140,7 +142,7 @@ class SqliteRaftStorage:
         try:
             return work()
         except (SQLAlchemyError, SqliteError, OSError, CorruptRecord, DecryptionFailed) as error:
-            self._failure = LogFailed(f"the raft log {self._path} failed: {reason_of(error)}")
+            self._failure = LogFailed(f"the raft log {self._path} failed: {describe_error(error)}")
             raise self._failure from error
 
     def _close(self) -> None:
@@ -160,7 +162,7 @@ async def create_log(path: Path, cipher: Cipher, raft_id: int) -> None:
 async def has_log(path: Path) -> bool:
     """Return whether there is a log, intact or damaged; ignore an interrupted creation.
 
-    Only for creating members: an existing member must have its log.
+    Use this only when creating a member: for an existing member, a missing log is an error.
     """
     return await asyncio.to_thread(has_file, path)
 

@@ -1,9 +1,9 @@
-"""A small file beside raft.db that records the database's last transaction.
+"""The commit mark: a sidecar file that records the sequence number of raft.db's last transaction.
 
 SQLite treats a damaged or missing write-ahead log as empty, and opens the older database. For
-consensus, that could mean a forgotten vote or a lost acknowledged entry. So this file also keeps
-each transaction's number, written after the commit without an fsync of its own: it survives a kill,
-and after a power cut it can only be too low. A database behind its mark is refused.
+Raft, that could mean a forgotten vote or a lost acknowledged entry. The mark detects this case. It
+is written after each commit, without an fsync: it survives a process crash, and after a power loss
+it can only be too low. A database whose sequence number is below the mark is rejected.
 """
 
 from __future__ import annotations
@@ -28,21 +28,21 @@ class MarkLocked(Exception):
 
 
 class CommitMark:
-    """The number of the last transaction. Locks the file until closed."""
+    """The sequence number of the last transaction. Holds an exclusive flock until closed."""
 
     def __init__(self, path: Path) -> None:
         """Open the file. Errors: MarkLocked, FileNotFoundError, OSError."""
         self.path = path
-        self._file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
+        self._fd = os.open(path, os.O_RDWR | os.O_CLOEXEC)
         try:
-            fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError as error:
-            os.close(self._file)
+            os.close(self._fd)
             raise MarkLocked(path) from error
 
     def read(self) -> int:
-        """Return the number. Errors: MarkDamaged, OSError."""
-        content = os.pread(self._file, _MARK.size + 1, 0)
+        """Return the sequence number. Errors: MarkDamaged, OSError."""
+        content = os.pread(self._fd, _MARK.size + 1, 0)
         if len(content) != _MARK.size:
             raise MarkDamaged(self.path)
         magic, number, checksum = _MARK.unpack(content)
@@ -51,26 +51,26 @@ class CommitMark:
         return int(number)
 
     def write(self, number: int) -> None:
-        """Store the number of a transaction that is already durable. Errors: OSError."""
-        os.pwrite(self._file, _encode(number), 0)
+        """Store the sequence number of a transaction that is already durable. Errors: OSError."""
+        os.pwrite(self._fd, _encode(number), 0)
 
     def sync(self) -> None:
         """Flush the file to disk. Errors: OSError."""
-        os.fsync(self._file)
+        os.fsync(self._fd)
 
     def close(self) -> None:
         """Close and unlock the file."""
-        os.close(self._file)
+        os.close(self._fd)
 
 
 def create_mark(path: Path) -> None:
     """Create a durable mark with number 0. Errors: OSError."""
-    file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+    fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     try:
-        os.pwrite(file, _encode(0), 0)
-        os.fsync(file)
+        os.pwrite(fd, _encode(0), 0)
+        os.fsync(fd)
     finally:
-        os.close(file)
+        os.close(fd)
 
 
 def _encode(number: int) -> bytes:

@@ -1,7 +1,7 @@
 """Create raft.db, or open it and check its content.
 
-Any contradiction is refused, with the file's name and advice: a log that forgets acknowledged
-entries breaks consensus for the whole cluster, while one missing manager does not.
+An inconsistent file is rejected, with an error that names it and gives advice. A log that loses
+acknowledged entries breaks consensus for the whole cluster, while one missing manager does not.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from sqlalchemy.exc import SQLAlchemyError
 from manager.adapters.raft_file import RaftFile, connect
 from manager.adapters.raft_mark import CommitMark, MarkDamaged, MarkLocked, create_mark
 from manager.adapters.raft_records import CorruptRecord, RecordCodec, StateRecord
-from manager.adapters.raft_tables import METADATA, STATE, NewerFileVersion, migrate, refuse_newer
+from manager.adapters.raft_tables import METADATA, STATE, NewerFileVersion, check_version, migrate
 from manager.core.raft.messages import Entry, EntryId
 from manager.ports.cipher import DecryptionFailed
 from manager.ports.raft_storage import LogDamaged, LogFailed, StoredLog, StoredSnapshot
@@ -32,7 +32,7 @@ def create_file(path: Path, records: RecordCodec, raft_id: int) -> None:
     if has_file(path):
         raise LogDamaged(f"the raft log {path} exists already: it is not overwritten")
     try:
-        for leftover in (path, *_companions(path)):
+        for leftover in (path, *_sidecar_paths(path)):
             leftover.unlink(missing_ok=True)
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         create_mark(_mark_path(path))
@@ -47,7 +47,9 @@ def create_file(path: Path, records: RecordCodec, raft_id: int) -> None:
             engine.dispose()
         fsync_paths(path.parent)
     except (SQLAlchemyError, OSError) as error:
-        raise LogFailed(f"the raft log {path} cannot be made: {reason_of(error)}") from error
+        raise LogFailed(
+            f"the raft log {path} cannot be created: {describe_error(error)}"
+        ) from error
 
 
 def has_file(path: Path) -> bool:
@@ -69,7 +71,7 @@ def has_file(path: Path) -> bool:
 
 
 def open_file(path: Path, records: RecordCodec) -> tuple[RaftFile, StoredLog]:
-    """Open and verify a log; return it with its content, except the snapshot's pieces.
+    """Open and verify a log; return it with its content, except the snapshot's chunks.
 
     Errors:  LogDamaged; the file is unchanged then.
     """
@@ -87,19 +89,19 @@ def open_file(path: Path, records: RecordCodec) -> tuple[RaftFile, StoredLog]:
             raise
 
 
-def reason_of(error: Exception) -> str:
-    """Return the message of the driver's own error, without SQLAlchemy's additions."""
+def describe_error(error: Exception) -> str:
+    """Return the message of the underlying sqlite3 error, without SQLAlchemy's additions."""
     return str(getattr(error, "orig", None) or error)
 
 
 def _verify(path: Path, records: RecordCodec, mark: CommitMark) -> tuple[StateRecord, StoredLog]:
-    """Read everything without writing: even the write-ahead log is not merged."""
+    """Read and verify the whole file in read-only mode, without even checkpointing the WAL."""
     engine = connect(path, "ro")
     with engine.connect() as connection:
-        verdict = connection.exec_driver_sql("PRAGMA quick_check(1)").scalar_one()
-        if verdict != "ok":
-            raise CorruptRecord(f"is damaged ({verdict})")
-        refuse_newer(connection)
+        check_result = connection.exec_driver_sql("PRAGMA quick_check(1)").scalar_one()
+        if check_result != "ok":
+            raise CorruptRecord(f"is damaged ({check_result})")
+        check_version(connection)
         state, stored = _read(connection, records)
     if state.sequence < mark.read():
         raise CorruptRecord("has lost records that were acknowledged")
@@ -107,7 +109,7 @@ def _verify(path: Path, records: RecordCodec, mark: CommitMark) -> tuple[StateRe
 
 
 def _open(path: Path, records: RecordCodec, mark: CommitMark, state: StateRecord) -> RaftFile:
-    """Open the file for writing, and delete the pieces of an interrupted snapshot."""
+    """Open the file for writing, and delete the chunks of an interrupted snapshot."""
     engine = connect(path, "rw")
     connection = engine.connect()
     try:
@@ -165,9 +167,9 @@ def _read_snapshot(connection: Connection, records: RecordCodec, handle: int) ->
     count = connection.exec_driver_sql(
         "SELECT count(*) FROM piece WHERE handle = ?", (handle,)
     ).scalar_one()
-    if count != record.pieces:
-        raise CorruptRecord(f"has {count} of the {record.pieces} pieces of its snapshot")
-    return StoredSnapshot(record.meta, record.about, record.pieces, handle)
+    if count != record.chunk_count:
+        raise CorruptRecord(f"has {count} of the {record.chunk_count} chunks of its snapshot")
+    return StoredSnapshot(record.meta, record.encoded_roster, record.chunk_count, handle)
 
 
 def _check_consistency(state: StateRecord, entries: list[Entry], snapshot: StoredSnapshot) -> None:
@@ -194,7 +196,7 @@ def _check_consistency(state: StateRecord, entries: list[Entry], snapshot: Store
 
 @contextmanager
 def _translate_errors(path: Path) -> Iterator[None]:
-    """Convert errors into one that names the file and gives advice."""
+    """Convert errors to LogDamaged, with the file's name and recovery advice."""
     try:
         yield
     except MarkLocked as error:
@@ -209,11 +211,13 @@ def _translate_errors(path: Path) -> Iterator[None]:
             "restore the keys that belong to it"
         ) from error
     except msgspec.DecodeError as error:
-        raise _damaged_error(path, f"holds what this release cannot read ({error})") from error
+        raise _damaged_error(
+            path, f"contains data that this release cannot decode ({error})"
+        ) from error
     except CorruptRecord as error:
         raise _damaged_error(path, str(error)) from error
     except (SQLAlchemyError, OSError) as error:
-        raise _damaged_error(path, f"cannot be read ({reason_of(error)})") from error
+        raise _damaged_error(path, f"cannot be read ({describe_error(error)})") from error
 
 
 def _damaged_error(path: Path, problem: str) -> LogDamaged:
@@ -228,5 +232,5 @@ def _mark_path(path: Path) -> Path:
     return path.with_name(f"{path.name}-mark")
 
 
-def _companions(path: Path) -> list[Path]:
+def _sidecar_paths(path: Path) -> list[Path]:
     return [path.with_name(f"{path.name}{suffix}") for suffix in ("-wal", "-shm", "-mark")]

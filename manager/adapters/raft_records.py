@@ -16,7 +16,7 @@ from manager.core.raft.messages import Entry, EntryKind, HardState, SnapshotMeta
 from manager.ports.cipher import Cipher
 
 _ENTRY_LOCATION = struct.Struct(">cQQB")
-_PIECE_LOCATION = struct.Struct(">cQQ")
+_CHUNK_LOCATION = struct.Struct(">cQQ")
 _SNAPSHOT_LOCATION = struct.Struct(">cQ")
 _STATE_LOCATION = b"state"
 _KEY_LENGTH = struct.Struct(">H")
@@ -29,9 +29,10 @@ class CorruptRecord(Exception):
 class StateRecord(msgspec.Struct, frozen=True, array_like=True):
     """The file's summary, which every transaction rewrites.
 
-    sequence:  counts transactions.
-    start:     (index, term) of the entry before the first one, last: of the last one.
-    snapshot:  handle of the snapshot, 0 for none.
+    sequence:                 the number of transactions so far.
+    start_index, start_term:  the last compacted entry.
+    last_index, last_term:    the last entry of the log.
+    snapshot:                 the handle of the current snapshot, 0 for none.
     """
 
     raft_id: int
@@ -45,11 +46,11 @@ class StateRecord(msgspec.Struct, frozen=True, array_like=True):
 
 
 class SnapshotRecord(msgspec.Struct, frozen=True, array_like=True):
-    """The header of a snapshot; its pieces are numbered from 0. `about` is the encoded roster."""
+    """The header of a snapshot, whose chunks are numbered from 0."""
 
     meta: SnapshotMeta
-    about: bytes
-    pieces: int
+    encoded_roster: bytes = msgspec.field(name="about")
+    chunk_count: int = msgspec.field(name="pieces")
 
 
 Sealed = tuple[bytes, int]
@@ -65,22 +66,22 @@ class RecordCodec:
         self._cipher = cipher
 
     def seal_state(self, state: StateRecord) -> Sealed:
-        """Return payload and checksum for the state's row."""
+        """Encrypt the state record; return its payload and checksum."""
         return self._seal(_encoder.encode(state), _STATE_LOCATION)
 
     def open_state(self, payload: bytes, checksum: int) -> StateRecord:
-        """Return the state. Errors: Damaged; CannotOpen for another key."""
+        """Return the state. Errors: CorruptRecord, DecryptionFailed."""
         return _state_decoder.decode(self._open(payload, checksum, _STATE_LOCATION, "the state"))
 
     def seal_entry(self, entry: Entry) -> tuple[int, int, int, bytes, int]:
-        """Return an entry's row."""
+        """Encrypt an entry; return its row: index, term, kind, payload and checksum."""
         location = _ENTRY_LOCATION.pack(b"e", entry.index, entry.term, entry.kind)
         plain = _KEY_LENGTH.pack(len(entry.key)) + entry.key + entry.data
         payload, checksum = self._seal(plain, location)
         return entry.index, entry.term, int(entry.kind), payload, checksum
 
     def open_entry(self, index: int, term: int, kind: int, payload: bytes, checksum: int) -> Entry:
-        """Return the entry of a row. Errors: Damaged; CannotOpen for another key."""
+        """Decrypt the entry in a row. Errors: CorruptRecord, DecryptionFailed."""
         description = f"entry {index}"
         try:
             location = _ENTRY_LOCATION.pack(b"e", index, term, kind)
@@ -98,24 +99,24 @@ class RecordCodec:
         )
 
     def seal_snapshot(self, handle: int, record: SnapshotRecord) -> Sealed:
-        """Return payload and checksum of a snapshot's header."""
+        """Encrypt a snapshot's header; return its payload and checksum."""
         return self._seal(_encoder.encode(record), _SNAPSHOT_LOCATION.pack(b"s", handle))
 
     def open_snapshot(self, handle: int, payload: bytes, checksum: int) -> SnapshotRecord:
-        """Return a snapshot's header. Errors: Damaged; CannotOpen for another key."""
+        """Return a snapshot's header. Errors: CorruptRecord, DecryptionFailed."""
         location = _SNAPSHOT_LOCATION.pack(b"s", handle)
         return _snapshot_decoder.decode(
-            self._open(payload, checksum, location, "the snapshot's head")
+            self._open(payload, checksum, location, "the snapshot's header")
         )
 
-    def seal_piece(self, handle: int, number: int, piece: bytes) -> Sealed:
-        """Return payload and checksum of a piece of a snapshot."""
-        return self._seal(piece, _PIECE_LOCATION.pack(b"p", handle, number))
+    def seal_chunk(self, handle: int, number: int, chunk: bytes) -> Sealed:
+        """Encrypt a snapshot chunk; return its payload and checksum."""
+        return self._seal(chunk, _CHUNK_LOCATION.pack(b"p", handle, number))
 
-    def open_piece(self, handle: int, number: int, payload: bytes, checksum: int) -> bytes:
-        """Return a piece of a snapshot. Errors: Damaged; CannotOpen for another key."""
-        location = _PIECE_LOCATION.pack(b"p", handle, number)
-        return self._open(payload, checksum, location, f"piece {number} of the snapshot")
+    def open_chunk(self, handle: int, number: int, payload: bytes, checksum: int) -> bytes:
+        """Return a chunk of a snapshot. Errors: CorruptRecord, DecryptionFailed."""
+        location = _CHUNK_LOCATION.pack(b"p", handle, number)
+        return self._open(payload, checksum, location, f"chunk {number} of the snapshot")
 
     def _seal(self, plain: bytes, location: bytes) -> Sealed:
         payload = self._cipher.seal(plain, location)

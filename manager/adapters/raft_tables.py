@@ -1,8 +1,8 @@
 """The tables of raft.db, and their migrations.
 
-Encrypted payloads hold everything that is secret or must be intact (see raft_records.py); columns
-serve only to find rows. The single row of `state` summarizes the file, and every transaction
-rewrites it.
+All confidential or integrity-protected data is in encrypted payloads (see raft_records.py); the
+other columns are only lookup keys. The single row of `state` summarizes the file, and every
+transaction rewrites it.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ SNAPSHOT = Table(
     Column("checksum", Integer, nullable=False),
 )
 
-PIECE = Table(
+CHUNK = Table(
     "piece",
     METADATA,
     Column("handle", Integer, primary_key=True),
@@ -66,34 +66,36 @@ class NewerFileVersion(Exception):
     """A newer release wrote the file."""
 
     def __init__(self, version: int, supported: int) -> None:
-        super().__init__(f"it has version {version}, this release knows up to {supported}")
+        super().__init__(
+            f"it has version {version}, this release supports up to version {supported}"
+        )
 
 
-def _first_tables(connection: Connection) -> None:
-    """Version 1: the log, the state, one snapshot in pieces."""
-    METADATA.create_all(connection, tables=[STATE, LOG, SNAPSHOT, PIECE])
+def _create_initial_tables(connection: Connection) -> None:
+    """Version 1: the log, the state record, and a snapshot stored in chunks."""
+    METADATA.create_all(connection, tables=[STATE, LOG, SNAPSHOT, CHUNK])
 
 
-# Never change a released step: some file is still waiting for it.
-STEPS: Sequence[Callable[[Connection], None]] = (_first_tables,)
+# Never change a released migration: existing files may still need it.
+MIGRATIONS: Sequence[Callable[[Connection], None]] = (_create_initial_tables,)
 
 
-def refuse_newer(connection: Connection) -> None:
+def check_version(connection: Connection) -> None:
     """Check that this release can read the file. Errors: NewerFileVersion."""
     version = connection.execute(select(SCHEMA.c.version)).scalar_one()
-    if version > len(STEPS):
-        raise NewerFileVersion(version, len(STEPS))
+    if version > len(MIGRATIONS):
+        raise NewerFileVersion(version, len(MIGRATIONS))
 
 
 def migrate(connection: Connection) -> None:
-    """Apply the missing steps in the caller's transaction."""
+    """Apply the pending migrations in the caller's transaction."""
     version = 0
     if inspect(connection).has_table(SCHEMA.name):
         version = connection.execute(select(SCHEMA.c.version)).scalar_one()
     else:
         METADATA.create_all(connection, tables=[SCHEMA])
         connection.execute(insert(SCHEMA).values(version=0))
-    for step in STEPS[version:]:
-        step(connection)
-    if version < len(STEPS):
-        connection.execute(update(SCHEMA).values(version=len(STEPS)))
+    for migration in MIGRATIONS[version:]:
+        migration(connection)
+    if version < len(MIGRATIONS):
+        connection.execute(update(SCHEMA).values(version=len(MIGRATIONS)))

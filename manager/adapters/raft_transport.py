@@ -25,7 +25,7 @@ OpenChannel = Callable[[str], grpc.aio.Channel]
 
 _BACKOFF = Backoff(first_s=0.05, longest_s=1.0)
 _STABLE_AFTER_S = 2.0
-_PIECE_TIMEOUT_S = 15.0
+_CHUNK_TIMEOUT_S = 15.0
 _STORE_TIMEOUT_S = 60.0
 
 
@@ -67,14 +67,14 @@ class GrpcRaftTransport:
         if (outbox is None or not outbox.put(message)) and self._events:
             self._events.on_unreachable(message.to)
 
-    async def send_snapshot(self, message: Message, pieces: AsyncIterator[bytes]) -> None:
+    async def send_snapshot(self, message: Message, chunks: AsyncIterator[bytes]) -> None:
         """Send a snapshot over its own connection."""
         outbox = self._outboxes.get(message.to)
         if outbox is None:
             raise SnapshotNotSent(f"raft member {message.to} has no address")
         channel = self._open_channel(outbox.address)
         try:
-            await self._stream_snapshot(RaftStub(channel), message, pieces)
+            await self._stream_snapshot(RaftStub(channel), message, chunks)
         except grpc.aio.AioRpcError as error:
             raise SnapshotNotSent(from_status(error).message) from error
         except (TimeoutError, StreamEnded) as error:
@@ -137,18 +137,18 @@ class GrpcRaftTransport:
             self._events.on_removed()
 
     async def _stream_snapshot(
-        self, stub: RaftStub, message: Message, pieces: AsyncIterator[bytes]
+        self, stub: RaftStub, message: Message, chunks: AsyncIterator[bytes]
     ) -> None:
         call = stub.SendSnapshot()
         try:
             greeting = self._greeting(message.to)
             first = SnapshotChunk(greeting=greeting, message=to_wire(message))
-            await write(call, first, _PIECE_TIMEOUT_S)
+            await write(call, first, _CHUNK_TIMEOUT_S)
             count = 0
-            async for piece in pieces:
-                await write(call, SnapshotChunk(piece=piece), _PIECE_TIMEOUT_S)
+            async for chunk in chunks:
+                await write(call, SnapshotChunk(piece=chunk), _CHUNK_TIMEOUT_S)
                 count += 1
-            await write(call, SnapshotChunk(pieces=count), _PIECE_TIMEOUT_S)
+            await write(call, SnapshotChunk(pieces=count), _CHUNK_TIMEOUT_S)
             await call.done_writing()
             async with asyncio.timeout(_STORE_TIMEOUT_S):
                 await call

@@ -19,16 +19,16 @@ async def back_up(env: ManagerEnv, existing_key: str = "") -> tuple[str, AsyncIt
     """
     await env.leadership.read_barrier()
     view = env.store.view()
-    pieces = env.store.snapshot()
+    chunks = env.store.snapshot()
     header = BackupHeader(
         ClusterID=next((cluster.id for cluster in view.clusters), ""),
         Index=view.version,
         CreatedAt=datetime.now(UTC).isoformat(timespec="seconds"),
     )
-    key, sealed = env.backups.seal(header, pieces, existing_key)
+    key, sealed = env.backups.seal(header, chunks, existing_key)
     return key, _iterate_in_thread(sealed)
 
 
 async def _iterate_in_thread(sealed: Iterator[bytes]) -> AsyncIterator[bytes]:
-    while (piece := await asyncio.to_thread(next, sealed, None)) is not None:
-        yield piece
+    while (chunk := await asyncio.to_thread(next, sealed, None)) is not None:
+        yield chunk

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from api.types.tasks import TaskState
 from manager.cluster.manager_env import ManagerEnv
 from manager.cluster.rollout_metrics import rollout_gauges
-from manager.cluster.services.render import status_of
+from manager.cluster.services.render import compute_service_status
 from manager.core.objects.task import Task
 from manager.core.store.query import View
 from manager.gateway.core.monitor import RolloutMonitor
@@ -44,7 +44,7 @@ def service_gauges(view: View) -> list[Gauge]:
             continue
         labels = (service.spec.Name,)
         tasks = view.tasks.by(service=service.id)
-        status = status_of(service, tasks, view.nodes)
+        status = compute_service_status(service, tasks, view.nodes)
         desired.append((labels, float(status.DesiredTasks)))
         running.append((labels, float(status.RunningTasks)))
         failed.append((labels, float(sum(task.status.State in _FAILED for task in tasks))))

@@ -48,7 +48,7 @@ async def bootstrap_from_snapshot(
     storage: RaftStorage,
     stored: StoredLog,
     local_member: MemberAddress,
-    pieces: Iterable[bytes],
+    chunks: Iterable[bytes],
     index: int,
 ) -> None:
     """Write the first entries of a new cluster that starts from a snapshot into an empty log.
@@ -57,13 +57,13 @@ async def bootstrap_from_snapshot(
     """
     _check_empty(stored)
     handle, count = await storage.stage_snapshot(), 0
-    for piece in pieces:
-        await storage.write_piece(handle, count, piece)
+    for chunk in chunks:
+        await storage.write_chunk(handle, count, chunk)
         count += 1
     snapshot = StoredSnapshot(
         meta=SnapshotMeta(index=index, term=_FIRST_TERM, conf=ConfState(voters=(stored.raft_id,))),
-        about=encode_roster(Roster(members={stored.raft_id: local_member})),
-        pieces=count,
+        encoded_roster=encode_roster(Roster(members={stored.raft_id: local_member})),
+        chunk_count=count,
         handle=handle,
     )
     state = HardState(term=_FIRST_TERM, vote=stored.raft_id, commit=index)
@@ -114,7 +114,7 @@ def _changes_to_single_member(stored: StoredLog, local_member: MemberAddress) ->
 def _replay_membership(stored: StoredLog) -> tuple[Configuration, Roster]:
     """Return the membership once every change in the log is applied."""
     members = from_conf_state(stored.snapshot.meta.conf)
-    roster = decode_roster(stored.snapshot.about)
+    roster = decode_roster(stored.snapshot.encoded_roster)
     for entry in stored.entries:
         if entry.kind is EntryKind.CHANGE and entry.index > stored.snapshot.meta.index:
             conf_change = decode_change(entry.data)

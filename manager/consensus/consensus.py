@@ -180,7 +180,7 @@ class Consensus:
                  ProposalTooLarge: the change was not made. OutcomeUnknown: it may have been made,
                  or may still be; the same holds where the caller is cancelled.
         """
-        if not self._leadership.state.is_own:
+        if not self._leadership.state.is_ready_leader:
             raise NotLeader
         try:
             entry_id = self._raft.propose(data)
@@ -203,7 +203,7 @@ class Consensus:
     @property
     def is_leader(self) -> bool:
         """Whether this manager leads and has applied all earlier entries."""
-        return self._leadership.state.is_own
+        return self._leadership.state.is_ready_leader
 
     @property
     def leader_address(self) -> str | None:
@@ -271,7 +271,7 @@ class Consensus:
 
     async def _restore_on_start(self) -> None:
         snapshot = self._snapshots.current
-        if snapshot.pieces:
+        if snapshot.chunk_count:
             await self._restore(snapshot)
         self._cache.watch(self._is_outdated, self._snapshots.request)
         self._driver.wake()
@@ -287,10 +287,10 @@ class Consensus:
             self._barriers.tick(now_s)
 
     async def _restore(self, snapshot: StoredSnapshot) -> None:
-        pieces = [piece async for piece in self._snapshots.pieces(snapshot)]
-        install = await asyncio.to_thread(self._machine.load, pieces)
+        chunks = [chunk async for chunk in self._snapshots.read_chunks(snapshot)]
+        install = await asyncio.to_thread(self._machine.load, chunks)
         install(snapshot.meta.index)
-        self._applier.on_restored(snapshot.meta, decode_roster(snapshot.about))
+        self._applier.on_restored(snapshot.meta, decode_roster(snapshot.encoded_roster))
         await self._snapshots.on_received(snapshot)
 
     def _capture_state(self) -> tuple[SnapshotMeta, Roster, Iterator[bytes]]:
@@ -317,10 +317,10 @@ class Consensus:
     async def _send_snapshot(self, message: Message) -> None:
         assert message.snapshot is not None
         is_ok = False
-        async with self._snapshots.pin() as (stored, pieces):
+        async with self._snapshots.pin() as (stored, chunks):
             if stored.meta == message.snapshot.meta:
                 try:
-                    await self._transport.send_snapshot(message, pieces)
+                    await self._transport.send_snapshot(message, chunks)
                     is_ok = True
                 except SnapshotNotSent as error:
                     log.info("raft.snapshot_not_sent", peer=message.to, reason=error.message)
@@ -342,7 +342,7 @@ class Consensus:
     def _on_applied(self, last_applied: SnapshotMeta, total_bytes: int) -> None:
         self._leadership.on_applied(last_applied.term)
         self._snapshots.on_applied(last_applied.index, total_bytes)
-        if self._is_only_voter and not self._leadership.state.is_own:
+        if self._is_only_voter and not self._leadership.state.is_ready_leader:
             self._campaign_as_only_voter()
 
     def _on_roster(self, roster: Roster) -> None:

@@ -87,12 +87,12 @@ class Inbound:
                 self._step(message)
 
     async def receive_snapshot(
-        self, sender: int, message: Message, pieces: AsyncIterator[bytes]
+        self, sender: int, message: Message, chunks: AsyncIterator[bytes]
     ) -> None:
-        """Write a snapshot to disk; return when all pieces are there.
+        """Write a snapshot to disk; return when all chunks are there.
 
         Errors:  MemberRemoved, InvalidArgument, Conflict while another one is coming in, and
-                 whatever `pieces` raises. A failed snapshot leaves nothing on disk.
+                 whatever `chunk_count` raises. A failed snapshot leaves nothing on disk.
         """
         self._reject_if_removed(sender)
         snapshot = message.snapshot
@@ -104,16 +104,16 @@ class Inbound:
         try:
             await self._drop_unused_snapshot()
             if snapshot.meta.index > self._applier.last_applied.index:
-                self._received = await self._stage_snapshot(snapshot.meta, snapshot.data, pieces)
+                self._received = await self._stage_snapshot(snapshot.meta, snapshot.data, chunks)
             self._last_contact_s[sender] = self._clock.now_s()
             self._step(message)
         finally:
             self._is_receiving = False
 
     def take_staged_snapshot(self, meta: SnapshotMeta) -> StoredSnapshot:
-        """Return the pieces of a snapshot that consensus has accepted."""
+        """Return the chunks of a snapshot that consensus has accepted."""
         received, self._received = self._received, None
-        assert received is not None, "a snapshot without pieces was accepted"
+        assert received is not None, "Raft accepted a snapshot that was not staged"
         assert received.meta == meta, "the accepted snapshot is not the received one"
         return received
 
@@ -150,14 +150,16 @@ class Inbound:
             await self._log.drop(received.handle)
 
     async def _stage_snapshot(
-        self, meta: SnapshotMeta, about: bytes, pieces: AsyncIterator[bytes]
+        self, meta: SnapshotMeta, encoded_roster: bytes, chunks: AsyncIterator[bytes]
     ) -> StoredSnapshot:
         handle, count = await self._log.stage_snapshot(), 0
         try:
-            async for piece in pieces:
-                await self._log.write_piece(handle, count, piece)
+            async for chunk in chunks:
+                await self._log.write_chunk(handle, count, chunk)
                 count += 1
         except BaseException:
             await self._log.drop(handle)
             raise
-        return StoredSnapshot(meta=meta, about=about, pieces=count, handle=handle)
+        return StoredSnapshot(
+            meta=meta, encoded_roster=encoded_roster, chunk_count=count, handle=handle
+        )

@@ -12,18 +12,21 @@ from process.notifier import Notifier
 
 @dataclass(frozen=True, slots=True)
 class LeaderState:
-    """The leader of a term; `is_own` once this member leads and has applied all earlier entries."""
+    """The leader of a term.
+
+    is_ready_leader: this member is the leader, and has applied all entries of earlier terms.
+    """
 
     term: int = 0
     leader: int = NONE
-    is_own: bool = False
+    is_ready_leader: bool = False
 
 
 class LeaderTracker:
-    """The current leader, and a notification of each change.
+    """Tracks the current leader, and notifies watchers of each change.
 
     A new leader is not ready before an entry of its own term is applied: until then its state may
-    lack what an earlier leader acknowledged.
+    lack writes that an earlier leader acknowledged.
     """
 
     def __init__(self) -> None:
@@ -33,20 +36,20 @@ class LeaderTracker:
 
     def on_role_change(self, term: int, leader: int, role: RaftRole) -> bool:
         """Update role and leader; return whether this member lost leadership."""
-        was_own = self.state.is_own
-        is_own = was_own and role is RaftRole.LEADER and term == self.state.term
+        was_ready_leader = self.state.is_ready_leader
+        is_ready_leader = was_ready_leader and role is RaftRole.LEADER and term == self.state.term
         self._role = role
-        self._set(LeaderState(term, leader, is_own))
-        return was_own and not is_own
+        self._set(LeaderState(term, leader, is_ready_leader))
+        return was_ready_leader and not is_ready_leader
 
     def on_applied(self, term: int) -> None:
         """Record that an entry of this term was applied."""
         state = self.state
-        if self._role is RaftRole.LEADER and not state.is_own and term == state.term:
-            self._set(LeaderState(term, state.leader, is_own=True))
+        if self._role is RaftRole.LEADER and not state.is_ready_leader and term == state.term:
+            self._set(LeaderState(term, state.leader, is_ready_leader=True))
 
     async def changes(self) -> AsyncIterator[LeaderState]:
-        """Yield the current leader, then each new one; a slow reader skips some."""
+        """Yield the current leader state, then each change; a slow reader may miss some changes."""
         last: LeaderState | None = None
         while True:
             if self.state != last:

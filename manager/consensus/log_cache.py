@@ -29,7 +29,7 @@ class LogCache(MemoryLog):
     def __init__(self, stored: StoredLog) -> None:
         super().__init__(
             hard_state=stored.hard_state,
-            snapshot=Snapshot(meta=stored.snapshot.meta, data=stored.snapshot.about),
+            snapshot=Snapshot(meta=stored.snapshot.meta, data=stored.snapshot.encoded_roster),
             entries=stored.entries,
             start=stored.start,
         )

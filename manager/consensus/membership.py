@@ -114,7 +114,7 @@ class MembershipManager:
         Errors:  QuorumLoss when the remaining members have no quorum, as far as is known;
                  NotLeader, NotDone, OutcomeUnknown, Conflict while another change is under way.
         """
-        if not self._leadership.state.is_own:
+        if not self._leadership.state.is_ready_leader:
             raise NotLeader
         if raft_id not in self._roster().members:
             return
@@ -153,7 +153,7 @@ class MembershipManager:
         """While leading, promote learners to voters, and store changed addresses of members."""
         while True:
             await self._clock.sleep(_CHECK_INTERVAL_S)
-            if not self._leadership.state.is_own or self._changing.locked():
+            if not self._leadership.state.is_ready_leader or self._changing.locked():
                 continue
             try:
                 await self._reconcile()
@@ -190,7 +190,7 @@ class MembershipManager:
             context=encode_members({raft_id: member}) if member else b"",
         )
         async with self._changing:
-            if not self._leadership.state.is_own:
+            if not self._leadership.state.is_ready_leader:
                 raise NotLeader
             try:
                 async with asyncio.timeout(_CHANGE_TIMEOUT_S):

@@ -78,21 +78,21 @@ class Snapshots:
     async def take(self) -> None:
         """Take a snapshot and compact the log, unless the newest snapshot is up to date."""
         async with self._taking:
-            meta, roster, pieces = self._capture()
+            meta, roster, chunks = self._capture()
             if meta.index > self.current.meta.index:
-                await self._store(meta, roster, pieces)
+                await self._store(meta, roster, chunks)
                 await self._compact()
 
-    async def _store(self, meta: SnapshotMeta, roster: Roster, pieces: Iterator[bytes]) -> None:
+    async def _store(self, meta: SnapshotMeta, roster: Roster, chunks: Iterator[bytes]) -> None:
         handle, count = await self._log.stage_snapshot(), 0
-        while (piece := await asyncio.to_thread(next, pieces, None)) is not None:
-            await self._log.write_piece(handle, count, piece)
+        while (chunk := await asyncio.to_thread(next, chunks, None)) is not None:
+            await self._log.write_chunk(handle, count, chunk)
             count += 1
         stored = StoredSnapshot(meta, encode_roster(roster), count, handle)
         if not await self._log.save_snapshot(stored) or meta.index <= self.current.meta.index:
             await self._log.drop(handle)
             return
-        self._cache.create_snapshot(meta.index, meta.conf, stored.about)
+        self._cache.create_snapshot(meta.index, meta.conf, stored.encoded_roster)
         log.info("raft.dump_taken", index=meta.index, pieces=count)
         await self._replace(stored)
 
@@ -102,12 +102,12 @@ class Snapshots:
 
     @asynccontextmanager
     async def pin(self) -> AsyncIterator[tuple[StoredSnapshot, AsyncIterator[bytes]]]:
-        """Yield the snapshot and its pieces; retain them and the later entries during the block."""
+        """Yield the snapshot and its chunks; retain them and the later entries during the block."""
         stored = self.current
         self._readers[stored.handle] += 1
         self._read_index[stored.handle] = stored.meta.index
         try:
-            yield stored, self.pieces(stored)
+            yield stored, self.read_chunks(stored)
         finally:
             self._readers[stored.handle] -= 1
             if not self._readers[stored.handle]:
@@ -115,10 +115,10 @@ class Snapshots:
                 if stored.handle != self.current.handle:
                     await self._log.drop(stored.handle)
 
-    async def pieces(self, stored: StoredSnapshot) -> AsyncIterator[bytes]:
-        """Yield a snapshot's pieces in order."""
-        for number in range(stored.pieces):
-            yield await self._log.read_piece(stored.handle, number)
+    async def read_chunks(self, stored: StoredSnapshot) -> AsyncIterator[bytes]:
+        """Yield a snapshot's chunks in order."""
+        for number in range(stored.chunk_count):
+            yield await self._log.read_chunk(stored.handle, number)
 
     async def _replace(self, stored: StoredSnapshot) -> None:
         old, self.current = self.current, stored

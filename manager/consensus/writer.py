@@ -33,7 +33,7 @@ class LogWriter:
         """Create a writer.
 
         cache:         the log in memory, updated after each write to disk.
-        staged:        returns the staged pieces of a received snapshot.
+        staged:        returns the staged chunks of a received snapshot.
         restore:       loads a received snapshot into the state machine, once it is durable and
                        before its responses are sent.
         on_responded:  called when the responses to a write have been delivered.

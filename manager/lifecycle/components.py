@@ -20,7 +20,7 @@ from manager.core.store.watch import WatchFilter
 from manager.leader.run_loops import Term, run_leader_loops
 from manager.ports.proposer import Proposer
 from manager.ports.raft_storage import RaftStorage
-from manager.routes.local_call import serve_own
+from manager.routes.local_call import serve_local
 from manager.server.listeners import GrpcServices, serve_grpc
 from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
@@ -146,7 +146,7 @@ class ManagerComponents:
                 await anext(changes)
 
     async def _run_standalone_tasks(self) -> None:
-        call_api = partial(serve_own, self.app)
+        call_api = partial(serve_local, self.app)
         await run_standalone_tasks(
             self.options, self.node_id, self.state, self.open_channel, call_api, self.clock
         )

@@ -173,42 +173,42 @@ class LogBroker:
                 del self._nodes[node_id]
                 self._on_node_lost(node_id)
 
-    async def publish(self, node_id: str, pieces: AsyncIterator[PublishedLogs]) -> None:
+    async def publish(self, node_id: str, messages: AsyncIterator[PublishedLogs]) -> None:
         """Receive a node's output for one subscription message. Errors: NobodyReads."""
-        piece: PublishedLogs | None = None
+        message: PublishedLogs | None = None
         problem = f"node {node_id} stopped sending"
         try:
-            async for piece in pieces:
-                await self._publish_piece(node_id, piece)
+            async for message in messages:
+                await self._publish_message(node_id, message)
             problem = ""
         finally:
-            if piece is not None and self._is_current_session(node_id, piece.session_id):
-                subscription = self._subscriptions.get(piece.reading_id)
+            if message is not None and self._is_current_session(node_id, message.session_id):
+                subscription = self._subscriptions.get(message.reading_id)
                 if subscription is not None:
                     subscription.finish(node_id, problem)
 
-    async def _publish_piece(self, node_id: str, piece: PublishedLogs) -> None:
-        subscription = self._subscriptions.get(piece.reading_id)
+    async def _publish_message(self, node_id: str, message: PublishedLogs) -> None:
+        subscription = self._subscriptions.get(message.reading_id)
         if (
             subscription is None
             or node_id not in subscription.tasks_by_node
             or subscription.is_over
-            or not self._is_current_session(node_id, piece.session_id)
+            or not self._is_current_session(node_id, message.session_id)
         ):
             raise NobodyReads
-        if piece.problem:
-            subscription.problems.append(piece.problem)
-        if not piece.data:
+        if message.problem:
+            subscription.problems.append(message.problem)
+        if not message.data:
             return
         try:
-            await subscription.pipe.write(piece.data)
+            await subscription.pipe.write(message.data)
         except ReaderStalled as error:
-            log.warning("logs.reader_dropped", reading_id=piece.reading_id)
+            log.warning("logs.reader_dropped", reading_id=message.reading_id)
             subscription.fail(_STALLED)
             raise NobodyReads from error
-        if piece.position is not None and piece.task_id in subscription.tasks_by_node[node_id]:
-            subscription.positions[piece.task_id] = piece.position
-            subscription.advanced.add(piece.task_id)
+        if message.position is not None and message.task_id in subscription.tasks_by_node[node_id]:
+            subscription.positions[message.task_id] = message.position
+            subscription.advanced.add(message.task_id)
 
     def _is_current_session(self, node_id: str, session_id: str) -> bool:
         """Return whether output belongs to the session that received the subscription."""

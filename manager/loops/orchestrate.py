@@ -31,9 +31,9 @@ from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
 from manager.loops.service_views import (
     aborted_ns,
+    build_service_view,
     default_rebalance_policy,
     is_rebalanced,
-    service_view,
 )
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
@@ -152,7 +152,7 @@ class OrchestrateLoop:
         view = self._store.view()
         stored, snapshot = (
             view.services.get(service_id),
-            service_view(view, service_id, self._nodes),
+            build_service_view(view, service_id, self._nodes),
         )
         if stored is None and not snapshot.tasks:
             return []

@@ -18,21 +18,21 @@ class Pipe:
     def __init__(self, limit_bytes: int, timeout_s: float) -> None:
         self._limit_bytes = limit_bytes
         self._timeout_s = timeout_s
-        self._pieces: deque[bytes] = deque()
+        self._chunks: deque[bytes] = deque()
         self._buffered_bytes = 0
         self._is_ended = False
         self._changed = Notifier()
 
-    async def write(self, piece: bytes) -> None:
-        """Add a piece, waiting for space. Errors: Stalled."""
+    async def write(self, chunk: bytes) -> None:
+        """Add a chunk, waiting for space. Errors: Stalled."""
         try:
             async with asyncio.timeout(self._timeout_s):
                 while self._buffered_bytes >= self._limit_bytes and not self._is_ended:
                     await self._changed.wait()
         except TimeoutError as error:
             raise ReaderStalled from error
-        self._pieces.append(piece)
-        self._buffered_bytes += len(piece)
+        self._chunks.append(chunk)
+        self._buffered_bytes += len(chunk)
         self._changed.notify()
 
     def end(self) -> None:
@@ -42,12 +42,12 @@ class Pipe:
 
     async def read(self) -> bytes | None:
         """Return all bytes held, once there are some; None at the end."""
-        while not self._pieces:
+        while not self._chunks:
             if self._is_ended:
                 return None
             await self._changed.wait()
-        data = b"".join(self._pieces)
-        self._pieces.clear()
+        data = b"".join(self._chunks)
+        self._chunks.clear()
         self._buffered_bytes = 0
         self._changed.notify()
         return data

@@ -20,7 +20,7 @@ from manager.core.store.watch import WatchFilter
 from manager.loops.controller import run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
-from manager.loops.service_views import service_view
+from manager.loops.service_views import build_service_view
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
@@ -69,7 +69,7 @@ class ReapLoop:
 
     async def _reap(self, service_id: str) -> None:
         started_s = self._clock.now_s()
-        actions = reap(service_view(self._store.view(), service_id, {}))
+        actions = reap(build_service_view(self._store.view(), service_id, {}))
         self._queue.cool_down(service_id, started_s, self._clock.now_s())
         if actions:
             await self._store.batch(map(_delete_change, _chunks(actions)))

@@ -18,7 +18,7 @@ DEFAULT_HISTORY = 5
 """Default number of ended tasks kept per slot."""
 
 
-def service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -> ServiceView:
+def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -> ServiceView:
     """Return a service with its tasks.
 
     A deleted service that still has tasks is shown as being removed.

@@ -22,7 +22,7 @@ class BackupCodec(Protocol):
     """Encrypts a snapshot with an operator's key or a new one, and decrypts it."""
 
     def seal(
-        self, header: BackupHeader, pieces: Iterable[bytes], existing_key: str = ""
+        self, header: BackupHeader, chunks: Iterable[bytes], existing_key: str = ""
     ) -> tuple[str, Iterator[bytes]]:
         """Return the key in text form, and the bytes of the backup.
 
@@ -32,8 +32,8 @@ class BackupCodec(Protocol):
         ...
 
     def open(self, path: Path, key: str) -> Iterator[bytes]:
-        """Yield the pieces of a backup. The content is verified only once the iterator has ended.
+        """Yield the chunks of a backup. The content is verified only once the iterator has ended.
 
-        Errors:  BadBackup, possibly after some good pieces.
+        Errors:  BadBackup, possibly after some good chunks.
         """
         ...

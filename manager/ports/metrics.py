@@ -12,7 +12,7 @@ class Gauge:
     """A gauge with its help text, and a value for each combination of labels."""
 
     name: str
-    text: str
+    help_text: str
     values: Sequence[tuple[Sequence[str], float]]
     label_names: Sequence[str] = ()
 

@@ -11,7 +11,7 @@ from manager.core.raft.messages import Entry, EntryId, HardState, SnapshotMeta
 
 
 class LogFailed(Internal):
-    """A write failed. It is unknown what is on disk, so the manager must stop."""
+    """A write failed. The state on disk is unknown, so the manager must stop."""
 
 
 class LogDamaged(Internal):
@@ -20,23 +20,23 @@ class LogDamaged(Internal):
 
 @dataclass(frozen=True, slots=True)
 class StoredSnapshot:
-    """A complete snapshot of the applied state on disk; index 0 and no pieces if there is none.
+    """A snapshot of the applied state on disk; index 0 and no chunks if there is none.
 
-    about:   application metadata (the encoded roster), opaque here.
-    handle:  identifies its pieces for `read_piece`.
+    encoded_roster:  the members' node ids and addresses; opaque to the storage.
+    handle:          identifies its chunks for `read_chunk`.
     """
 
     meta: SnapshotMeta = field(default_factory=SnapshotMeta)
-    about: bytes = b""
-    pieces: int = 0
+    encoded_roster: bytes = b""
+    chunk_count: int = 0
     handle: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class StoredLog:
-    """The content of the log at a start. The snapshot's pieces are read separately.
+    """The content of the log at startup. The snapshot's chunks are read separately.
 
-    start:   the entry before the first of `entries`: compacted, but its term is still known.
+    start:   index and term of the last compacted entry, which precedes `entries`.
     """
 
     raft_id: int
@@ -48,16 +48,16 @@ class StoredLog:
     @property
     def is_empty(self) -> bool:
         """Whether this member has never participated: no term, no entry, no snapshot."""
-        return self.hard_state == HardState() and not self.entries and not self.snapshot.pieces
+        return self.hard_state == HardState() and not self.entries and not self.snapshot.chunk_count
 
 
 @dataclass(frozen=True, slots=True)
 class WriteBatch:
     """The writes of one transaction.
 
-    entries:    replace all stored entries from the first one's index on.
+    entries:    appended after truncating the log at the index of the first new entry.
     hard_state: None leaves it unchanged.
-    snapshot:   a received snapshot with staged pieces. It replaces the whole log before `entries`
+    snapshot:   a received snapshot with staged chunks. It replaces the whole log before `entries`
                 are added.
     """
 
@@ -67,7 +67,7 @@ class WriteBatch:
 
 
 class RaftStorage(Protocol):
-    """One member's log. The effect of every completed call survives a power cut.
+    """One member's Raft log. The effect of every completed call survives a power loss.
 
     Calls take effect in order. A failed write raises LogFailed, and so does every later call.
     """
@@ -77,21 +77,24 @@ class RaftStorage(Protocol):
         ...
 
     async def stage_snapshot(self) -> int:
-        """Return a handle for the pieces of a new snapshot."""
+        """Start a new snapshot; return the handle under which to write its chunks."""
         ...
 
-    async def write_piece(self, handle: int, number: int, piece: bytes) -> None:
-        """Store a piece; numbers start at 0. A restart deletes pieces of unsaved snapshots."""
+    async def write_chunk(self, handle: int, number: int, chunk: bytes) -> None:
+        """Store a chunk of a staged snapshot. Chunks are numbered from 0.
+
+        The chunks of a snapshot that was never saved are deleted at the next startup.
+        """
         ...
 
     async def drop(self, handle: int) -> None:
-        """Delete the pieces of a handle, if any. It must not be the snapshot's."""
+        """Delete a handle's chunks, if any. The handle must not belong to the current snapshot."""
         ...
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
-        """Make staged pieces the snapshot. The log's entries stay.
+        """Commit the staged snapshot, without deleting any log entries.
 
-        The former snapshot's pieces remain readable until they are dropped. Returns False, without
+        The former snapshot's chunks remain readable until they are dropped. Returns False, without
         a change, if a newer snapshot was received meanwhile.
         """
         ...
@@ -101,13 +104,13 @@ class RaftStorage(Protocol):
         ...
 
     async def reseal(self) -> None:
-        """Encrypt all records with the newest key; older keys are not needed afterwards."""
+        """Re-encrypt all records with the newest key; older keys are not needed afterwards."""
         ...
 
-    async def read_piece(self, handle: int, number: int) -> bytes:
-        """Return a piece. Errors: LookupError if it was deleted, LogDamaged."""
+    async def read_chunk(self, handle: int, number: int) -> bytes:
+        """Return a snapshot chunk. Errors: LookupError if it was deleted, LogDamaged."""
         ...
 
     async def close(self) -> None:
-        """Finish the requested writes and close the log; does nothing if it is closed."""
+        """Finish pending writes and close the log. Idempotent."""
         ...

@@ -19,10 +19,10 @@ class StateMachine(Protocol):
         ...
 
     def snapshot(self) -> Iterator[bytes]:
-        """Return the current state in pieces of at most about 1 MiB."""
+        """Return the current state in chunks of at most about 1 MiB."""
         ...
 
-    def load(self, pieces: Iterable[bytes]) -> Callable[[int], None]:
+    def load(self, chunks: Iterable[bytes]) -> Callable[[int], None]:
         """Read a snapshot without changing the state; runs in a thread.
 
         The returned function, called on the event loop, installs the snapshot as the state at a log

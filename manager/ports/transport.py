@@ -61,7 +61,7 @@ class RaftTransport(Protocol):
         """Queue a message to `message.to`; a lost message is reported as unreachable."""
         ...
 
-    async def send_snapshot(self, message: Message, pieces: AsyncIterator[bytes]) -> None:
+    async def send_snapshot(self, message: Message, chunks: AsyncIterator[bytes]) -> None:
         """Send a message of kind SNAPSHOT and the snapshot; return once the receiver has stored it.
 
         Errors:  SnapshotNotSent.

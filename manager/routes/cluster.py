@@ -27,8 +27,8 @@ async def get_backup(env: Manager, request: Request) -> StreamResponse:
 
     If the request has a key in that header, the file is encrypted with it.
     """
-    key, pieces = await back_up(env, request.headers.get(KEY_HEADER, ""))
-    return StreamResponse(pieces, media_type="application/octet-stream", headers={KEY_HEADER: key})
+    key, chunks = await back_up(env, request.headers.get(KEY_HEADER, ""))
+    return StreamResponse(chunks, media_type="application/octet-stream", headers={KEY_HEADER: key})
 
 
 @router.get("/cluster/events")

@@ -11,7 +11,7 @@ from fastapi import Depends, Request
 from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
 from manager.ports.leadership import ApiRequest, ApiResponse
-from manager.routes.local_call import serve_own
+from manager.routes.local_call import serve_local
 
 
 def _from_app(name: str) -> Callable[[Request], Awaitable[Any]]:
@@ -27,7 +27,7 @@ Manager = Annotated[ManagerEnv, Depends(_from_app("manager_env"))]
 
 
 async def _own_api(request: Request) -> Callable[[ApiRequest], Awaitable[ApiResponse]]:
-    return partial(serve_own, request.app)
+    return partial(serve_local, request.app)
 
 
 OwnApi = Annotated[Callable[[ApiRequest], Awaitable[ApiResponse]], Depends(_own_api)]

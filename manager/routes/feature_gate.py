@@ -17,7 +17,7 @@ from api.types.swarm import SwarmSpec
 from manager.core.features import FEATURES, FeatureUnavailable, WriteRequest, find_missing_feature
 from manager.core.store.query import View
 from manager.ports.leadership import Leadership
-from manager.routes.leader_proxy import READS, replay
+from manager.routes.leader_proxy import READ_METHODS, replay_body
 from manager.store.replicated_store import ReplicatedStore
 
 _DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {
@@ -43,11 +43,11 @@ class FeatureGate:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request. Errors: FeatureUnavailable, InvalidArgument, Unavailable."""
-        if scope["method"] not in READS and self._store.view().schema < self._newest:
+        if scope["method"] not in READ_METHODS and self._store.view().schema < self._newest:
             request = Request(scope, receive)
             body = await read_body(request)
             await self._check(request, body)
-            receive = replay(body, receive)
+            receive = replay_body(body, receive)
         await self._app(scope, receive, send)
 
     async def _check(self, request: Request, body: bytes) -> None:

@@ -39,7 +39,7 @@ class ForwardedState:
     not_done: NotDone | None = None
 
 
-READS = frozenset({"GET", "HEAD"})
+READ_METHODS = frozenset({"GET", "HEAD"})
 # Requests about this manager itself, served with or without a leader.
 _LOCAL_PATHS = ("/health/", "/metrics", "/cluster/", "/info", "/swarm/unlock", "/swarm/leave")
 _LOCAL_EXCEPTIONS = frozenset({"/cluster/traefik", "/swarm/unlockkey", "/cluster/gateway"})
@@ -79,7 +79,7 @@ class LeaderProxy:
             await self._app(scope, receive, send)
         elif scope["method"] == "GET" and _LEADER_READS.fullmatch(scope["path"]):
             await self._read_from_leader(scope, receive, send)
-        elif scope["method"] in READS:
+        elif scope["method"] in READ_METHODS:
             await self._leadership.read_barrier()
             await self._app(scope, receive, send)
         else:
@@ -91,7 +91,7 @@ class LeaderProxy:
         try:
             if not self._leadership.is_leader:
                 raise NotLeader
-            if scope["method"] in READS:
+            if scope["method"] in READ_METHODS:
                 await self._leadership.read_barrier()
             await self._app(scope, receive, send)
         except NotDone as error:
@@ -139,7 +139,7 @@ class LeaderProxy:
     async def _attempt(self, scope: Scope, body: bytes, receive: Receive, send: Send) -> None:
         """Serve a write on the current leader. Errors: NotDone, OutcomeUnknown."""
         if self._leadership.is_leader:
-            await self._app(scope, replay(body, receive), send)
+            await self._app(scope, replay_body(body, receive), send)
             return
         address = self._leadership.leader_address
         if address is None:
@@ -191,8 +191,8 @@ def _to_api_request(scope: Scope, body: bytes) -> ApiRequest:
     )
 
 
-def replay(body: bytes, receive: Receive) -> Receive:
-    """Return a `receive` that first yields the body in one piece, then all further messages."""
+def replay_body(body: bytes, receive: Receive) -> Receive:
+    """Return a `receive` that yields the already read body first, then delegates to `receive`."""
     is_body_sent = False
 
     async def replayed() -> Message:

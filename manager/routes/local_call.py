@@ -1,4 +1,4 @@
-"""Call the HTTP application in-process, for forwarded requests and the manager's own."""
+"""Call the HTTP application in-process, for forwarded requests and internal API calls."""
 
 from __future__ import annotations
 
@@ -22,21 +22,21 @@ async def serve_forwarded(app: ASGIApp, request: ApiRequest) -> ApiResponse:
     return response
 
 
-async def serve_own(app: ASGIApp, request: ApiRequest) -> ApiResponse:
-    """Serve a request of this manager itself, as if it came from its socket."""
+async def serve_local(app: ASGIApp, request: ApiRequest) -> ApiResponse:
+    """Serve an internal request of this manager, as if it had arrived on the API socket."""
     return await _serve(app, request, {})
 
 
 async def _serve(app: ASGIApp, request: ApiRequest, state: dict[str, object]) -> ApiResponse:
     call = _Call(request.body)
-    await app(_scope(request, state), call.receive, call.send)
+    await app(_build_scope(request, state), call.receive, call.send)
     if (task := asyncio.current_task()) is not None and task.cancelling():
         raise asyncio.CancelledError  # the application treats it as a client that disconnected
     return call.response()
 
 
 class _Call:
-    """One request and its response, in ASGI's form."""
+    """The ASGI `receive` and `send` callables of one request; collects the response."""
 
     def __init__(self, body: bytes) -> None:
         self._body = body
@@ -58,7 +58,7 @@ class _Call:
         return ApiResponse(self._status, self._headers, b"".join(self._chunks))
 
 
-def _scope(request: ApiRequest, state: dict[str, object]) -> Scope:
+def _build_scope(request: ApiRequest, state: dict[str, object]) -> Scope:
     return {
         "type": "http",
         "asgi": {"version": "3.0"},

@@ -36,7 +36,7 @@ async def get_task_logs(request: Request, ref: str, query: Query, env: Cluster) 
 
 def _stream_response(request: Request, stream: LogStream) -> Response:
     media_type = stream_media_type(tty=stream.has_terminal, version=version_of(request))
-    return StreamResponse(stream.pieces, media_type=media_type)
+    return StreamResponse(stream.chunks, media_type=media_type)
 
 
 def _parse_options(query: Arguments) -> LogOptions:

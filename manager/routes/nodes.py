@@ -14,7 +14,7 @@ from manager.cluster.nodes.list import list_nodes
 from manager.cluster.nodes.remove import remove_node
 from manager.cluster.nodes.update import update_node
 from manager.routes.envs import Cluster
-from manager.routes.object_version import version_argument
+from manager.routes.object_version import parse_object_version
 
 router = APIRouter()
 
@@ -43,5 +43,5 @@ async def post_node(
     ref: str, env: Cluster, query: Query, spec: Annotated[NodeSpec, body(NodeSpec)]
 ) -> EmptyResponse:
     """Replace a node's spec: role, availability, labels."""
-    await update_node(env, ref, version_argument("node", query), spec)
+    await update_node(env, ref, parse_object_version("node", query), spec)
     return EmptyResponse(200)

@@ -1,4 +1,4 @@
-"""The object version that an update is based on."""
+"""Parse the `version` query parameter of updates, used for optimistic concurrency control."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from api.errors import InvalidArgument
 from api.http.query import Arguments
 
 
-def version_argument(noun: str, query: Arguments) -> int:
-    """Return the argument `version`. Errors: InvalidArgument, in Docker's words."""
-    text = query.text("version")
-    if not text.isascii() or not text.isdecimal() or int(text) >= 1 << 64:
-        excerpt = text[:64]
+def parse_object_version(kind: str, query: Arguments) -> int:
+    """Return the `version` parameter. Errors: InvalidArgument, with Docker's message."""
+    value = query.text("version")
+    if not value.isascii() or not value.isdecimal() or int(value) >= 1 << 64:
+        excerpt = value[:64]
         raise InvalidArgument(
-            f"invalid {noun} version '{excerpt}': strconv.ParseUint: parsing "
+            f"invalid {kind} version '{excerpt}': strconv.ParseUint: parsing "
             f'"{excerpt}": invalid syntax'
         )
-    return int(text)
+    return int(value)

@@ -27,7 +27,7 @@ from manager.cluster.secrets_and_configs import (
 )
 from manager.core.content_names import ROTATE
 from manager.routes.envs import Cluster
-from manager.routes.object_version import version_argument
+from manager.routes.object_version import parse_object_version
 
 _TEMPLATING_SINCE = (1, 37)
 
@@ -71,7 +71,7 @@ def _add_routes(kind: ContentKind[Any]) -> None:
         ref: str, env: Cluster, query: Query, request: Request, spec: Any = sent_spec
     ) -> EmptyResponse:
         """Replace an object's labels. New content creates a version, if the object allows this."""
-        version = version_argument(resource, query)
+        version = parse_object_version(resource, query)
         stored = [old.spec.Labels for old in env.store.view().rows(kind.table).lookup(ref)]
         check_and_log_labels(spec.Labels, LabelScope.SECRET, stored)
         if spec.Data and spec.Labels.get(ROTATE) == "auto":

@@ -20,7 +20,7 @@ from manager.cluster.services.remove import remove_service
 from manager.cluster.services.revisions import list_revisions, return_to_revision
 from manager.cluster.services.update import AuthSource, roll_back_service, update_service
 from manager.routes.envs import Cluster
-from manager.routes.object_version import version_argument
+from manager.routes.object_version import parse_object_version
 from manager.routes.service_versions import STATUS_SINCE, translate_spec
 
 router = APIRouter()
@@ -68,7 +68,7 @@ async def post_service_update(
     spec: Annotated[ServiceSpec, body(ServiceSpec)],
 ) -> JsonResponse:
     """Update a service; `rollback=previous` reverts its last change."""
-    version = version_argument("service", query)
+    version = parse_object_version("service", query)
     match query.text("rollback"):
         case "" | "none":
             auth = _registry_auth(request, query)

@@ -15,7 +15,7 @@ from manager.cluster.swarm.leave import leave
 from manager.cluster.swarm.unlock_key import show_unlock_key
 from manager.cluster.swarm.update import Rotations, update_swarm
 from manager.routes.envs import Cluster, OwnApi
-from manager.routes.object_version import version_argument
+from manager.routes.object_version import parse_object_version
 
 router = APIRouter()
 
@@ -36,7 +36,7 @@ async def post_swarm(
         manager_token=query.strict_boolean("rotateManagerToken"),
         unlock_key=query.strict_boolean("rotateManagerUnlockKey"),
     )
-    await update_swarm(env, version_argument("swarm", query), spec, rotations)
+    await update_swarm(env, parse_object_version("swarm", query), spec, rotations)
     return EmptyResponse(200)
 
 

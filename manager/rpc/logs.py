@@ -29,7 +29,7 @@ from protos.skep.v1.logs_pb2 import (
 from protos.skep.v1.logs_pb2_grpc import LogsServicer
 
 # Larger than a reader's buffer, so that output and position always arrive together.
-_PIECE_BYTES = 2 << 20
+_MESSAGE_BYTES = 2 << 20
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -47,10 +47,10 @@ class LogsService(LogsServicer):
         chunks = self._require_broker().read(selection, from_wire(request.options), start_positions)
         async for chunk in chunks:
             data, positions = chunk.data, positions_to_wire(chunk.positions)
-            for start in range(0, len(data), _PIECE_BYTES):
-                is_last = start + _PIECE_BYTES >= len(data)
-                piece = data[start : start + _PIECE_BYTES]
-                yield LogsPiece(data=piece, positions=positions if is_last else [])
+            for start in range(0, len(data), _MESSAGE_BYTES):
+                is_last = start + _MESSAGE_BYTES >= len(data)
+                part = data[start : start + _MESSAGE_BYTES]
+                yield LogsPiece(data=part, positions=positions if is_last else [])
 
     async def Listen(
         self, request: LogsListenRequest, context: Context
@@ -63,7 +63,7 @@ class LogsService(LogsServicer):
         self, requests: AsyncIterator[LogsPublishRequest], context: Context
     ) -> LogsPublishResponse:
         """Receive log output from the caller's node. Errors: NobodyReads, NotLeader."""
-        await self._require_broker().publish(caller().node_id, _pieces(requests))
+        await self._require_broker().publish(caller().node_id, _decode_published_logs(requests))
         return LogsPublishResponse()
 
     def _require_broker(self) -> LogBroker:
@@ -83,7 +83,9 @@ def _to_wire(message: SubscriptionMessage) -> LogsOrder:
     )
 
 
-async def _pieces(requests: AsyncIterator[LogsPublishRequest]) -> AsyncIterator[PublishedLogs]:
+async def _decode_published_logs(
+    requests: AsyncIterator[LogsPublishRequest],
+) -> AsyncIterator[PublishedLogs]:
     async for request in requests:
         position = None
         if request.HasField("position"):

@@ -10,7 +10,7 @@ from manager.consensus.membership import MembershipManager
 from manager.consensus.roster import MemberAddress
 from manager.core.member import RaftMember
 from manager.core.store.state import FIRST_SCHEMA
-from manager.rpc.raft import calling_node
+from manager.rpc.raft import caller_node_id
 from protos.skep.v1.membership_pb2 import (
     JoinRequest,
     JoinResponse,
@@ -42,7 +42,7 @@ class MembershipService(MembershipServicer):
         self,
         membership: MembershipManager,
         schema: Callable[[], int],
-        node_id: Callable[[], str] = calling_node,
+        node_id: Callable[[], str] = caller_node_id,
     ) -> None:
         """Create the service.
 

@@ -144,14 +144,14 @@ class OverlayRpcService(OverlayServicer):
 
 
 def split_update(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
-    """Yield an update in pieces; the last one has the keys and the sequence number."""
-    pieces = [*_split_changes(update.networks)]
-    for number, piece in enumerate(pieces, start=1):
-        is_last = number == len(pieces)
+    """Split an update into messages; the last message has the keys and the sequence number."""
+    batches = [*_split_changes(update.networks)]
+    for number, batch in enumerate(batches, start=1):
+        is_last = number == len(batches)
         message = to_wire(
             OverlayUpdate(
                 is_complete=update.is_complete and number == 1,
-                networks=tuple(piece),
+                networks=tuple(batch),
                 sequence=update.sequence if is_last else update.sequence - 1,
                 keys=update.keys if is_last else None,
             )
@@ -161,20 +161,20 @@ def split_update(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
 
 
 def _split_changes(changes: Iterable[NetworkUpdate]) -> Iterator[list[NetworkUpdate]]:
-    """Yield an update in parts, at least one; a large change of one network is split."""
-    piece: list[NetworkUpdate] = []
+    """Group changes into at least one batch; a large change to one network is split up."""
+    batch: list[NetworkUpdate] = []
     size = 0
     for change in changes:
         for part in chain.from_iterable(map(_split_by_certificates, _split_by_members(change))):
             part_size = (
                 len(part.members) + sum(map(_item_count, part.services)) + len(part.targets) + 1
             )
-            if piece and size + part_size > _ITEMS_PER_MESSAGE:
-                yield piece
-                piece, size = [], 0
-            piece.append(part)
+            if batch and size + part_size > _ITEMS_PER_MESSAGE:
+                yield batch
+                batch, size = [], 0
+            batch.append(part)
             size += part_size
-    yield piece
+    yield batch
 
 
 def _item_count(service: OverlayService) -> int:

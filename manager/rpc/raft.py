@@ -1,4 +1,4 @@
-"""Consensus messages of other members."""
+"""The Raft gRPC service: receives Raft messages and snapshots from the other members."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ from protos.skep.v1.raft_pb2 import (
 )
 from protos.skep.v1.raft_pb2_grpc import RaftServicer
 
-_PIECE_TIMEOUT_S = 30.0
+_CHUNK_TIMEOUT_S = 30.0
 
 
-def calling_node() -> str:
+def caller_node_id() -> str:
     """Return the node id in the caller's certificate."""
     return caller().node_id
 
@@ -31,7 +31,7 @@ def calling_node() -> str:
 class RaftService(RaftServicer):
     """Passes messages to this manager's consensus."""
 
-    def __init__(self, inbound: Inbound, node_id: Callable[[], str] = calling_node) -> None:
+    def __init__(self, inbound: Inbound, node_id: Callable[[], str] = caller_node_id) -> None:
         self._inbound = inbound
         self._node_id = node_id
 
@@ -54,7 +54,7 @@ class RaftService(RaftServicer):
             raise InvalidArgument("the first chunk of a snapshot must hold its message")
         sender = self._accept_stream(first.HasField("greeting"), first.greeting)
         message: Message = from_wire(first.message)
-        await self._inbound.receive_snapshot(sender, message, _read_pieces(chunks))
+        await self._inbound.receive_snapshot(sender, message, _read_chunk_data(chunks))
         return SnapshotResponse()
 
     def _accept_stream(self, has_greeting: bool, greeting: Greeting) -> int:
@@ -66,22 +66,26 @@ class RaftService(RaftServicer):
         return greeting.sender
 
 
-async def _read_pieces(chunks: AsyncIterator[SnapshotChunk]) -> AsyncIterator[bytes]:
-    """Yield the pieces. Errors: InvalidArgument when some are missing, Expired when none come."""
+async def _read_chunk_data(chunks: AsyncIterator[SnapshotChunk]) -> AsyncIterator[bytes]:
+    """Yield the data of each chunk; the final message carries only the number of chunks.
+
+    Errors:  InvalidArgument if chunks are missing, Expired if the stream stalls.
+    """
     count = 0
     while (chunk := await _next_chunk(chunks)) is not None:
-        if chunk.pieces or not chunk.piece:
-            if chunk.pieces != count:
-                raise InvalidArgument(f"{chunk.pieces} pieces were sent, {count} arrived")
+        data, sent_count = chunk.piece, chunk.pieces
+        if sent_count or not data:
+            if sent_count != count:
+                raise InvalidArgument(f"{sent_count} chunks were sent, {count} arrived")
             return
-        yield chunk.piece
+        yield data
         count += 1
     raise InvalidArgument("the stream of a snapshot ended early")
 
 
 async def _next_chunk(chunks: AsyncIterator[SnapshotChunk]) -> SnapshotChunk | None:
     try:
-        async with asyncio.timeout(_PIECE_TIMEOUT_S):
+        async with asyncio.timeout(_CHUNK_TIMEOUT_S):
             return await anext(chunks, None)
     except TimeoutError as error:
-        raise Expired("the pieces of a snapshot stopped coming") from error
+        raise Expired("timed out waiting for the next chunk of a snapshot") from error

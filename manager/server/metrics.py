@@ -16,7 +16,7 @@ def collect_gauges(consensus: Consensus, store: ReplicatedStore) -> Iterable[Gau
     status = consensus.status()
     plain = {
         "skep_raft_term": ("Current Raft term.", status.term),
-        "skep_raft_is_leader": ("1 while this manager leads.", status.leader_state.is_own),
+        "skep_raft_is_leader": ("1 while this manager leads.", status.leader_state.is_ready_leader),
         "skep_raft_has_leader": (
             "1 while this manager knows of a leader.",
             status.leader_state.leader != 0,

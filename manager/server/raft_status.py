@@ -77,12 +77,12 @@ class RaftStatusView:
     async def wait_elected(self) -> int:
         """Wait until this manager leads; return the term."""
         async for state in self._consensus.watch_leader():
-            if state.is_own:
+            if state.is_ready_leader:
                 return state.term
         raise AssertionError
 
     async def wait_deposed(self, term: int) -> None:
         """Wait until this manager no longer leads in this term."""
         async for state in self._consensus.watch_leader():
-            if not state.is_own or state.term != term:
+            if not state.is_ready_leader or state.term != term:
                 return

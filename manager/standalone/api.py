@@ -39,7 +39,7 @@ from api.versions import (
     split_version,
 )
 from manager.ports.leadership import ApiRequest
-from manager.routes.local_call import serve_own
+from manager.routes.local_call import serve_local
 from process.version import own_version, revision
 
 _OK = 200
@@ -121,7 +121,7 @@ class DockerApiApp:
         """Return the manager's part of `docker info`."""
         if self._is_locked():
             return SwarmInfo(LocalNodeState="locked")
-        response = await serve_own(self._manager, ApiRequest("GET", "/info", b"", (), b""))
+        response = await serve_local(self._manager, ApiRequest("GET", "/info", b"", (), b""))
         if response.status != _OK:
             return SwarmInfo(LocalNodeState="pending", Error=response.body.decode(errors="replace"))
         return msgspec.json.decode(response.body, type=SwarmInfo)

@@ -76,13 +76,15 @@ async def load_init_config(options: ManagerOptions) -> InitConfig:
 
     Errors:  InvalidArgument.
     """
-    if options.orders is None:
+    if options.init_config_file is None:
         config = InitConfig()
     else:
         try:
-            raw = await asyncio.to_thread(options.orders.read_bytes)
+            raw = await asyncio.to_thread(options.init_config_file.read_bytes)
         except OSError as error:
-            raise InvalidArgument(f"cannot read {options.orders}: {error.strerror}") from error
+            raise InvalidArgument(
+                f"cannot read {options.init_config_file}: {error.strerror}"
+            ) from error
         config = parse_init_config(raw)
     availability = config.Request.Availability or NodeAvailability.DRAIN.value
     hostname = config.Description.Hostname or socket.gethostname()

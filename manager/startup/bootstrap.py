@@ -135,15 +135,15 @@ def _read_backup(init_config: InitConfig) -> tuple[Cluster, StoreSnapshot, Seque
 
     Errors:  BadBackup, BadBackupKey.
     """
-    pieces = tuple(BackupFiles().open(Path(init_config.Backup), init_config.BackupKey))
+    chunks = tuple(BackupFiles().open(Path(init_config.Backup), init_config.BackupKey))
     try:
-        view = View(decode_snapshot(pieces, FieldReader()))
+        view = View(decode_snapshot(chunks, FieldReader()))
     except UnreadableState as error:
         raise BadBackup(error.message) from error
     cluster = next(iter(view.clusters), None)
     if cluster is None:
         raise BadBackup("it holds no cluster")
-    return cluster, StoreSnapshot(pieces, view.version), former_managers(view.nodes)
+    return cluster, StoreSnapshot(chunks, view.version), former_managers(view.nodes)
 
 
 async def _issue_first_credentials(

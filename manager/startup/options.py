@@ -27,7 +27,7 @@ class ManagerOptions:
     peers:   addresses of all managers, including this one, if no agent manages this manager: it
              then starts by itself, as standalone/bootstrap.py describes. The first of them may
              create the cluster.
-    orders:  the file with the `InitConfig` of a standalone manager.
+    init_config_file:  the file with the `InitConfig` of a standalone manager (`--orders`).
     hosts:   further addresses for the Docker API, besides the socket.
     health:  address for health and metrics without TLS.
     """
@@ -42,7 +42,7 @@ class ManagerOptions:
     log_level: str = "info"
     log_format: str = "text"
     peers: tuple[str, ...] = ()
-    orders: Path | None = None
+    init_config_file: Path | None = None
     join_token_file: Path | None = None
     unlock_key_file: Path | None = None
     hosts: tuple[Address, ...] = ()
@@ -152,6 +152,7 @@ def _add_standalone_flags(parser: argparse.ArgumentParser) -> None:
     group = parser.add_argument_group("standalone mode (with --peer)")
     group.add_argument(
         "--orders",
+        dest="init_config_file",
         type=Path,
         metavar="FILE",
         help="settings for a new cluster, in the JSON format that --init reads",

@@ -42,7 +42,7 @@ _RAFT_IDS = 1 << 63
 class StoreSnapshot:
     """A snapshot of the store that a new cluster starts from, and its log index."""
 
-    pieces: tuple[bytes, ...]
+    chunks: tuple[bytes, ...]
     index: int
 
 
@@ -117,7 +117,7 @@ class StateDirectory:
             await bootstrap_cluster(storage, stored, local_member)
         else:
             await bootstrap_from_snapshot(
-                storage, stored, local_member, snapshot.pieces, snapshot.index
+                storage, stored, local_member, snapshot.chunks, snapshot.index
             )
         await storage.close()
         return await self.open(local_member)

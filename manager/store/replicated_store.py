@@ -200,10 +200,10 @@ class ReplicatedStore:
         return apply(self._state, command, index, self._reader)
 
     def snapshot(self) -> Iterator[bytes]:
-        """Return the current state in pieces, which another thread may read."""
+        """Return the current state in chunks, which another thread may read."""
         return encode_snapshot(self._state)
 
-    def load(self, pieces: Iterable[bytes]) -> Callable[[int], None]:
+    def load(self, chunks: Iterable[bytes]) -> Callable[[int], None]:
         """Read a snapshot, in any thread; return a function that installs it at a log index.
 
         Watchers must then read the state again.
@@ -211,7 +211,7 @@ class ReplicatedStore:
         """
         gc.disable()
         try:
-            state = decode_snapshot(pieces, FieldReader())
+            state = decode_snapshot(chunks, FieldReader())
         finally:
             gc.enable()
         return partial(self._install, state)

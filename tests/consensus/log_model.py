@@ -11,12 +11,12 @@ from dataclasses import dataclass, field, replace
 
 from manager.core.raft.messages import Entry, EntryId, HardState, SnapshotMeta
 
-_PIECES = 3
+_CHUNKS = 3
 
 
 @dataclass(frozen=True)
 class LogModel:
-    """The content of a log. A snapshot's pieces are derived from its metadata."""
+    """The content of a log. A snapshot's chunks are derived from its metadata."""
 
     step: int = 0
     start: EntryId = field(default_factory=lambda: EntryId(term=0, index=0))
@@ -79,9 +79,9 @@ def next_model(model: LogModel) -> LogModel:
             return replace(model.compacted(retained), step=step, snapshot=meta)
 
 
-def pieces(meta: SnapshotMeta) -> list[bytes]:
-    """Return the pieces of the snapshot with this meta."""
-    return [random.Random(f"{meta.index} {n}").randbytes(9000) for n in range(_PIECES)]
+def chunks(meta: SnapshotMeta) -> list[bytes]:
+    """Return the chunks of the snapshot with this meta."""
+    return [random.Random(f"{meta.index} {n}").randbytes(9000) for n in range(_CHUNKS)]
 
 
 def model_at(step: int) -> LogModel:

@@ -13,16 +13,16 @@ from pathlib import Path
 from manager.adapters.raft_log import SqliteRaftStorage, create_log, has_log, open_log
 from manager.core.raft.messages import SnapshotMeta
 from manager.ports.raft_storage import StoredSnapshot, WriteBatch
-from tests.consensus.log_model import LogModel, model_at, next_kind, next_model, pieces
+from tests.consensus.log_model import LogModel, chunks, model_at, next_kind, next_model
 from tests.fakes.cipher import OneKeyCipher
 
 
 async def stage(log: SqliteRaftStorage, meta: SnapshotMeta) -> StoredSnapshot:
-    """Write a snapshot's pieces."""
+    """Write a snapshot's chunks."""
     handle = await log.stage_snapshot()
-    for number, piece in enumerate(pieces(meta)):
-        await log.write_piece(handle, number, piece)
-    return StoredSnapshot(meta=meta, pieces=len(pieces(meta)), handle=handle)
+    for number, chunk in enumerate(chunks(meta)):
+        await log.write_chunk(handle, number, chunk)
+    return StoredSnapshot(meta=meta, chunk_count=len(chunks(meta)), handle=handle)
 
 
 async def advance(

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 import msgspec
 
-_KEYS_PER_PIECE = 1000
+_KEYS_PER_CHUNK = 1000
 
 
 class Command(msgspec.Struct, frozen=True, array_like=True):
@@ -19,7 +19,7 @@ class Command(msgspec.Struct, frozen=True, array_like=True):
 
 
 _decoder = msgspec.msgpack.Decoder(Command)
-_piece_decoder = msgspec.msgpack.Decoder(dict[str, int])
+_chunk_decoder = msgspec.msgpack.Decoder(dict[str, int])
 
 
 class Registers:
@@ -45,12 +45,12 @@ class Registers:
         return self._outcomes[index]
 
     def snapshot(self) -> Iterator[bytes]:
-        return _encode_pieces(dict(self.values))
+        return _encode_chunks(dict(self.values))
 
-    def load(self, pieces: Iterable[bytes]) -> Callable[[int], None]:
+    def load(self, chunks: Iterable[bytes]) -> Callable[[int], None]:
         values: dict[str, int] = {}
-        for piece in pieces:
-            values.update(_piece_decoder.decode(piece))
+        for chunk in chunks:
+            values.update(_chunk_decoder.decode(chunk))
 
         def install(index: int) -> None:
             self.values, self.index = values, index
@@ -58,8 +58,8 @@ class Registers:
         return install
 
 
-def _encode_pieces(values: dict[str, int]) -> Iterator[bytes]:
+def _encode_chunks(values: dict[str, int]) -> Iterator[bytes]:
     keys = list(values)
-    for start in range(0, max(len(keys), 1), _KEYS_PER_PIECE):
-        batch = keys[start : start + _KEYS_PER_PIECE]
+    for start in range(0, max(len(keys), 1), _KEYS_PER_CHUNK):
+        batch = keys[start : start + _KEYS_PER_CHUNK]
         yield msgspec.msgpack.encode({key: values[key] for key in batch})

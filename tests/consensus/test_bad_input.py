@@ -185,9 +185,9 @@ async def test_oversized_entry_is_refused_before_it_is_proposed(cluster: Process
         await cluster.nodes[0].request("write", key="a", value=1, ballast=100 << 20)
 
 
-@pytest.mark.parametrize("piece_count", [0, 3])
-async def test_incomplete_snapshot_is_discarded(cluster: ProcessCluster, piece_count: int) -> None:
-    """The stream ends early, or announces more pieces than it sent."""
+@pytest.mark.parametrize("chunk_count", [0, 3])
+async def test_incomplete_snapshot_is_discarded(cluster: ProcessCluster, chunk_count: int) -> None:
+    """The stream ends early, or announces more chunks than it sent."""
     node, credentials = cluster.nodes[0], cluster.credentials(STRANGER)
     hello = await make_greeting(node)
     message = RaftMessage(
@@ -195,7 +195,7 @@ async def test_incomplete_snapshot_is_discarded(cluster: ProcessCluster, piece_c
     )
     message.snapshot.index, message.snapshot.term = 10**6, 99
     chunks = [SnapshotChunk(greeting=hello, message=message), SnapshotChunk(piece=b"half")]
-    chunks += [SnapshotChunk(pieces=piece_count)] if piece_count else []
+    chunks += [SnapshotChunk(pieces=chunk_count)] if chunk_count else []
 
     async with open_channel(node.address, credentials) as channel:
         with pytest.raises(InvalidArgument), translate_rpc_errors():

@@ -16,7 +16,7 @@ import pytest
 from manager.adapters.raft_log import open_log
 from manager.core.raft.messages import SnapshotMeta
 from manager.ports.raft_storage import StoredLog
-from tests.consensus.log_model import LogModel, model_at, next_model, pieces
+from tests.consensus.log_model import LogModel, chunks, model_at, next_model
 from tests.fakes.cipher import OneKeyCipher
 
 WRITES = "pwrite64,write,fsync,fdatasync,ftruncate,unlink"
@@ -34,20 +34,21 @@ def last_acknowledged(output: bytes) -> int:
 
 
 async def read_log(path: Path) -> tuple[StoredLog, list[bytes]]:
-    """Open the log; return it with the snapshot's pieces."""
+    """Open the log; return it with the snapshot's chunks."""
     log, stored = await open_log(path, OneKeyCipher())
     try:
-        snapshot_pieces = [
-            await log.read_piece(stored.snapshot.handle, n) for n in range(stored.snapshot.pieces)
+        snapshot_chunks = [
+            await log.read_chunk(stored.snapshot.handle, n)
+            for n in range(stored.snapshot.chunk_count)
         ]
     finally:
         await log.close()
-    return stored, snapshot_pieces
+    return stored, snapshot_chunks
 
 
 def check_log(path: Path, acknowledged: int) -> int:
     """Assert that the log has all acknowledged steps and at most one more; return its step."""
-    stored, snapshot_pieces = asyncio.run(read_log(path))
+    stored, snapshot_chunks = asyncio.run(read_log(path))
     step = stored.hard_state.vote
     assert acknowledged <= step <= acknowledged + 1, (
         "acknowledged steps are there, and no more than one besides"
@@ -60,7 +61,7 @@ def check_log(path: Path, acknowledged: int) -> int:
     expected = before.compacted(stored.start.index)
     assert expected == LogModel(step, stored.start, tuple(stored.entries), before.snapshot)
     if stored.snapshot.meta != SnapshotMeta():
-        assert pieces(stored.snapshot.meta) == snapshot_pieces
+        assert chunks(stored.snapshot.meta) == snapshot_chunks
     return step
 
 

@@ -59,14 +59,16 @@ async def load_log(path: Path) -> StoredLog:
 
 
 async def take_snapshot(
-    log: SqliteRaftStorage, index: int, pieces: Sequence[bytes]
+    log: SqliteRaftStorage, index: int, chunks: Sequence[bytes]
 ) -> StoredSnapshot:
     """Save a snapshot at an index of term 1."""
     handle = await log.stage_snapshot()
-    for number, piece in enumerate(pieces):
-        await log.write_piece(handle, number, piece)
+    for number, chunk in enumerate(chunks):
+        await log.write_chunk(handle, number, chunk)
     meta = SnapshotMeta(index=index, term=1, conf=CONF)
-    snapshot = StoredSnapshot(meta=meta, about=b"roster", pieces=len(pieces), handle=handle)
+    snapshot = StoredSnapshot(
+        meta=meta, encoded_roster=b"roster", chunk_count=len(chunks), handle=handle
+    )
     await log.save_snapshot(snapshot)
     return snapshot
 
@@ -108,7 +110,7 @@ async def test_snapshot_then_compaction_keeps_the_tail(path: Path) -> None:
         assert EntryId(index=1500, term=1) == stored.start
         assert entries(1501, 2000) == stored.entries
         assert snapshot == stored.snapshot
-        assert [b"one", b"two"] == [await log.read_piece(snapshot.handle, n) for n in range(2)]
+        assert [b"one", b"two"] == [await log.read_chunk(snapshot.handle, n) for n in range(2)]
 
 
 async def test_received_snapshot_replaces_the_log(path: Path) -> None:
@@ -116,8 +118,8 @@ async def test_received_snapshot_replaces_the_log(path: Path) -> None:
     async with open_storage(path) as (log, _):
         await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         handle = await log.stage_snapshot()
-        await log.write_piece(handle, 0, b"state")
-        snapshot = StoredSnapshot(meta=meta, pieces=1, handle=handle)
+        await log.write_chunk(handle, 0, b"state")
+        snapshot = StoredSnapshot(meta=meta, chunk_count=1, handle=handle)
         after = Entry(term=3, index=51, data=b"after")
         await log.write(WriteBatch([after], HardState(term=3, commit=50), snapshot))
 
@@ -128,30 +130,30 @@ async def test_received_snapshot_replaces_the_log(path: Path) -> None:
     assert snapshot == stored.snapshot
 
 
-async def test_older_pieces_can_be_read_until_dropped(path: Path) -> None:
+async def test_older_chunks_can_be_read_until_dropped(path: Path) -> None:
     """A snapshot that is being sent to a slow follower outlives the next snapshot."""
     async with open_storage(path) as (log, _):
         await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         old = await take_snapshot(log, 3, [b"x"] * 10)
         await take_snapshot(log, 6, [b"y"])
 
-        assert b"x" == await log.read_piece(old.handle, 9)
+        assert b"x" == await log.read_chunk(old.handle, 9)
         await log.drop(old.handle)
 
         with pytest.raises(LookupError):
-            await log.read_piece(old.handle, 9)
+            await log.read_chunk(old.handle, 9)
 
 
-async def test_pieces_of_an_unfinished_snapshot_are_gone_after_a_restart(path: Path) -> None:
+async def test_chunks_of_an_unfinished_snapshot_are_gone_after_a_restart(path: Path) -> None:
     async with open_storage(path) as (log, _):
         await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         handle = await log.stage_snapshot()
-        await log.write_piece(handle, 0, b"half")
+        await log.write_chunk(handle, 0, b"half")
 
     async with open_storage(path) as (log, stored):
-        assert 0 == stored.snapshot.pieces
+        assert 0 == stored.snapshot.chunk_count
         with pytest.raises(LookupError):
-            await log.read_piece(handle, 0)
+            await log.read_chunk(handle, 0)
 
 
 async def test_create_refuses_existing_log(path: Path) -> None:
@@ -209,7 +211,7 @@ async def test_reencrypted_log_does_not_need_the_old_key(path: Path) -> None:
     log, stored = await open_log(path, OneKeyCipher(ring.new))
     assert entries(1, 402) == stored.entries
     assert snapshot == stored.snapshot
-    assert [b"one", b"two"] == [await log.read_piece(snapshot.handle, n) for n in range(2)]
+    assert [b"one", b"two"] == [await log.read_chunk(snapshot.handle, n) for n in range(2)]
     await log.close()
 
 
@@ -232,7 +234,7 @@ async def test_no_plaintext_is_on_disk(path: Path) -> None:
     async with open_storage(path) as (log, _):
         await log.write(WriteBatch([Entry(term=1, index=1, data=b"secret")], HardState(term=1)))
         handle = await log.stage_snapshot()
-        await log.write_piece(handle, 0, b"secret")
+        await log.write_chunk(handle, 0, b"secret")
 
     assert not any(b"secret" in file.read_bytes() for file in path.parent.iterdir())
 
@@ -262,8 +264,8 @@ def execute_sql(path: Path, statement: str) -> None:
         ("UPDATE log SET position = 20 WHERE position = 9", "entry 20 is damaged"),
         ("UPDATE log SET payload = 'text' WHERE position = 9", "entry 9 is damaged"),
         ("DELETE FROM snapshot", "lacks its snapshot"),
-        ("DELETE FROM piece WHERE number = 1", "has 1 of the 2 pieces"),
-        ("UPDATE snapshot SET payload = zeroblob(9)", "the snapshot's head is damaged"),
+        ("DELETE FROM piece WHERE number = 1", "has 1 of the 2 chunks"),
+        ("UPDATE snapshot SET payload = zeroblob(9)", "the snapshot's header is damaged"),
         ("DELETE FROM state", "has no state"),
         ("UPDATE state SET checksum = 1", "the state is damaged"),
         ("DROP TABLE log", "no such table"),
@@ -297,15 +299,15 @@ async def test_swapped_records_are_refused(path: Path) -> None:
         await open_log(path, OneKeyCipher())
 
 
-async def test_damaged_piece_is_refused_when_read(path: Path) -> None:
+async def test_damaged_chunk_is_refused_when_read(path: Path) -> None:
     async with open_storage(path) as (log, _):
         await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         snapshot = await take_snapshot(log, 6, [b"one", b"two"])
     execute_sql(path, "UPDATE piece SET payload = zeroblob(33) WHERE number = 1")
 
     async with open_storage(path) as (log, _):
-        with pytest.raises(LogDamaged, match="piece 1 of the snapshot is damaged"):
-            await log.read_piece(snapshot.handle, 1)
+        with pytest.raises(LogDamaged, match="chunk 1 of the snapshot is damaged"):
+            await log.read_chunk(snapshot.handle, 1)
 
 
 async def test_lost_write_ahead_log_is_noticed(path: Path) -> None:

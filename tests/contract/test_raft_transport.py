@@ -28,7 +28,7 @@ class FakeReceiver:
     def __init__(self) -> None:
         self.received: list[Message] = []
         self.handshakes: list[tuple[int, int, str]] = []
-        self.pieces: list[bytes] = []
+        self.chunks: list[bytes] = []
         self.refusal: Exception | None = None
         self.streams = 0
 
@@ -41,9 +41,9 @@ class FakeReceiver:
         self.received += messages
 
     async def receive_snapshot(
-        self, _sender: int, message: Message, pieces: AsyncIterator[bytes]
+        self, _sender: int, message: Message, chunks: AsyncIterator[bytes]
     ) -> None:
-        self.pieces = [piece async for piece in pieces]
+        self.chunks = [chunk async for chunk in chunks]
         self.received.append(message)
 
 
@@ -247,9 +247,9 @@ async def test_reconnects_to_refusing_peer_back_off(sender: Sender) -> None:
     assert len(receiver.handshakes) < 12
 
 
-async def iter_pieces(*chunks: bytes) -> AsyncIterator[bytes]:
-    for piece in chunks:
-        yield piece
+async def iter_chunks(*chunks: bytes) -> AsyncIterator[bytes]:
+    for chunk in chunks:
+        yield chunk
 
 
 def snapshot_message() -> Message:
@@ -259,23 +259,23 @@ def snapshot_message() -> Message:
     )
 
 
-async def test_snapshot_arrives_piece_by_piece(sender: Sender) -> None:
+async def test_snapshot_arrives_chunk_by_chunk(sender: Sender) -> None:
     receiver = FakeReceiver()
     async with serve(receiver) as port:
         sender.peers.set_address(2, f"127.0.0.1:{port}")
         await sender.peers.send_snapshot(
-            snapshot_message(), iter_pieces(b"one", bytes(1 << 20), b"three")
+            snapshot_message(), iter_chunks(b"one", bytes(1 << 20), b"three")
         )
 
-    assert [b"one", bytes(1 << 20), b"three"] == receiver.pieces
+    assert [b"one", bytes(1 << 20), b"three"] == receiver.chunks
     assert [snapshot_message()] == receiver.received
 
 
-async def test_snapshot_of_no_pieces_arrives(sender: Sender) -> None:
+async def test_snapshot_of_no_chunks_arrives(sender: Sender) -> None:
     receiver = FakeReceiver()
     async with serve(receiver) as port:
         sender.peers.set_address(2, f"127.0.0.1:{port}")
-        await sender.peers.send_snapshot(snapshot_message(), iter_pieces())
+        await sender.peers.send_snapshot(snapshot_message(), iter_chunks())
 
     assert [snapshot_message()] == receiver.received
 
@@ -283,12 +283,12 @@ async def test_snapshot_of_no_pieces_arrives(sender: Sender) -> None:
 async def test_failed_snapshot_raises_snapshot_not_sent(sender: Sender) -> None:
     receiver = FakeReceiver()
     with pytest.raises(SnapshotNotSent, match="has no address"):
-        await sender.peers.send_snapshot(snapshot_message(), iter_pieces(b"one"))
+        await sender.peers.send_snapshot(snapshot_message(), iter_chunks(b"one"))
     receiver.refusal = InvalidArgument("go away")
     async with serve(receiver) as port:
         sender.peers.set_address(2, f"127.0.0.1:{port}")
         with pytest.raises(SnapshotNotSent, match="go away"):
-            await sender.peers.send_snapshot(snapshot_message(), iter_pieces(b"one"))
+            await sender.peers.send_snapshot(snapshot_message(), iter_chunks(b"one"))
 
 
 def test_outbox_is_bounded_in_bytes_and_in_messages() -> None:

@@ -9,7 +9,7 @@ import msgspec
 from manager.ports.leadership import ApiRequest
 from manager.routes import nodes, secrets_and_configs, services, swarm, tasks, traefik
 from manager.routes.app import ManagerHttpApi
-from manager.routes.local_call import serve_own
+from manager.routes.local_call import serve_local
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.small_cluster import SmallCluster
 
@@ -36,7 +36,7 @@ class ManagerApp:
         )
         all_headers = (*(_JSON if body else ()), *extra_headers)
         request = ApiRequest(method, path, query.encode(), all_headers, body)
-        response = await serve_own(self.app, request)
+        response = await serve_local(self.app, request)
         return response.status, msgspec.json.decode(response.body) if response.body else None
 
     async def get(self, target: str) -> Any:

@@ -35,11 +35,11 @@ class FakeTransport:
     def send(self, message: Message) -> None:
         asyncio.get_running_loop().call_soon(self._deliver, message)
 
-    async def send_snapshot(self, message: Message, pieces: AsyncIterator[bytes]) -> None:
+    async def send_snapshot(self, message: Message, chunks: AsyncIterator[bytes]) -> None:
         to = self._network.route(self._raft_id, message.to)
         if to is None:
             raise SnapshotNotSent("cut off")
-        await to.inbound.receive_snapshot(self._raft_id, message, pieces)
+        await to.inbound.receive_snapshot(self._raft_id, message, chunks)
 
     async def run(self, events: TransportEvents) -> None:
         self._events = events

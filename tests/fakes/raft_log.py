@@ -17,7 +17,7 @@ class FakeLog:
         self.start = EntryId(term=0, index=0)
         self.entries: list[Entry] = []
         self.snapshot = StoredSnapshot()
-        self.pieces: dict[tuple[int, int], bytes] = {}
+        self.chunks: dict[tuple[int, int], bytes] = {}
         self.batches: list[WriteBatch] = []
         self.fails = False
         self._handles = 0
@@ -54,13 +54,13 @@ class FakeLog:
         self._handles += 1
         return self._handles
 
-    async def write_piece(self, handle: int, number: int, piece: bytes) -> None:
+    async def write_chunk(self, handle: int, number: int, chunk: bytes) -> None:
         await self._wait_for_disk()
-        self.pieces[handle, number] = piece
+        self.chunks[handle, number] = chunk
 
     async def drop(self, handle: int) -> None:
         await self._wait_for_disk()
-        self.pieces = {key: piece for key, piece in self.pieces.items() if key[0] != handle}
+        self.chunks = {key: chunk for key, chunk in self.chunks.items() if key[0] != handle}
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
         await self._wait_for_disk()
@@ -78,10 +78,10 @@ class FakeLog:
     async def reseal(self) -> None:
         await self._wait_for_disk()
 
-    async def read_piece(self, handle: int, number: int) -> bytes:
-        if (handle, number) not in self.pieces:
+    async def read_chunk(self, handle: int, number: int) -> bytes:
+        if (handle, number) not in self.chunks:
             raise LookupError(handle, number)
-        return self.pieces[handle, number]
+        return self.chunks[handle, number]
 
     async def close(self) -> None:
         pass

@@ -16,7 +16,7 @@ from agent.core.node_state import VERSION as NODE_VERSION
 from api import wire_version
 from api.formats import CLUSTER_SCHEMA, FILES
 from engine.adapters.migrate import STEPS as ENGINE_STEPS
-from manager.adapters.raft_tables import STEPS as RAFT_STEPS
+from manager.adapters.raft_tables import MIGRATIONS as RAFT_STEPS
 from manager.core.store import additions
 from manager.core.store.migrate import SCHEMA
 from pki.keyring import KeyFile

@@ -27,10 +27,10 @@ class NoStreamSelected(InvalidArgument):
 
 
 class LogStream:
-    """The pieces of a log, and whether they are plain text from a terminal."""
+    """The chunks of a log, and whether they are plain text from a terminal."""
 
-    def __init__(self, pieces: AsyncIterator[bytes], *, has_terminal: bool) -> None:
-        self.pieces = pieces
+    def __init__(self, chunks: AsyncIterator[bytes], *, has_terminal: bool) -> None:
+        self.chunks = chunks
         self.has_terminal = has_terminal
 
 

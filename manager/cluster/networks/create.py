@@ -54,7 +54,7 @@ async def create_network(env: ClusterEnv, request: NetworkCreateRequest) -> Netw
             f"config-from {request.ConfigFrom.Network}: a network of the swarm cannot take its "
             "configuration from one of the nodes"
         )
-    spec = spec_of(request)
+    spec = request_to_spec(request)
     check_network_spec(spec)
     if request.EnableIPv4 is False and has_ipv4(spec):
         raise Ipv4Required
@@ -86,12 +86,12 @@ def ingress_network() -> Network:
     return Network(id=new_object_id(), spec=spec)
 
 
-def spec_of(request: NetworkCreateRequest) -> NetworkSpec:
+def request_to_spec(request: NetworkCreateRequest) -> NetworkSpec:
     """Convert a create request to a network spec."""
     ipam = None
     if request.IPAM is not None:
         driver = Driver(Name=request.IPAM.Driver or "default", Options=request.IPAM.Options or {})
-        configs = [_pool(pool) for pool in request.IPAM.Config or []]
+        configs = [_to_ipam_config(pool) for pool in request.IPAM.Config or []]
         ipam = IPAMOptions(Driver=driver, Configs=[pool for pool in configs if pool.Subnet])
     return NetworkSpec(
         Name=request.Name,
@@ -108,7 +108,7 @@ def spec_of(request: NetworkCreateRequest) -> NetworkSpec:
     )
 
 
-def _pool(config: IPAMConfig) -> ClusterIPAMConfig:
+def _to_ipam_config(config: IPAMConfig) -> ClusterIPAMConfig:
     pool = ClusterIPAMConfig()
     for name, value in (
         ("Subnet", config.Subnet), ("Range", config.IPRange), ("Gateway", config.Gateway)

@@ -1,4 +1,4 @@
-"""Nodes as the API shows them."""
+"""Convert stored nodes to their API form."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from manager.core.objects.node import Node as StoredNode
 from process.times import to_api_time
 
 
-def by_node(members: Iterable[RaftMember]) -> dict[str, RaftMember]:
+def members_by_node_id(members: Iterable[RaftMember]) -> dict[str, RaftMember]:
     """Return the members by node id."""
     return {member.node_id: member for member in members}
 
@@ -35,9 +35,9 @@ def to_api(node: StoredNode, members: Mapping[str, RaftMember]) -> Node:
 
 
 def _with_version_hint(description: NodeDescription) -> NodeDescription:
-    """Return a description whose engine version also shows if it is too old for some tasks.
+    """Append a warning to the engine version if the node is too old for some tasks.
 
-    `docker node ls` shows no other text from a node.
+    The engine version is the only free-form text of a node that `docker node ls` shows.
     """
     if supported_version(description) >= VERSION:
         return description

@@ -7,7 +7,7 @@ from api.types.services import Service, ServiceMode
 from api.types.tasks import RuntimeType
 from manager.cluster.env import ClusterEnv
 from manager.cluster.object_filters import NameFilters
-from manager.cluster.services.render import status_of, to_api
+from manager.cluster.services.render import compute_service_status, to_api
 
 
 async def list_services(env: ClusterEnv, filters: Filters, *, with_status: bool) -> list[Service]:
@@ -23,7 +23,7 @@ async def list_services(env: ClusterEnv, filters: Filters, *, with_status: bool)
         to_api(
             service,
             view.networks,
-            status=status_of(service, view.tasks.by(service=service.id), view.nodes)
+            status=compute_service_status(service, view.tasks.by(service=service.id), view.nodes)
             if with_status
             else None,
         )

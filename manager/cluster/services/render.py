@@ -1,4 +1,4 @@
-"""Services as the API shows them."""
+"""Convert stored services to their API form."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def to_api(
     insert_defaults: bool = False,
     status: ServiceStatus | None = None,
 ) -> Service:
-    """Return a service, on request with defaults for missing values."""
+    """Convert a stored service to its API form; `insert_defaults` fills in missing values."""
     spec, endpoint = service.spec, service.endpoint
     visible_vips = [
         vip
@@ -60,20 +60,22 @@ def to_api(
 
 
 def _is_running(task: Task, node: Node | None) -> bool:
-    """Return whether a task runs and should run; tasks on a node that is down do not count."""
+    """Return whether a task's desired and actual state are running, on a node that is up."""
     is_desired = task.desired_state <= TaskState.COMPLETE
     return is_desired and task.status.State is TaskState.RUNNING and is_up(node)
 
 
 def _is_desired(task: Task) -> bool:
-    """Return whether a task of a global service should run, or of a global job has work left."""
+    """Return whether a global service's task should run, or a global job's task is unfinished."""
     if task.job_iteration is None:
         return task.desired_state is TaskState.RUNNING
     return task.desired_state is TaskState.COMPLETE and task.status.State is not TaskState.COMPLETE
 
 
-def status_of(service: StoredService, tasks: Iterable[Task], nodes: Rows[Node]) -> ServiceStatus:
-    """Return the numbers of running, desired and completed tasks; for a job, of this run only."""
+def compute_service_status(
+    service: StoredService, tasks: Iterable[Task], nodes: Rows[Node]
+) -> ServiceStatus:
+    """Count the running, desired and completed tasks; for a job, in its current iteration."""
     mode = service.spec.Mode
     job = service.job
     current_tasks = [task for task in tasks if job is None or task.job_iteration == job.iteration]

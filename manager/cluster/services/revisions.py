@@ -10,7 +10,11 @@ from api.types.services import ServiceUpdateResponse
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import check_ports, check_references
 from manager.cluster.services.refs import resolve_service
-from manager.cluster.services.update import manual_rollback, rollback_response, with_new_spec
+from manager.cluster.services.update import (
+    build_rollback_response,
+    manual_rollback_status,
+    with_new_spec,
+)
 from manager.core.content_references import newest_versions, with_versions
 from manager.core.objects.service import Service
 from manager.core.revisions import record_revision, revisions_of
@@ -65,7 +69,7 @@ async def return_to_revision(
     def change(tx: Transaction) -> ServiceUpdateResponse:
         service = resolve_service(tx.services, ref)
         after = replace(
-            with_revision(tx, service, number), update_status=manual_rollback(tx.now_ns)
+            with_revision(tx, service, number), update_status=manual_rollback_status(tx.now_ns)
         )
         rollout = active_rollout(tx, service.id)
         if rollout is not None and service.spec == after.spec:
@@ -74,7 +78,7 @@ async def return_to_revision(
         record_revision(tx, service, after, author)
         if rollout is not None:
             supersede_rollout(tx, after, rollout)
-        return rollback_response(tx, service.id)
+        return build_rollback_response(tx, service.id)
 
     return await env.store.update(change)
 

@@ -75,9 +75,9 @@ async def update_service(
         certificate_warnings = check_certificate(tx, new_spec, service)
         after = replace(
             _with_update_resumed(service)
-            if _repeats_rotation(service, new_spec)
+            if _is_repeat_of_rotation(service, new_spec)
             else with_new_spec(service, new_spec, tx.now_ns),
-            registry_auth=_registry_auth(service, registry_auth),
+            registry_auth=_select_registry_auth(service, registry_auth),
         )
         stored = tx.services.update(after, version=_effective_version(env, service, version))
         check_cycles(tx, stored)
@@ -119,7 +119,7 @@ async def roll_back_service(
             if base_version != service.meta.version_index:
                 raise StaleVersion
             abort(tx, service, rollout, f"rolled back by {author or 'a client'}")
-            return rollback_response(tx, service.id)
+            return build_rollback_response(tx, service.id)
         if service.previous_spec is None:
             raise NoPreviousSpec(service.id)
         check_references(tx, service.previous_spec)
@@ -127,12 +127,12 @@ async def roll_back_service(
         check_certificate(tx, service.previous_spec, service)
         after = _with_previous_spec(service, service.previous_spec, tx.now_ns)
         record_revision(tx, service, tx.services.update(after, version=base_version), author)
-        return rollback_response(tx, service.id)
+        return build_rollback_response(tx, service.id)
 
     return await env.store.update(change)
 
 
-def rollback_response(tx: Transaction, service_id: str) -> ServiceUpdateResponse:
+def build_rollback_response(tx: Transaction, service_id: str) -> ServiceUpdateResponse:
     """Return the response to a rollback, with a warning for each rotation that it undid."""
     warnings = describe_older_versions(tx, tx.services.need(service_id).spec.TaskTemplate)
     return ServiceUpdateResponse(Warnings=warnings) if warnings else ServiceUpdateResponse()
@@ -143,7 +143,7 @@ def _effective_version(env: ClusterEnv, service: Service, version: int) -> int:
     return effective_version(env.store, SERVICES, service, version, user_part)
 
 
-def _repeats_rotation(service: Service, new_spec: ServiceSpec) -> bool:
+def _is_repeat_of_rotation(service: Service, new_spec: ServiceSpec) -> bool:
     """Return whether an update only repeats the change that a rotation has made.
 
     `docker stack deploy` updates a secret and then its services. If that counted as a second
@@ -163,7 +163,7 @@ def _with_update_resumed(service: Service) -> Service:
     return service if is_updating else replace(service, update_status=None)
 
 
-def _registry_auth(service: Service, auth: str | AuthSource) -> str:
+def _select_registry_auth(service: Service, auth: str | AuthSource) -> str:
     match auth:
         case AuthSource.SPEC:
             return service.registry_auth
@@ -220,12 +220,12 @@ def _with_previous_spec(service: Service, previous: ServiceSpec, now_ns: int) ->
         previous_spec=service.spec,
         previous_spec_version=service.spec_version,
         previous_registry_auth=service.registry_auth,
-        update_status=manual_rollback(now_ns),
+        update_status=manual_rollback_status(now_ns),
         job=_next_run(service.job, previous, now_ns),
     )
 
 
-def manual_rollback(now_ns: int) -> UpdateStatus:
+def manual_rollback_status(now_ns: int) -> UpdateStatus:
     """Return the update status after a user requested a rollback."""
     return UpdateStatus(
         State=UpdateState.ROLLBACK_STARTED.value,

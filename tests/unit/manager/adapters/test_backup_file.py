@@ -21,7 +21,7 @@ from manager.adapters.backup_file import (
 from manager.ports.backups import BackupHeader
 
 ABOUT = BackupHeader(ClusterID="c", Index=7, CreatedAt="2026-01-01T00:00:00Z")
-PIECES = [b"one", b"two", b"three"]
+CHUNKS = [b"one", b"two", b"three"]
 
 
 def _read_header(path: Path) -> BackupHeader:
@@ -29,16 +29,16 @@ def _read_header(path: Path) -> BackupHeader:
     return msgspec.json.decode(first_line.removeprefix(b"skep-backup 1 "), type=BackupHeader)
 
 
-def _write_backup(path: Path, key: bytes, pieces: list[bytes]) -> Path:
-    path.write_bytes(b"".join(seal(ABOUT, pieces, key)))
+def _write_backup(path: Path, key: bytes, chunks: list[bytes]) -> Path:
+    path.write_bytes(b"".join(seal(ABOUT, chunks, key)))
     return path
 
 
-def test_backup_round_trips_its_pieces(tmp_path: Path) -> None:
+def test_backup_round_trips_its_chunks(tmp_path: Path) -> None:
     key = new_key()
-    path = _write_backup(tmp_path / "b", key, PIECES)
+    path = _write_backup(tmp_path / "b", key, CHUNKS)
 
-    assert PIECES == list(unseal(path, parse_key(format_key(key))))
+    assert CHUNKS == list(unseal(path, parse_key(format_key(key))))
     assert ("c", 7) == (_read_header(path).ClusterID, _read_header(path).Index)
 
 
@@ -51,45 +51,45 @@ def test_backup_contains_no_plaintext(tmp_path: Path) -> None:
 def test_one_key_opens_two_backups(tmp_path: Path) -> None:
     """A job that backs up every night keeps one key, and each file differs from the others."""
     files = BackupFiles()
-    key, first = files.seal(ABOUT, PIECES)
-    again, second = files.seal(ABOUT, PIECES, key)
+    key, first = files.seal(ABOUT, CHUNKS)
+    again, second = files.seal(ABOUT, CHUNKS, key)
     for name, sealed in (("mon", first), ("tue", second)):
         (tmp_path / name).write_bytes(b"".join(sealed))
 
     assert key == again
     assert (
-        PIECES == list(files.open(tmp_path / "mon", key)) == list(files.open(tmp_path / "tue", key))
+        CHUNKS == list(files.open(tmp_path / "mon", key)) == list(files.open(tmp_path / "tue", key))
     )
     assert _read_header(tmp_path / "mon").NoncePrefix != _read_header(tmp_path / "tue").NoncePrefix
 
 
 def test_wrong_key_is_rejected(tmp_path: Path) -> None:
-    path = _write_backup(tmp_path / "b", new_key(), PIECES)
+    path = _write_backup(tmp_path / "b", new_key(), CHUNKS)
 
     with pytest.raises(BadBackup, match="not its key"):
         list(unseal(path, new_key()))
 
 
-def _cut_piece(raw: bytes) -> bytes:
-    return raw[: -len(PIECES[2]) - 16 - 4]
+def _cut_chunk(raw: bytes) -> bytes:
+    return raw[: -len(CHUNKS[2]) - 16 - 4]
 
 
 @pytest.mark.parametrize(
     "damage",
     [
         lambda raw: raw[:-1],
-        _cut_piece,
+        _cut_chunk,
         lambda raw: raw[:-1] + bytes([raw[-1] ^ 1]),
         lambda raw: raw.replace(b'"Index":7', b'"Index":8'),
         lambda raw: raw[: raw.index(b"\n") + 1],
         lambda raw: raw + raw[raw.index(b"\n") + 1 :],
     ],
-    ids=["cut", "last piece gone", "bit", "first line", "only first line", "doubled"],
+    ids=["cut", "last chunk missing", "bit", "first line", "only first line", "doubled"],
 )
 def test_damaged_backup_is_refused(tmp_path: Path, damage: Callable[[bytes], bytes]) -> None:
     """A truncated state would look as if objects had been deleted."""
     key = new_key()
-    path = _write_backup(tmp_path / "b", key, PIECES)
+    path = _write_backup(tmp_path / "b", key, CHUNKS)
     path.write_bytes(damage(path.read_bytes()))
 
     with pytest.raises(BadBackup):

@@ -32,7 +32,7 @@ async def test_bootstrap_from_a_snapshot_continues_at_its_index() -> None:
 
     await bootstrap_from_snapshot(log, log.stored(), member_address(7), [b"one", b"two"], index=500)
 
-    assert (500, 2) == (log.snapshot.meta.index, log.snapshot.pieces)
+    assert (500, 2) == (log.snapshot.meta.index, log.snapshot.chunk_count)
     assert (7,) == log.snapshot.meta.conf.voters
     assert 500 == log.hard_state.commit == log.start.index
 

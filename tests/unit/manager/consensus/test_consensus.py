@@ -240,8 +240,8 @@ async def test_watchers_are_notified_of_lost_leadership() -> None:
         await network.until(
             lambda: not network.members[1].is_leader, "the leader to miss its quorum"
         )
-        assert before.is_own
-        assert not (await anext(leader_states)).is_own
+        assert before.is_ready_leader
+        assert not (await anext(leader_states)).is_ready_leader
         await network.until(leader_lost.done, "a follower to notice")
 
 

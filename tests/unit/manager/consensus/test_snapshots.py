@@ -51,7 +51,7 @@ async def test_snapshot_is_saved_and_the_log_compacted_to_a_tail() -> None:
     assert 46 == harness.log.start.index
     assert 47 == harness.cache.first_index()
     assert [b"one", b"two"] == [
-        piece async for piece in harness.snapshots.pieces(harness.snapshots.current)
+        chunk async for chunk in harness.snapshots.read_chunks(harness.snapshots.current)
     ]
 
 
@@ -88,15 +88,15 @@ async def test_tail_is_bounded_in_bytes_too() -> None:
 async def test_old_snapshot_is_deleted_unless_it_is_being_read() -> None:
     harness = SnapshotHarness()
     await harness.snapshot_at(20)
-    async with harness.snapshots.pin() as (stored, pieces):
+    async with harness.snapshots.pin() as (stored, chunks):
         await harness.snapshot_at(60)
         await harness.snapshot_at(90)
 
-        assert [b"one", b"two"] == [piece async for piece in pieces]
+        assert [b"one", b"two"] == [chunk async for chunk in chunks]
         assert 20 == stored.meta.index
         assert harness.cache.first_index() <= 21, "the receiver needs the entries after it"
 
-    assert {harness.snapshots.current.handle} == {handle for handle, _ in harness.log.pieces}
+    assert {harness.snapshots.current.handle} == {handle for handle, _ in harness.log.chunks}
 
 
 async def test_local_snapshot_older_than_a_received_one_is_dropped() -> None:
@@ -104,14 +104,14 @@ async def test_local_snapshot_older_than_a_received_one_is_dropped() -> None:
     harness.log.hold()
     taking = asyncio.create_task(harness.snapshot_at(20))
     await asyncio.sleep(0)
-    received = StoredSnapshot(meta=SnapshotMeta(index=80, term=1), pieces=1, handle=99)
+    received = StoredSnapshot(meta=SnapshotMeta(index=80, term=1), chunk_count=1, handle=99)
     harness.log.start = harness.log.start.__class__(term=1, index=80)
     await harness.snapshots.on_received(received)
     harness.log.release()
     await taking
 
     assert received == harness.snapshots.current
-    assert {} == harness.log.pieces
+    assert {} == harness.log.chunks
 
 
 async def test_snapshots_are_triggered_by_entries_and_by_bytes() -> None:

@@ -58,7 +58,7 @@ class WriterHarness:
             self.log,
             self.cache,
             self.log.hard_state,
-            lambda meta: StoredSnapshot(meta=meta, pieces=1, handle=9),
+            lambda meta: StoredSnapshot(meta=meta, chunk_count=1, handle=9),
             lambda message: self.replies.append(message.index),
             self._restore,
             lambda: None,

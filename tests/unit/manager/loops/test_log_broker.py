@@ -60,13 +60,13 @@ class BrokerHarness:
         """Publish lines of the task t1 and close the stream, as a node does."""
         session = session or self.session_ids.get(node_id, "")
 
-        async def pieces() -> AsyncIterator[PublishedLogs]:
+        async def messages() -> AsyncIterator[PublishedLogs]:
             yield PublishedLogs(reading_id, session)
             for number, line in enumerate(data, start=1):
                 position = LogPosition(number * 1000, 1)
                 yield PublishedLogs(reading_id, session, line, task_id="t1", position=position)
 
-        await self.broker.publish(node_id, pieces())
+        await self.broker.publish(node_id, messages())
 
     def read(self, selection: LogSelector, options: LogOptions) -> LogReader:
         reader = LogReader(self.broker, selection, options)
@@ -241,8 +241,8 @@ async def test_stalled_reader_is_dropped_with_a_message(monkeypatch: pytest.Monk
     monkeypatch.setattr(log_broker, "STALL_TIMEOUT_S", 0.01)
     async with broker_harness() as harness:
         await harness.connect("w1")
-        pieces = harness.broker.read(WEB, FOLLOW)
-        first = asyncio.ensure_future(anext(pieces))
+        output = harness.broker.read(WEB, FOLLOW)
+        first = asyncio.ensure_future(anext(output))
         reading_id = (await harness.wait_message("w1")).reading_id
         await harness.send("w1", reading_id, b"first")
         assert b"first" == (await first).data
@@ -250,7 +250,7 @@ async def test_stalled_reader_is_dropped_with_a_message(monkeypatch: pytest.Monk
         with pytest.raises(NobodyReads):
             await harness.send("w1", reading_id, bytes(log_broker.PIPE_BYTES), b"more")
 
-        rest = b"".join([chunk.data async for chunk in pieces])
+        rest = b"".join([chunk.data async for chunk in output])
         assert b"did not keep up" in rest
 
 
@@ -276,8 +276,8 @@ async def test_subscription_resumes_after_a_change_of_leader() -> None:
         with pytest.raises(NotLeader):
             await reader.task
         assert {"t1": LogPosition(2000, 1)} == reader.positions
-        pieces = harness.broker.read(WEB, FOLLOW, reader.positions)
-        resumed = asyncio.ensure_future(anext(pieces))
+        output = harness.broker.read(WEB, FOLLOW, reader.positions)
+        resumed = asyncio.ensure_future(anext(output))
         message = await harness.wait_message("w1", 3)
         assert (reader.positions, ("t1",)) == (message.positions, message.task_ids)
         resumed.cancel()

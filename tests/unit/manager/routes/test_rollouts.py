@@ -14,7 +14,7 @@ from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.ports.outcomes import NotLeader
 from manager.routes import rollouts
 from manager.routes.app import ManagerHttpApi
-from manager.routes.local_call import serve_forwarded, serve_own
+from manager.routes.local_call import serve_forwarded, serve_local
 from tests.fakes.leadership import FakeLeader, FakeLeadership, Serve
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.gateway.test_record_results import advance_to_gate
@@ -33,7 +33,7 @@ async def get_from_follower(
     env = dataclasses.replace(cluster.cluster.env, rollout_monitor=lambda: None)
     leadership = FakeLeadership(is_leader=False, leader_address=None if leader is None else "a:1")
     app = app_of(env, leadership, FakeLeader({} if leader is None else {"a:1": leader}))
-    response = await serve_own(app, ApiRequest("GET", path, b"", (), b""))
+    response = await serve_local(app, ApiRequest("GET", path, b"", (), b""))
     return response.status, msgspec.json.decode(response.body)
 
 

@@ -320,11 +320,11 @@ async def test_restored_store_continues_from_the_snapshot(harness: StoreHarness)
 
 async def test_snapshot_excludes_later_changes(harness: StoreHarness) -> None:
     await harness.store.update(create("a"))
-    pieces = harness.store.snapshot()
+    chunks = harness.store.snapshot()
     await harness.store.update(create("b"))
 
     other = StoreHarness()
-    other.store.load(pieces)(1)
+    other.store.load(chunks)(1)
     await other.stop()
 
     assert ["a"] == other.names()

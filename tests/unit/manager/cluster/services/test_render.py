@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.types.services import ServiceStatus
 from api.types.tasks import TaskState
-from manager.cluster.services.render import status_of
+from manager.cluster.services.render import compute_service_status
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.core.orchestrator.world import GLOBAL_JOB, spec
 
@@ -17,6 +17,8 @@ async def test_global_job_does_not_count_completed_tasks_as_desired() -> None:
         await cluster.settle(lambda: {t.status.State for t in cluster.tasks(service_id)} == states)
 
         nodes = cluster.store.view().nodes
-        status = status_of(cluster.service(service_id), cluster.tasks(service_id), nodes)
+        status = compute_service_status(
+            cluster.service(service_id), cluster.tasks(service_id), nodes
+        )
 
         assert status == ServiceStatus(RunningTasks=1, DesiredTasks=1, CompletedTasks=1)

@@ -17,7 +17,7 @@ from manager.cluster.swarm import leave as leaving
 from manager.cluster.swarm.leave import leave
 from manager.loops.roles import RoleLoop
 from manager.ports.leadership import ApiRequest, ApiResponse
-from manager.routes.local_call import serve_own
+from manager.routes.local_call import serve_local
 from tests.fakes.manager_app import ManagerApp
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 
@@ -62,7 +62,7 @@ async def test_cut_off_manager_gets_its_own_error() -> None:
 async def _call_and_reconcile(
     cluster: SmallCluster, app: ManagerApp, request: ApiRequest
 ) -> ApiResponse:
-    reply = await serve_own(app.app, request)
+    reply = await serve_local(app.app, request)
     await RoleLoop("m2", cluster.store, cluster.members).reconcile()
     return reply
 
@@ -81,7 +81,7 @@ async def test_forced_leave_of_the_last_manager_does_not_retry_the_demotion() ->
     async with small_cluster(managers=1) as cluster:
         app = ManagerApp(cluster)
 
-        await leave(cluster.env, partial(serve_own, app.app), force=True)
+        await leave(cluster.env, partial(serve_local, app.app), force=True)
 
         assert "manager" == cluster.node("m1").spec.Role
 
@@ -93,6 +93,6 @@ async def test_forced_leave_times_out_if_the_member_is_not_removed(
     async with small_cluster(managers=3) as cluster:
         app = ManagerApp(cluster)
 
-        await leave(cluster.env, partial(serve_own, app.app), force=True)
+        await leave(cluster.env, partial(serve_local, app.app), force=True)
 
         assert 3 == len(cluster.members.members)
