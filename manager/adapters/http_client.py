@@ -41,7 +41,7 @@ async def request(
         if any(name.lower() == "authorization" for name, _ in credentials.headers):
             target = target.with_user(None)  # a request can have only one
         if context is None and target.scheme == "https":
-            context = await asyncio.to_thread(_context, credentials.authorities)
+            context = await asyncio.to_thread(_context, credentials.ca_certificates)
         async with (
             aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=timeout_s)) as session,
             session.request(

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from api.swarm_errors import InvalidUnlockKey, SwarmLocked, SwarmNotLocked
-from manager.core.ca.unlock_rate import FIRST_TRY, UnlockRate
+from manager.core.ca.unlock_rate import NO_FAILURES, UnlockRate
 from pki.keyring import (
     KEY_FILE,
     KeyFile,
@@ -39,7 +39,7 @@ class Keys:
     def __init__(self, state_dir: Path, now_s: Callable[[], float]) -> None:
         self._path = state_dir / KEY_FILE
         self._now_s = now_s
-        self._rate: UnlockRate = FIRST_TRY
+        self._rate: UnlockRate = NO_FAILURES
         self._ring: Keyring | None = None
         self._kek = b""
         self._is_autolocked = False
@@ -89,7 +89,7 @@ class Keys:
         except InvalidUnlockKey:
             self._rate = self._rate.after_failure(self._now_s())
             raise
-        self._rate = FIRST_TRY
+        self._rate = NO_FAILURES
 
     def set_unlock_key(self, unlock_key: bytes | None) -> bool:
         """Lock with this key from now on, or not at all (None); return whether this is a change.

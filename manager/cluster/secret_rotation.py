@@ -19,15 +19,15 @@ from manager.cluster.secrets_and_configs import (
     older_version_ids,
 )
 from manager.cluster.services.update import next_spec_version, with_new_spec
-from manager.core.content_names import VERSION_OF, name_in_references, old_name
-from manager.core.content_references import content_ids, with_versions
+from manager.core.content_names import VERSION_OF, name_in_references, old_version_name
+from manager.core.content_references import secret_and_config_ids, with_versions
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.orchestrator.dirty import has_distinct_sides
 from manager.core.revisions import revisions_of
 from manager.core.rollout.changes import active_rollout, change_service, stable_service
-from manager.core.secret_labels import check_new_version, label_users
+from manager.core.secret_labels import check_new_version, find_label_referrers
 from manager.core.store.transaction import Transaction
 
 _UNFINISHED = (UpdateState.UPDATING, UpdateState.PAUSED)
@@ -54,7 +54,7 @@ async def rotate_contents(
         names: set[str] = set()
         if is_new and isinstance(newest, Secret):
             check_new_version(tx, newest)
-            names = set(label_users(tx, newest))
+            names = set(find_label_referrers(tx, newest))
         https_users, warnings = check_https_content(tx, newest)
         names.update(https_users)
         new_ids = dict.fromkeys(older_version_ids(tx, kind, newest.spec.Name), newest.id)
@@ -89,7 +89,7 @@ def _store_version(
         return rows.update(replace(old, spec=spec)), False
     if old is not None:
         old_labels = {**old.spec.Labels, VERSION_OF: name}
-        renamed = replace(old.spec, Name=old_name(name, old.id), Labels=old_labels)
+        renamed = replace(old.spec, Name=old_version_name(name, old.id), Labels=old_labels)
         rows.update(replace(old, spec=renamed))
     return rows.create(kind.make(new_object_id(), spec)), True
 
@@ -102,7 +102,7 @@ def _uses_old_version(tx: Transaction, service: Service, new_ids: Mapping[str, s
     rollout = active_rollout(tx, service.id)
     if rollout is not None and _has_distinct_sides(tx, service, rollout):
         specs.append(stable_service(tx, service, rollout).spec)
-    return any(id_ in new_ids for spec in specs for id_ in content_ids(spec.TaskTemplate))
+    return any(id_ in new_ids for spec in specs for id_ in secret_and_config_ids(spec.TaskTemplate))
 
 
 def _has_distinct_sides(tx: Transaction, service: Service, rollout: Rollout) -> bool:

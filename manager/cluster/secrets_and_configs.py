@@ -19,12 +19,12 @@ from manager.cluster.env import ClusterEnv
 from manager.cluster.object_filters import NameFilters
 from manager.cluster.refs import resolve
 from manager.core.content_names import VERSION_OF
-from manager.core.content_references import content_ids
+from manager.core.content_references import secret_and_config_ids
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
-from manager.core.secret_labels import label_users
-from manager.core.specs_in_use import needed_task_specs
+from manager.core.secret_labels import find_label_referrers
+from manager.core.specs_in_use import task_specs_in_use
 from manager.core.store.tables import Table
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.acme_settings import check_acme_ca
@@ -141,11 +141,13 @@ def older_version_ids(tx: Transaction, kind: ContentKind[T], name: str) -> list[
 def _label_users(tx: Transaction, stored: Secret | Config) -> set[str]:
     if isinstance(stored, Config):
         return set()
-    return {*label_users(tx, stored), *certificate_users(tx, stored)}
+    return {*find_label_referrers(tx, stored), *certificate_users(tx, stored)}
 
 
 def _is_needed_by(tx: Transaction, service: Service, ids: set[str]) -> bool:
-    return any(not ids.isdisjoint(content_ids(spec)) for spec in needed_task_specs(tx, service))
+    return any(
+        not ids.isdisjoint(secret_and_config_ids(spec)) for spec in task_specs_in_use(tx, service)
+    )
 
 
 def _is_data_unchanged(current: Secret | Config, data: bytes) -> bool:

@@ -15,7 +15,7 @@ from manager.core.raft.messages import (
     EntryKind,
     Message,
     SnapshotMeta,
-    decode_change,
+    decode_conf_change,
 )
 from manager.ports.state_machine import StateMachine
 
@@ -86,8 +86,8 @@ class Applier:
     def _apply(self, entry: Entry) -> None:
         conf = self.last_applied.conf
         assert entry.index == self.last_applied.index + 1, "entries are applied in order, each once"
-        if entry.kind is EntryKind.CHANGE:
-            change = decode_change(entry.data)
+        if entry.kind is EntryKind.CONF_CHANGE:
+            change = decode_conf_change(entry.data)
             conf = self._apply_conf_change(change)
             self.roster = self.roster.after(change)
             self._on_roster(self.roster)

@@ -15,18 +15,18 @@ from manager.consensus.roster import (
     encode_roster,
 )
 from manager.core.raft.bootstrap import first_entries
-from manager.core.raft.members import Configuration, change, from_conf_state
+from manager.core.raft.members import Configuration, apply_change, from_conf_state
 from manager.core.raft.messages import (
-    ChangeKind,
     ConfChange,
+    ConfChangeKind,
     ConfChangeSingle,
     ConfState,
     Entry,
     EntryKind,
     HardState,
     SnapshotMeta,
-    decode_change,
-    encode_change,
+    decode_conf_change,
+    encode_conf_change,
 )
 from manager.ports.raft_storage import RaftStorage, StoredLog, StoredSnapshot, WriteBatch
 
@@ -88,7 +88,12 @@ async def force_new_cluster(
     for conf_change in _changes_to_single_member(stored, local_member):
         index += 1
         entries.append(
-            Entry(term=term, index=index, kind=EntryKind.CHANGE, data=encode_change(conf_change))
+            Entry(
+                term=term,
+                index=index,
+                kind=EntryKind.CONF_CHANGE,
+                data=encode_conf_change(conf_change),
+            )
         )
     state = HardState(term=term, vote=stored.raft_id, commit=index)
     await storage.write(WriteBatch(entries, state))
@@ -102,12 +107,12 @@ def _changes_to_single_member(stored: StoredLog, local_member: MemberAddress) ->
     changes: list[ConfChange] = []
     if members.is_joint():
         changes.append(ConfChange())
-        members = change(members, changes[-1])
+        members = apply_change(members, changes[-1])
     changes.append(
-        _conf_change(ChangeKind.ADD_VOTER, own_id, encode_members({own_id: local_member}))
+        _conf_change(ConfChangeKind.ADD_VOTER, own_id, encode_members({own_id: local_member}))
     )
     others = (members.all_members() | set(roster.members)) - {own_id}
-    changes.extend(_conf_change(ChangeKind.REMOVE, other) for other in sorted(others))
+    changes.extend(_conf_change(ConfChangeKind.REMOVE, other) for other in sorted(others))
     return changes
 
 
@@ -116,13 +121,13 @@ def _replay_membership(stored: StoredLog) -> tuple[Configuration, Roster]:
     members = from_conf_state(stored.snapshot.meta.conf)
     roster = decode_roster(stored.snapshot.encoded_roster)
     for entry in stored.entries:
-        if entry.kind is EntryKind.CHANGE and entry.index > stored.snapshot.meta.index:
-            conf_change = decode_change(entry.data)
-            members, roster = change(members, conf_change), roster.after(conf_change)
+        if entry.kind is EntryKind.CONF_CHANGE and entry.index > stored.snapshot.meta.index:
+            conf_change = decode_conf_change(entry.data)
+            members, roster = apply_change(members, conf_change), roster.after(conf_change)
     return members, roster
 
 
-def _conf_change(kind: ChangeKind, raft_id: int, context: bytes = b"") -> ConfChange:
+def _conf_change(kind: ConfChangeKind, raft_id: int, context: bytes = b"") -> ConfChange:
     return ConfChange(changes=(ConfChangeSingle(kind=kind, id=raft_id),), context=context)
 
 

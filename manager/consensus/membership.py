@@ -15,7 +15,7 @@ from manager.consensus.proposals import PendingProposals
 from manager.consensus.roster import MemberAddress, Roster, encode_members
 from manager.consensus.settings import ConsensusSettings
 from manager.core.raft.errors import ProposalDropped
-from manager.core.raft.messages import ChangeKind, ConfChange, ConfChangeSingle
+from manager.core.raft.messages import ConfChange, ConfChangeKind, ConfChangeSingle
 from manager.core.raft.raft import Raft
 from manager.core.raft.status import PeerStatus, ProgressKind
 from manager.ports.members import RaftMember
@@ -103,7 +103,7 @@ class MembershipManager:
             return
         if former is not None and former != raft_id:
             await self.remove(former)
-        kind = ChangeKind.UPDATE if former == raft_id else ChangeKind.ADD_LEARNER
+        kind = ConfChangeKind.UPDATE if former == raft_id else ConfChangeKind.ADD_LEARNER
         await self._change(kind, raft_id, member)
 
     async def remove(self, raft_id: int) -> None:
@@ -125,7 +125,7 @@ class MembershipManager:
         if raft_id == self._raft_id:
             await self.transfer_leadership()
             raise NotLeader
-        await self._change(ChangeKind.REMOVE, raft_id, None)
+        await self._change(ConfChangeKind.REMOVE, raft_id, None)
 
     async def transfer_leadership(self) -> None:
         """Transfer leadership to another member. Errors: Unavailable when none took it."""
@@ -164,7 +164,7 @@ class MembershipManager:
         status = self._raft.status()
         for raft_id, peer in status.peers.items():
             if peer.is_learner and self._is_caught_up(raft_id, peer, status.last_index):
-                await self._change(ChangeKind.ADD_VOTER, raft_id, None)
+                await self._change(ConfChangeKind.ADD_VOTER, raft_id, None)
                 return
         for raft_id, member in self._roster().members.items():
             address = self._inbound.changed_addresses().get(raft_id)
@@ -172,7 +172,7 @@ class MembershipManager:
                 address = self._local_member.address
             if address is not None and address != member.address:
                 await self._change(
-                    ChangeKind.UPDATE, raft_id, MemberAddress(member.node_id, address)
+                    ConfChangeKind.UPDATE, raft_id, MemberAddress(member.node_id, address)
                 )
                 return
 
@@ -183,7 +183,9 @@ class MembershipManager:
             and self._is_reachable(raft_id)
         )
 
-    async def _change(self, kind: ChangeKind, raft_id: int, member: MemberAddress | None) -> None:
+    async def _change(
+        self, kind: ConfChangeKind, raft_id: int, member: MemberAddress | None
+    ) -> None:
         """Commit one change, after those requested earlier."""
         change = ConfChange(
             changes=(ConfChangeSingle(kind=kind, id=raft_id),),

@@ -75,7 +75,7 @@ def _settle(outcomes: Sequence[tuple[_Waiter, ProposalOutcome]]) -> None:
         match outcome:
             case ProposalOutcome.COMMITTED:
                 waiter.set_result(None)
-            case ProposalOutcome.CERTAINLY_NOT:
+            case ProposalOutcome.NOT_COMMITTED:
                 waiter.set_exception(Superseded())
             case ProposalOutcome.UNKNOWN:
                 waiter.set_exception(OutcomeUnknown())

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from manager.core.raft.messages import ChangeKind, ConfChange
+from manager.core.raft.messages import ConfChange, ConfChangeKind
 
 
 class MemberAddress(msgspec.Struct, frozen=True, array_like=True):
@@ -39,7 +39,7 @@ class Roster(msgspec.Struct, frozen=True, array_like=True):
     def after(self, change: ConfChange) -> Roster:
         """Return the roster after a change of membership."""
         members = {**self.members, **decode_members(change.context)}
-        removed = {single.id for single in change.changes if single.kind is ChangeKind.REMOVE}
+        removed = {single.id for single in change.changes if single.kind is ConfChangeKind.REMOVE}
         remaining = {
             raft_id: member for raft_id, member in members.items() if raft_id not in removed
         }

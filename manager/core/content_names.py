@@ -16,7 +16,7 @@ _MAX_NAME_LENGTH: Final = 64
 _ID_CHARACTERS: Final = 12
 
 
-def old_name(name: str, object_id: str) -> str:
+def old_version_name(name: str, object_id: str) -> str:
     """Return the name of an older version."""
     suffix = f".{object_id[:_ID_CHARACTERS]}"
     return name[: _MAX_NAME_LENGTH - len(suffix)] + suffix

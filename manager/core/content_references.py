@@ -14,7 +14,7 @@ from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 
 
-def content_ids(spec: TaskSpec) -> list[str]:
+def secret_and_config_ids(spec: TaskSpec) -> list[str]:
     """Return the ids of a spec's secrets and configs."""
     container = spec.ContainerSpec
     if container is None:
@@ -28,7 +28,7 @@ def content_ids(spec: TaskSpec) -> list[str]:
 def with_versions(spec: TaskSpec, new_ids: Mapping[str, str]) -> TaskSpec:
     """Return a spec with other versions of secrets and configs; `new_ids` is keyed by old id."""
     container = spec.ContainerSpec
-    if container is None or new_ids.keys().isdisjoint(content_ids(spec)):
+    if container is None or new_ids.keys().isdisjoint(secret_and_config_ids(spec)):
         return spec
     secrets = [replace(r, SecretID=new_ids.get(r.SecretID, r.SecretID)) for r in container.Secrets]
     configs = [replace(r, ConfigID=new_ids.get(r.ConfigID, r.ConfigID)) for r in container.Configs]
@@ -37,13 +37,13 @@ def with_versions(spec: TaskSpec, new_ids: Mapping[str, str]) -> TaskSpec:
 
 def without_versions(spec: TaskSpec) -> TaskSpec:
     """Return a spec that refers to secrets and configs by name alone, for comparisons."""
-    return with_versions(spec, dict.fromkeys(content_ids(spec), ""))
+    return with_versions(spec, dict.fromkeys(secret_and_config_ids(spec), ""))
 
 
 def newest_versions(view: View | Transaction, spec: TaskSpec) -> dict[str, Secret | Config]:
     """Return the newest version of each older version that a spec uses, by the older one's id."""
     newest: dict[str, Secret | Config] = {}
-    for content_id in content_ids(spec):
+    for content_id in secret_and_config_ids(spec):
         for rows in (view.secrets, view.configs):
             used = rows.get(content_id)
             name = "" if used is None else used.spec.Labels.get(VERSION_OF, "")

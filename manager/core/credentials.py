@@ -39,8 +39,8 @@ class HttpCredentials(Struct, frozen=True, kw_only=True):
     """Request headers, trusted CAs in PEM ("" for the system's), and an optional secret URL."""
 
     headers: tuple[tuple[str, str], ...] = ()
-    authorities: str = ""
-    address: str = ""
+    ca_certificates: str = ""
+    url: str = ""
 
     def __repr__(self) -> str:
         return "HttpCredentials(...)"  # never the content
@@ -57,32 +57,32 @@ class HttpCredentials(Struct, frozen=True, kw_only=True):
 NO_CREDENTIALS: Final = HttpCredentials()
 
 
-def is_address(text: str) -> bool:
+def is_http_url(text: str) -> bool:
     """Return whether a string is an HTTP or HTTPS URL."""
     return _URL.fullmatch(text) is not None
 
 
-def parse_credentials(data: bytes, *, may_have_address: bool = False) -> HttpCredentials:
+def parse_credentials(data: bytes, *, may_have_url: bool = False) -> HttpCredentials:
     """Return the credentials in a secret. Errors: ValueError, which never quotes the content."""
     lines, certificates = _split_certificates(_decode(data))
     headers: dict[str, tuple[str, str]] = {}
-    address = ""
+    url = ""
     for number, line in lines:
-        if not is_address(line):
+        if not is_http_url(line):
             name, value = _parse_header(number, line)
             if name.lower() in headers:
                 raise ValueError(f"line {number} sets a header that an earlier line has set")
             headers[name.lower()] = name, value
-        elif address or not may_have_address:
+        elif url or not may_have_url:
             raise ValueError(f"line {number}: the secret may not have this address")
         else:
-            address = line
+            url = line
     if len(headers) > MAX_HEADERS:
         raise ValueError(f"it has {len(headers)} headers; the limit is {MAX_HEADERS}")
-    if not (headers or certificates or address):
+    if not (headers or certificates or url):
         raise ValueError("it has neither credentials nor a certificate")
     return HttpCredentials(
-        headers=tuple(headers.values()), authorities="".join(certificates), address=address
+        headers=tuple(headers.values()), ca_certificates="".join(certificates), url=url
     )
 
 

@@ -42,7 +42,7 @@ class CronSchedule(Struct, frozen=True, kw_only=True):
     cron: str
     zone: str = "UTC"
     overlap: Overlap = Overlap.SKIP
-    runs_missed: bool = True
+    catches_up: bool = True
 
     def next_ns(self, after_ns: int) -> int:
         """Return the first due time after `after_ns`; 0 for never."""
@@ -73,7 +73,7 @@ def has_seconds(spec: ServiceSpec) -> bool:
     return len(spec.Labels.get(LABEL, "").replace(", ", ",").split(maxsplit=6)) == 6
 
 
-def has_new_spelling(spec: ServiceSpec) -> bool:
+def uses_new_syntax(spec: ServiceSpec) -> bool:
     """Return whether a valid schedule is spelled in a way that release 0.2.0 cannot read."""
     try:
         schedule = schedule_of(spec)
@@ -124,7 +124,7 @@ def _parse_overlap(label: str, text: str) -> tuple[str, object]:
 
 
 def _parse_missed(label: str, text: str) -> tuple[str, object]:
-    return "runs_missed", _parse_choice(label, text, ["run", "skip"]) == "run"
+    return "catches_up", _parse_choice(label, text, ["run", "skip"]) == "run"
 
 
 def _parse_choice(label: str, text: str, choices: list[str]) -> str:
@@ -146,7 +146,7 @@ _PARSERS: Mapping[str, Callable[[str, str], tuple[str, object]]] = {
 def due_ns(schedule: CronSchedule, run: JobRun, now_ns: int) -> int:
     """Return when the next run is due, which may be in the past; 0 for never."""
     since_ns = run.considered_ns or run.started_ns
-    if not schedule.runs_missed:
+    if not schedule.catches_up:
         since_ns = max(since_ns, now_ns - _ON_TIME_GRACE_NS)
     return schedule.next_ns(since_ns)
 

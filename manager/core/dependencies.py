@@ -67,7 +67,7 @@ def check_dependencies(spec: ServiceSpec) -> None:
         raise InvalidSpec(f"label {LABEL}: put a colon before {match[1]}: write db:{match[1]}")
 
 
-def has_new_spelling(spec: ServiceSpec) -> bool:
+def uses_new_syntax(spec: ServiceSpec) -> bool:
     """Return whether release 0.2.0 would refuse the label, or read other dependencies from it."""
     text = spec.Labels.get(LABEL, "")
     if len(text) > LENGTH_LIMIT:
@@ -88,8 +88,8 @@ def _split_label(spec: ServiceSpec) -> list[str]:
 
 
 def _parse_dependency(item: str) -> Dependency | None:
-    name, _, word = item.partition(":")
-    condition = _CONDITIONS.get(word.lower())
+    name, _, condition_name = item.partition(":")
+    condition = _CONDITIONS.get(condition_name.lower())
     return Dependency(name, condition) if condition and _NAME.fullmatch(name) else None
 
 
@@ -142,9 +142,11 @@ def is_met(view: View | Transaction, service: Service | None, condition: Conditi
         case Condition.HEALTHY:
             return sum(map(is_target, tasks)) >= max(_desired_count(service, tasks), 1)
         case Condition.COMPLETE:
-            run = [t for t in tasks if service.job and t.job_iteration == service.job.iteration]
-            completed = sum(task.status.State is TaskState.COMPLETE for task in run)
-            return completed >= max(_desired_count(service, run), 1)
+            run_tasks = [
+                t for t in tasks if service.job and t.job_iteration == service.job.iteration
+            ]
+            completed = sum(task.status.State is TaskState.COMPLETE for task in run_tasks)
+            return completed >= max(_desired_count(service, run_tasks), 1)
 
 
 def _desired_count(service: Service, tasks: Iterable[Task]) -> int:

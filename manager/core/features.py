@@ -76,19 +76,19 @@ FEATURES: Final = (
         name="newer spellings of schedules",
         schema=3,
         label="skep.schedule",
-        is_used=cron_schedule.has_new_spelling,
+        is_used=cron_schedule.uses_new_syntax,
     ),
     Feature(
         name="newer spellings of dependencies",
         schema=3,
         label="skep.depends_on",
-        is_used=dependencies.has_new_spelling,
+        is_used=dependencies.uses_new_syntax,
     ),
     Feature(
         name="newer spellings of rollouts",
         schema=3,
         label="skep.rollout",
-        is_used=policy.has_new_spelling,
+        is_used=policy.uses_new_syntax,
     ),
     Feature(name="delayed stops", schema=3, label="skep.stop-delay"),
     Feature(name="HTTP routes", schema=3, label="skep.http"),
@@ -110,7 +110,7 @@ FEATURES: Final = (
         name="rollouts of global services",
         schema=3,
         label="skep.rollout.strategy",
-        is_used=policy.is_staged_global,
+        is_used=policy.is_global_rollout,
     ),
 )
 

@@ -20,11 +20,11 @@ class LeaderTime:
         self._ahead_ns = 0
         self._since_ns = 0
 
-    def note(self, timestamp_ns: int) -> None:
+    def observe(self, timestamp_ns: int) -> None:
         """Record another leader's timestamp."""
         self._newest_ns = max(self._newest_ns, timestamp_ns)
 
-    def at(self, clock_ns: int) -> int:
+    def now_ns(self, clock_ns: int) -> int:
         """Return the time for a reading of this manager's own clock."""
         elapsed_ns = max(clock_ns - self._since_ns, 0)
         ahead_ns = max(self._ahead_ns - elapsed_ns // _SLEW_DIVISOR, self._newest_ns - clock_ns, 0)

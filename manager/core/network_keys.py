@@ -28,7 +28,7 @@ ROTATION_LABEL = "skep.overlay.key-rotation"
 _SUBSYSTEM = "ipsec"
 _DEFAULT_ROTATION_S = 12 * 3600
 _MIN_ROTATION_S = 5
-_WORN_ROTATION_S = 60
+_OVERUSED_ROTATION_S = 60
 _UNITS_S = {"s": 1, "m": 60, "h": 3600}
 _NS = 1_000_000_000
 NEVER_NS = -1
@@ -48,7 +48,7 @@ def keys_of(cluster: Cluster | None) -> tuple[NetworkKey, ...]:
     return tuple(sorted(ipsec_keys, key=lambda key: key.clock, reverse=True))
 
 
-def due_ns(cluster: Cluster, *, is_needed: bool, is_worn: bool = False) -> int:
+def due_ns(cluster: Cluster, *, is_needed: bool, is_overused: bool = False) -> int:
     """Return when the next rotation is due: 0 for now, NEVER_NS for none.
 
     Keys that have encrypted many packets are worn: they rotate as soon as all nodes can have the
@@ -60,7 +60,10 @@ def due_ns(cluster: Cluster, *, is_needed: bool, is_worn: bool = False) -> int:
     if len(keys) < KEYRING_SIZE:
         return 0
     interval_s = rotation_s(cluster.spec)
-    return keys[0].created_ns + (min(interval_s, _WORN_ROTATION_S) if is_worn else interval_s) * _NS
+    return (
+        keys[0].created_ns
+        + (min(interval_s, _OVERUSED_ROTATION_S) if is_overused else interval_s) * _NS
+    )
 
 
 def rotate_keys(

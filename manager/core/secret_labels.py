@@ -80,15 +80,15 @@ def check_named_secrets(view: View | Transaction, labels: Labels, stored: Labels
         _validate(label, secret, labels)
 
 
-def label_users(view: View | Transaction, secret: Secret) -> list[str]:
+def find_label_referrers(view: View | Transaction, secret: Secret) -> list[str]:
     """Return the names of the services whose labels name a secret; "(the swarm)" for its labels."""
-    return sorted({user for user, _, _ in _iter_uses(view, secret)})
+    return sorted({referrer for referrer, _, _ in _iter_uses(view, secret)})
 
 
 def check_new_version(view: View | Transaction, secret: Secret) -> None:
     """Reject a secret's content if a label that names it cannot use it. Errors: InvalidSpec."""
-    for user, label, labels in _iter_uses(view, secret):
-        _validate(label, secret, labels, f" of {user}")
+    for referrer, label, labels in _iter_uses(view, secret):
+        _validate(label, secret, labels, f" of {referrer}")
 
 
 def _validate(label: str, secret: Secret, labels: Labels, owner: str = "") -> None:
@@ -113,10 +113,10 @@ def _iter_references(labels: Labels) -> Iterator[tuple[str, str]]:
 
 def _iter_uses(view: View | Transaction, secret: Secret) -> Iterator[tuple[str, str, Labels]]:
     """Yield the user's name, the label and all of the user's labels, for each use of a secret."""
-    users = [(s.spec.Name, s.spec.Labels) for s in view.services if not s.is_removed]
-    users += [("(the swarm)", cluster.spec.Labels) for cluster in view.clusters]
-    for user, labels in users:
+    referrers = [(s.spec.Name, s.spec.Labels) for s in view.services if not s.is_removed]
+    referrers += [("(the swarm)", cluster.spec.Labels) for cluster in view.clusters]
+    for referrer, labels in referrers:
         for label, name in _iter_references(labels):
             named = find_secret(view, labels, name)
             if named is not None and named.id == secret.id:
-                yield user, label, labels
+                yield referrer, label, labels

@@ -10,7 +10,7 @@ from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 
 
-def needed_specs(view: View | Transaction, service: Service) -> list[ServiceSpec]:
+def specs_in_use(view: View | Transaction, service: Service) -> list[ServiceSpec]:
     """Return a service's spec, and the spec that the managers return to if its update fails.
 
     The previous spec of a finished update is not needed: as in Docker, users remove its secrets,
@@ -26,9 +26,9 @@ def needed_specs(view: View | Transaction, service: Service) -> list[ServiceSpec
     return [service.spec]
 
 
-def needed_task_specs(view: View | Transaction, service: Service) -> list[TaskSpec]:
-    """Return the task templates of `needed_specs`, and those of older tasks that should run."""
-    specs = [spec.TaskTemplate for spec in needed_specs(view, service)]
+def task_specs_in_use(view: View | Transaction, service: Service) -> list[TaskSpec]:
+    """Return the task templates of `specs_in_use`, and those of older tasks that should run."""
+    specs = [spec.TaskTemplate for spec in specs_in_use(view, service)]
     return [*specs, *_older_task_specs(view, service)] if specs else []
 
 

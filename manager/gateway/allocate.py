@@ -44,7 +44,7 @@ class GatewayAllocator:
 
     def on_event(self, event: StoreEvent, view: View) -> None:
         """Schedule the nodes that a change affects. Pass the change to the allocation first."""
-        is_gone = event.action is Action.REMOVE
+        is_deleted = event.action is Action.REMOVE
         match event.object:
             case Task() as task if task.networks:
                 is_new = is_member(task) and (event.old is None or not is_member(event.old))
@@ -52,15 +52,15 @@ class GatewayAllocator:
                     self._due.add(task.node_id)
             case Service() as service:
                 before = self._networks.of_service(service.id)
-                if self._networks.note_service(view, service, is_gone=is_gone):
+                if self._networks.record_service(view, service, is_deleted=is_deleted):
                     self._due.update(node.id for node in view.nodes)
-                if not is_gone:
+                if not is_deleted:
                     unneeded = before - self._networks.of_service(service.id)
                     self._linger_until_s |= dict.fromkeys(unneeded, self._clock.now_s() + _LINGER_S)
             case Network() as network:
                 if network.spec.Ingress:
                     self._networks = GatewayNetworks(view, self._allocation.ingress_id)
-                if network.spec.Ingress or is_gone:
+                if network.spec.Ingress or is_deleted:
                     self._due.update(node.id for node in view.nodes)
             case Node() as node if event.old is None:
                 self._due.add(node.id)

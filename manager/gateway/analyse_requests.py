@@ -11,7 +11,7 @@ import structlog
 from api.errors import Unavailable
 from api.types.gateway import SideCount
 from manager.core.rollout.changes import apply_verdict
-from manager.core.rollout.machine import Verdict, may_fail
+from manager.core.rollout.machine import Verdict, counts_failed_checks
 from manager.gateway.core.reports import GatewayReports
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
@@ -52,7 +52,7 @@ class RequestAnalysisLoop:
             return
         for node_id, instance, entries in counts:
             judge.add(node_id, instance, entries, int(self._clock.now_s() * 1e9))
-        if may_fail(rollout) and (failure := judge.failure()):
+        if counts_failed_checks(rollout) and (failure := judge.failure()):
             log.warning("rollout.requests_failed", service_id=service_id, why=failure)
             verdict = Verdict(failure=failure)
             await self._store.update(partial(apply_verdict, rollout=rollout, verdict=verdict))

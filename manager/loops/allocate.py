@@ -69,27 +69,27 @@ class AllocateLoop:
 
     def on_event(self, event: StoreEvent) -> None:
         """Record new requests, and released allocations."""
-        is_gone = event.action is Action.REMOVE
+        is_deleted = event.action is Action.REMOVE
         match event.object:
             case Service() as service:
-                self._on_service_event(service, is_gone=is_gone)
-            case Task() as task if is_gone or not has_same_allocations(event.old, task):
-                self._allocation.note_task(task, is_gone=is_gone)
-                if not is_gone and _is_new(task):
+                self._on_service_event(service, is_deleted=is_deleted)
+            case Task() as task if is_deleted or not has_same_allocations(event.old, task):
+                self._allocation.record_task(task, is_deleted=is_deleted)
+                if not is_deleted and _is_new(task):
                     self._tasks[task.id] = None
-                elif is_gone and self._service_errors:
+                elif is_deleted and self._service_errors:
                     self._retry_failed()
             case Network() as network:
-                self._allocation.note_network(network, is_gone=is_gone)
+                self._allocation.record_network(network, is_deleted=is_deleted)
                 if network.spec.Ingress:
                     view = self._store.view()
                     self._schedule_services(view)
                     self._nodes.update((node.id, None) for node in view.nodes)
             case Node() as node:
-                self._allocation.note_node(node, is_gone=is_gone)
-                if is_gone:
+                self._allocation.record_node(node, is_deleted=is_deleted)
+                if is_deleted:
                     self._node_errors.pop(node.id, None)
-                elif not self._allocation.is_node_complete(node):
+                elif not self._allocation.is_node_allocated(node):
                     self._nodes[node.id] = None
         self._gateways.on_event(event, self._store.view())
 
@@ -110,15 +110,15 @@ class AllocateLoop:
 
     def _schedule_services(self, view: View) -> None:
         for service in view.services:
-            if not service.is_removed and not self._allocation.is_complete(service):
+            if not service.is_removed and not self._allocation.is_service_allocated(service):
                 self._services[service.id] = None
 
-    def _on_service_event(self, service: Service, *, is_gone: bool) -> None:
-        self._allocation.note_service(service, is_gone=is_gone)
-        if is_gone or service.is_removed:
+    def _on_service_event(self, service: Service, *, is_deleted: bool) -> None:
+        self._allocation.record_service(service, is_deleted=is_deleted)
+        if is_deleted or service.is_removed:
             self._service_errors.pop(service.id, None)
             self._retry_failed()
-        elif not self._allocation.is_complete(service):
+        elif not self._allocation.is_service_allocated(service):
             self._services[service.id] = None
         else:
             self._service_errors.pop(service.id, None)
@@ -139,7 +139,11 @@ class AllocateLoop:
         view = self._store.view()
         for service_id in ids:
             service = view.services.get(service_id)
-            if service is None or service.is_removed or self._allocation.is_complete(service):
+            if (
+                service is None
+                or service.is_removed
+                or self._allocation.is_service_allocated(service)
+            ):
                 continue
             try:
                 endpoint = self._allocation.plan_service(service)
@@ -158,7 +162,7 @@ class AllocateLoop:
         view = self._store.view()
         for node_id in ids:
             node = view.nodes.get(node_id)
-            if node is None or self._allocation.is_node_complete(node):
+            if node is None or self._allocation.is_node_allocated(node):
                 continue
             try:
                 yield _node_change(node_id, self._allocation.plan_node(node))
@@ -195,7 +199,7 @@ class AllocateLoop:
         return replace(task, networks=attachments, status=status)
 
     def _allocate_task(self, task: Task, service: Service) -> Task:
-        if not self._allocation.is_complete(service):
+        if not self._allocation.is_service_allocated(service):
             return _with_error(task, self._service_errors.get(service.id, ""))
         if not needs_addresses(task, service):
             return _with_error(allocate_task(task, service), "")

@@ -14,7 +14,12 @@ from manager.core.objects.service import Service
 from manager.core.rollout.changes import apply_verdict, describe, split_sides
 from manager.core.rollout.checks import uses_stable, with_tasks
 from manager.core.rollout.connections import ConnectionReports
-from manager.core.rollout.machine import Verdict, is_watched, may_fail, needs_smoke_test
+from manager.core.rollout.machine import (
+    Verdict,
+    counts_failed_checks,
+    is_monitored,
+    needs_smoke_test,
+)
 from manager.core.rollout.outcomes import (
     WEBHOOK,
     CheckOutcome,
@@ -80,7 +85,7 @@ class AnalysisLoop:
             if rollout.analysis is not None
             and rollout.analysis.is_required
             # A global service's share grows while a step starts, which can take long.
-            and (may_fail(rollout) if rollout.is_global else is_watched(rollout))
+            and (counts_failed_checks(rollout) if rollout.is_global else is_monitored(rollout))
         ]
         self._due_s = {service_id: self._due_s.get(service_id, 0.0) for service_id in watched}
 
@@ -161,7 +166,7 @@ class AnalysisLoop:
         """Return the verdict on connections; without traffic there are none to fail."""
         if analysis.connections is None or not rollout.share:
             return PASSED
-        early = Verdict(is_early=analysis.connections.is_required)
+        early = Verdict(is_pending=analysis.connections.is_required)
         return self._connections.verdicts.get(rollout.id, early)
 
     async def _check(

@@ -16,7 +16,7 @@ from manager.core.rollout.connections import (
     ConnectionTally,
     TaskSides,
 )
-from manager.core.rollout.machine import is_watched
+from manager.core.rollout.machine import is_monitored
 from manager.core.rollout.results import CheckResultCache
 from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
@@ -64,7 +64,7 @@ class ConnectionAnalysisLoop:
         judged = {
             rollout.id: rollout.since_ns
             for rollout in watched
-            if is_watched(rollout) and rollout.share
+            if is_monitored(rollout) and rollout.share
         }
         for service_id, trial in [*self._trials.items()]:
             if judged.get(service_id) != trial.since_ns:
@@ -116,7 +116,7 @@ def _group_tasks(view: View, rollout: Rollout, analysis: Analysis, now_ns: int) 
     warmed_up_ns = now_ns - analysis.interval_ns
     warmed_up = frozenset(task.id for task in new if 0 < task.running_ns <= warmed_up_ns)
     return TaskSides(
-        new=warmed_up,
-        young=frozenset(task.id for task in new) - warmed_up,
-        old=frozenset(task.id for task in old),
+        canary=warmed_up,
+        warming_up=frozenset(task.id for task in new) - warmed_up,
+        stable=frozenset(task.id for task in old),
     )

@@ -60,32 +60,34 @@ class NetworkKeyLoop:
         left_s = _seconds_until_due(cluster, self._now_ns(), is_needed=_is_needed(view))
         if left_s > 0:
             return min(left_s, _MAX_SLEEP_S) if left_s != NEVER else NEVER
-        await self._rotate(is_worn=False)
+        await self._rotate(is_overused=False)
         return 0.0
 
     async def renew(self) -> None:
         """Rotate the keys early, unless they have just changed: a node has exhausted its own."""
-        await self._rotate(is_worn=True)
+        await self._rotate(is_overused=True)
 
-    async def _rotate(self, *, is_worn: bool) -> None:
+    async def _rotate(self, *, is_overused: bool) -> None:
         secrets = [self._new_secret() for _ in range(KEYRING_SIZE)]
-        clock = await self._store.update(lambda tx: _rotate_if_due(tx, secrets, is_worn=is_worn))
-        log.info("network_keys.changed", clock=clock, is_worn=is_worn)
+        clock = await self._store.update(
+            lambda tx: _rotate_if_due(tx, secrets, is_overused=is_overused)
+        )
+        log.info("network_keys.changed", clock=clock, is_overused=is_overused)
 
 
-def _rotate_if_due(tx: Transaction, secrets: Sequence[bytes], *, is_worn: bool) -> int:
+def _rotate_if_due(tx: Transaction, secrets: Sequence[bytes], *, is_overused: bool) -> int:
     cluster = next(iter(tx.clusters))
     is_needed = _is_needed(tx)
-    if _seconds_until_due(cluster, tx.now_ns, is_needed=is_needed, is_worn=is_worn) <= 0:
+    if _seconds_until_due(cluster, tx.now_ns, is_needed=is_needed, is_overused=is_overused) <= 0:
         cluster = rotate_keys(cluster, tx.now_ns, secrets, is_needed=is_needed)
         tx.clusters.update(cluster)
     return cluster.network_key_clock
 
 
 def _seconds_until_due(
-    cluster: Cluster, now_ns: int, *, is_needed: bool, is_worn: bool = False
+    cluster: Cluster, now_ns: int, *, is_needed: bool, is_overused: bool = False
 ) -> float:
-    at_ns = due_ns(cluster, is_needed=is_needed, is_worn=is_worn)
+    at_ns = due_ns(cluster, is_needed=is_needed, is_overused=is_overused)
     return NEVER if at_ns == NEVER_NS else (at_ns - now_ns) / _NS
 
 

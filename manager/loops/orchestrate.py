@@ -19,7 +19,7 @@ from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import Action
 from manager.core.orchestrator.apply_actions import apply_action
 from manager.core.orchestrator.reconcile import reconcile
-from manager.core.orchestrator.view import is_away
+from manager.core.orchestrator.view import is_temporarily_down
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action as Change
 from manager.core.store.query import View
@@ -256,7 +256,7 @@ class OrchestrateLoop:
         Such a task stays on its node while it fits no other.
         """
         view = self._store.view()
-        for node in filter(is_away, self._nodes.values()):
+        for node in filter(is_temporarily_down, self._nodes.values()):
             for task in view.tasks.by(node=node.id):
                 if task.service_id and task.desired_state <= TaskState.COMPLETE:
                     self._queue.add(task.service_id)

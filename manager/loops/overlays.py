@@ -11,10 +11,10 @@ from manager.core.dispatcher.node_status import is_awaited
 from manager.core.dispatcher.overlays import (
     DirtySet,
     OverlayAssignments,
-    dirty_by_gateway,
-    dirty_by_node,
-    dirty_by_service,
-    dirty_by_task,
+    dirty_sets_for_gateway,
+    dirty_sets_for_node,
+    dirty_sets_for_service,
+    dirty_sets_for_task,
 )
 from manager.core.network_keys import is_encrypted, keys_of
 from manager.core.objects.cluster import Cluster
@@ -80,15 +80,17 @@ class OverlayLoop:
         """Queue a change for the nodes that need it."""
         if not isinstance(event.object, Task):
             for affected in affected_services(self._store.view(), event):
-                self._enqueue(dirty_by_service(affected, self._ingress_id))
+                self._enqueue(dirty_sets_for_service(affected, self._ingress_id))
         match event.object:
             case Task() as task:
                 is_gone = event.action is Action.REMOVE
-                self._enqueue(dirty_by_task(event.old, task, is_gone=is_gone), task.node_id)
+                self._enqueue(
+                    dirty_sets_for_task(event.old, task, is_deleted=is_gone), task.node_id
+                )
             case Service() as service:
-                self._enqueue(dirty_by_service(service, self._ingress_id))
+                self._enqueue(dirty_sets_for_service(service, self._ingress_id))
                 if event.old is not None:
-                    self._enqueue(dirty_by_service(event.old, self._ingress_id))
+                    self._enqueue(dirty_sets_for_service(event.old, self._ingress_id))
             case Network() as network:
                 if network.spec.Ingress:
                     self.resync(self._store.view())
@@ -97,7 +99,7 @@ class OverlayLoop:
             case Node() as node:
                 is_gone = event.action is Action.REMOVE
                 before, after = (node, None) if is_gone else (event.old, node)
-                self._enqueue(dirty_by_gateway(before, after), node.id)
+                self._enqueue(dirty_sets_for_gateway(before, after), node.id)
                 self._on_node_event(None if is_gone else event.old, node)
             case Cluster() as cluster if keys_of(cluster) != keys_of(event.old):
                 networks = self._store.view().networks
@@ -173,7 +175,7 @@ class OverlayLoop:
         self._outboxes[node_id] = outbox
         try:
             while True:
-                outbox.sent = OverlayAssignments(node_id, takes_targets=takes_targets)
+                outbox.sent = OverlayAssignments(node_id, supports_target_deltas=takes_targets)
                 yield outbox.next_update({}, self._store.view(), is_complete=True)
                 while (touched := await outbox.next_batch()) is not None:
                     update = outbox.next_update(touched, self._store.view())
@@ -196,7 +198,7 @@ class OverlayLoop:
         )
         if not has_moved and is_up(old) is is_up(node):
             return
-        touched = dirty_by_node(self._store.view(), node, has_moved=has_moved)
+        touched = dirty_sets_for_node(self._store.view(), node, has_moved=has_moved)
         if self._ingress_id and has_moved:
             touched.setdefault(self._ingress_id, DirtySet()).members.add(node.id)
         self._enqueue(touched, node.id)

@@ -14,7 +14,7 @@ from manager.core.objects.rollout import Rollout
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import update_policy
 from manager.core.orchestrator.draft import slot_of
-from manager.core.orchestrator.enforcer import UNFIT
+from manager.core.orchestrator.enforcer import CONSTRAINTS_NOT_MET
 from manager.core.orchestrator.replicated import replicas_of
 from manager.core.rollout.changes import describe, split_sides, store_rollout
 from manager.core.rollout.failures import failed_tasks
@@ -108,13 +108,15 @@ def count_tasks(view: View, rollout: Rollout) -> TaskCounts:
     """
     service = view.services.need(rollout.id)
     new, _ = split_sides(view, service)
-    failed = failed_tasks(new, rollout.watched_ns)
+    failed = failed_tasks(new, rollout.attempt_started_ns)
     replicas, ready = replicas_of(service.spec), sum(map(is_target, new))
     if rollout.is_global:
         node_ids = {node.id for node in rollout_nodes(service, view.nodes)}
         replicas = len(node_ids)
         ready = len(node_ids & {task.node_id for task in new if is_target(task)})
-        failed = [task for task in failed if task.status.Err != UNFIT]  # its node has changed
+        failed = [
+            task for task in failed if task.status.Err != CONSTRAINTS_NOT_MET
+        ]  # its node has changed
     ratio = update_policy(service.spec, is_rollback=False).max_failure_ratio
     are_too_many = len({slot_of(task) for task in failed}) > ratio * desired_canaries(
         rollout, replicas

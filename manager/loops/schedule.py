@@ -96,7 +96,7 @@ class ScheduleLoop:
             if task is None:
                 self._scheduler.remove_task(task_id)
             else:
-                self._scheduler.forget(task)
+                self._scheduler.undo_decision(task)
 
 
 def _decisions_change(

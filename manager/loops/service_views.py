@@ -34,7 +34,7 @@ def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -
         log_driver=cluster.spec.TaskDefaults.LogDriver if cluster is not None else None,
         history_limit=DEFAULT_HISTORY if limit is None else limit,
         is_rebalanced=rollout is None and is_rebalanced(view, service),
-        waits_for="" if service.is_removed else describe_unmet_dependencies(view, service),
+        unmet_dependencies="" if service.is_removed else describe_unmet_dependencies(view, service),
         rollout=rollout,
         stable=None if rollout is None else stable_service(view, service, rollout),
         aborted_ns=aborted_ns(view, service),

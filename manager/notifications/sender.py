@@ -99,7 +99,7 @@ class NotificationSender:
         address, secret, form = (labels.label_value(settings, name) for name in labels.LABELS)
         parse = partial(labels.parse_receiver_secret, labels=settings)
         credentials = read_credentials(view, settings, secret, parse)
-        address = credentials.address or address
+        address = credentials.url or address
         body = render(
             choose_format(form, address), service, notification, self._result(notification)
         )

@@ -74,7 +74,7 @@ class ReplicatedStore:
 
     def now_ns(self) -> int:
         """Return the time to stamp changes with, which is never before any earlier stamp."""
-        return self._time.at(self._clock_ns())
+        return self._time.now_ns(self._clock_ns())
 
     # Reading
 
@@ -196,7 +196,7 @@ class ReplicatedStore:
 
     def _apply(self, index: int, data: bytes) -> ApplyResult:
         command = decode_command(data)
-        self._time.note(command.time_ns)
+        self._time.observe(command.time_ns)
         return apply(self._state, command, index, self._reader)
 
     def snapshot(self) -> Iterator[bytes]:

@@ -81,7 +81,7 @@ async def test_new_log_is_empty_and_knows_its_member(path: Path) -> None:
 
 
 async def test_entries_and_hard_state_are_read_back(path: Path) -> None:
-    change = Entry(term=2, index=3, kind=EntryKind.CHANGE, data=b"change", key=b"the key")
+    change = Entry(term=2, index=3, kind=EntryKind.CONF_CHANGE, data=b"change", key=b"the key")
     async with open_storage(path) as (log, _):
         await log.write(WriteBatch(entries(1, 2), HardState(term=2, vote=RAFT_ID, commit=1)))
         await log.write(WriteBatch([change]))

@@ -18,7 +18,7 @@ from manager.core.raft.messages import (
     MessageKind,
     Snapshot,
     SnapshotMeta,
-    decode_change,
+    decode_conf_change,
 )
 from manager.core.raft.raft import Raft
 from manager.core.raft.ready import Ready
@@ -179,8 +179,8 @@ class RaftGroup:
         _store(self.logs[id_], ready)
         for entry in ready.committed:
             self.applied[id_].append(entry)
-            if entry.kind is EntryKind.CHANGE:
-                conf = member.apply_conf_change(decode_change(entry.data))
+            if entry.kind is EntryKind.CONF_CHANGE:
+                conf = member.apply_conf_change(decode_conf_change(entry.data))
                 if self.creates_snapshots and self.logs[id_].first_index() > 1:
                     self.logs[id_].create_snapshot(entry.index, conf, b"")
         self.reads[id_] += [(read.index, read.context) for read in ready.read_states]

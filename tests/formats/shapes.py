@@ -57,6 +57,7 @@ RENAMED: Mapping[str, str] = {
     "HistoryRecord": "PastBuild",
     "HistoryExport": "PastExport",
     "HistoryProvenance": "PastProvenance",
+    "LastAllocated": "LastGiven",
     "MemberAddress": "Seat",
     "PortRequest": "Wanted",
     "VxlanTunnel": "Tunnel",

@@ -9,8 +9,8 @@ from manager.core.raft.members import Configuration
 from manager.core.raft.messages import (
     LOCAL_APPEND,
     LOCAL_APPLY,
-    ChangeKind,
     ConfChange,
+    ConfChangeKind,
     ConfChangeSingle,
     Entry,
     EntryKind,
@@ -18,7 +18,7 @@ from manager.core.raft.messages import (
     Message,
     MessageKind,
     Snapshot,
-    decode_change,
+    decode_conf_change,
 )
 from manager.core.raft.ready import Ready
 from manager.core.raft.status import PeerStatus, ProgressKind, RaftRole
@@ -60,10 +60,10 @@ _PROGRESS = {
     ProgressKind.SNAPSHOT: "StateSnapshot",
 }
 _LETTERS = {
-    "v": ChangeKind.ADD_VOTER,
-    "l": ChangeKind.ADD_LEARNER,
-    "r": ChangeKind.REMOVE,
-    "u": ChangeKind.UPDATE,
+    "v": ConfChangeKind.ADD_VOTER,
+    "l": ConfChangeKind.ADD_LEARNER,
+    "r": ConfChangeKind.REMOVE,
+    "u": ConfChangeKind.UPDATE,
 }
 _LETTER_OF = {kind: letter for letter, kind in _LETTERS.items()}
 _LOCAL = {LOCAL_APPEND: "AppendThread", LOCAL_APPLY: "ApplyThread"}
@@ -78,7 +78,7 @@ def describe_entry(entry: Entry) -> str:
     """Return an entry as term/index, kind, content."""
     if entry.kind is EntryKind.NORMAL:
         return f"{entry.term}/{entry.index} EntryNormal {json.dumps(entry.data.decode())}"
-    change = decode_change(entry.data)
+    change = decode_conf_change(entry.data)
     name = "EntryConfChange" if change.context == OLDER_FORM else "EntryConfChangeV2"
     return " ".join([f"{entry.term}/{entry.index} {name}", *_describe_steps(change)])
 
@@ -174,7 +174,7 @@ def _describe_peer(peer: PeerStatus) -> str:
     parts += ["learner"] * peer.is_learner + ["paused"] * peer.is_paused
     if peer.pending_snapshot:
         parts.append(f"pendingSnap={peer.pending_snapshot}")
-    parts += ["inactive"] * (not peer.is_active)
+    parts += ["inactive"] * (not peer.is_recently_active)
     if peer.inflight:
         parts.append(f"inflight={peer.inflight}" + "[full]" * peer.is_inflight_full)
     return " ".join(parts)

@@ -14,6 +14,7 @@ from manager.core.raft.messages import (
     LOCAL_APPEND,
     LOCAL_APPLY,
     ConfChange,
+    ConfChangeTransition,
     ConfState,
     Entry,
     EntryKind,
@@ -22,8 +23,7 @@ from manager.core.raft.messages import (
     MessageKind,
     Snapshot,
     SnapshotMeta,
-    Transition,
-    encode_change,
+    encode_conf_change,
 )
 from tests.sim.describe import (
     KINDS_BY_NAME,
@@ -105,7 +105,7 @@ class Interpreter:
             has_pre_vote=command.is_set("prevote"),
             read_mode=ReadMode(command.value("read-only", "safe")),
             is_async_storage=command.is_set("async-storage-writes"),
-            validates_changes=not command.is_set("disable-conf-change-validation"),
+            validates_conf_changes=not command.is_set("disable-conf-change-validation"),
             steps_down_on_removal=command.is_set("step-down-on-removal"),
         )
 
@@ -142,10 +142,10 @@ class Interpreter:
         id_ = command.ids()[0]
         change = ConfChange(
             changes=parse_changes(command.input),
-            transition=Transition[command.value("transition", "auto").upper()],
+            transition=ConfChangeTransition[command.value("transition", "auto").upper()],
             context=OLDER_FORM if command.is_set("v1") else b"",
         )
-        entry = Entry(kind=EntryKind.CHANGE, data=encode_change(change))
+        entry = Entry(kind=EntryKind.CONF_CHANGE, data=encode_conf_change(change))
         self._nodes[id_].raft.step(
             Message(kind=MessageKind.PROPOSE, to=id_, sender=id_, entries=(entry,))
         )

@@ -12,7 +12,7 @@ from manager.core.raft.messages import (
     Message,
     Snapshot,
     SnapshotMeta,
-    decode_change,
+    decode_conf_change,
 )
 from manager.core.raft.raft import Raft
 
@@ -64,8 +64,8 @@ class ScriptedNode:
             last = self.log.history[-1]
             conf: ConfState = last.meta.conf
             data = entry.data
-            if entry.kind is EntryKind.CHANGE:
-                change = decode_change(entry.data)
+            if entry.kind is EntryKind.CONF_CHANGE:
+                change = decode_conf_change(entry.data)
                 conf = self.raft.apply_conf_change(change)
                 data = change.context
             meta = SnapshotMeta(index=entry.index, term=entry.term, conf=conf)

@@ -8,7 +8,7 @@ from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.core.allocator.vips import is_on_ingress
 from manager.core.objects.task import Task
-from manager.core.specs_in_use import needed_specs
+from manager.core.specs_in_use import specs_in_use
 from manager.core.store.tables import NETWORKS
 from manager.core.store.transaction import Transaction
 
@@ -22,7 +22,7 @@ async def remove_network(env: ClusterEnv, ref: str) -> None:
     def change(tx: Transaction) -> None:
         network = resolve(NETWORKS, tx.networks, ref)
         for service in tx.services:
-            for spec in needed_specs(tx, service):
+            for spec in specs_in_use(tx, service):
                 if network.spec.Ingress and is_on_ingress(spec):
                     raise IngressUsed(service.id)
                 attachments = (*spec.TaskTemplate.Networks, *spec.Networks)

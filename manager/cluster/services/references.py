@@ -19,7 +19,7 @@ from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.secret_labels import check_named_secrets
-from manager.core.specs_in_use import needed_specs
+from manager.core.specs_in_use import specs_in_use
 from manager.core.store.tables import NETWORKS
 from manager.core.store.transaction import Transaction
 from manager.core.validate.networks import NODE_LOCAL_DRIVERS
@@ -111,7 +111,7 @@ def _check_against(
 def _published_ports(tx: Transaction, service: Service) -> Iterable[PortConfig]:
     """Return a service's published ports, and those that a rollback would restore."""
     ports = [*service.endpoint.Ports]
-    for spec in needed_specs(tx, service):
+    for spec in specs_in_use(tx, service):
         ports += [] if spec.EndpointSpec is None else spec.EndpointSpec.Ports
         ports += health_ports(spec)
     return (port for port in ports if port.PublishedPort)

@@ -11,7 +11,7 @@ from manager.core.allocator.networks import is_address_visible
 from manager.core.cluster_network import find_network, network_to_api
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task as StoredTask
-from manager.core.orchestrator.view import is_away
+from manager.core.orchestrator.view import is_temporarily_down
 from manager.core.store.query import View
 from process.times import to_api_time
 
@@ -25,7 +25,7 @@ def to_api(task: StoredTask, view: View) -> Task:
         UpdatedAt=to_api_time(task.meta.updated_ns),
         Spec=task.spec,
         ServiceID=task.service_id,
-        Slot=task.shown_slot,
+        Slot=task.api_slot,
         NodeID=task.node_id,
         Status=_status_of(task, view.nodes.get(task.node_id)),
         DesiredState=task.desired_state,
@@ -55,7 +55,7 @@ def _status_of(task: StoredTask, node: Node | None) -> TaskStatus:
     It may still run there, but clients that count tasks would assume that it serves.
     """
     should_run = task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
-    if node is None or not should_run or not is_away(node):
+    if node is None or not should_run or not is_temporarily_down(node):
         return task.status
     name = node.description.Hostname or node.id
     reason = f"node {name} is down, and the task fits no other node"

@@ -39,9 +39,9 @@ class AddressAllocator:
         self._networks: dict[str, tuple[str, list[_Pool]]] = {}
         self._owned: dict[str, Attachments] = {}
         for network in networks:
-            self.add(network)
+            self.add_network(network)
 
-    def add(self, network: Network) -> None:
+    def add_network(self, network: Network) -> None:
         """Register a network's address pools, unless they are registered already."""
         if network.id in self._networks:
             return
@@ -49,7 +49,7 @@ class AddressAllocator:
         pools = [_Pool(config) for config in configs if config.Subnet]
         self._networks[network.id] = network.spec.Name, pools
 
-    def drop(self, network_id: str) -> None:
+    def remove_network(self, network_id: str) -> None:
         """Stop allocating addresses of a network."""
         self._networks.pop(network_id, None)
 

@@ -17,7 +17,7 @@ from api.types.tasks import TaskState
 from manager.core.allocator.addresses import AddressAllocator
 from manager.core.allocator.node_local import NODE_LOCAL
 from manager.core.allocator.ports import PortAllocator
-from manager.core.allocator.services import allocate_endpoint, is_allocated
+from manager.core.allocator.services import allocate_endpoint, has_allocated_ports
 from manager.core.allocator.tasks import attachments_of_task
 from manager.core.allocator.vips import (
     allocate_vips,
@@ -37,11 +37,11 @@ def has_same_allocations(old: Task | None, task: Task) -> bool:
     """Return whether a changed task still has the same allocations."""
     if old is None or old.networks is not task.networks:
         return False
-    waiting, last = TaskState.NEW, TaskState.RUNNING.rank
+    unallocated, running_rank = TaskState.NEW, TaskState.RUNNING.rank
     return (
-        old.status.State.rank <= last
-        and task.status.State.rank <= last
-        and task.status.State is not waiting
+        old.status.State.rank <= running_rank
+        and task.status.State.rank <= running_rank
+        and task.status.State is not unallocated
     )
 
 
@@ -61,38 +61,38 @@ class Allocation:
         self.addresses = AddressAllocator(view.networks)
         self.ingress_id = ""
         for network in view.networks:
-            self.note_network(network)
+            self.record_network(network)
         for service in services:
             self.addresses.reserve(service.id, vips_by_network(service.endpoint.VirtualIPs))
         for task in view.tasks:
-            self.note_task(task)
+            self.record_task(task)
         for node in view.nodes:
-            self.note_node(node)
+            self.record_node(node)
 
-    def note_network(self, network: Network, *, is_gone: bool = False) -> None:
+    def record_network(self, network: Network, *, is_deleted: bool = False) -> None:
         """Record a new or removed network."""
-        if is_gone:
-            self.addresses.drop(network.id)
+        if is_deleted:
+            self.addresses.remove_network(network.id)
         else:
-            self.addresses.add(network)
-        if network.spec.Ingress and (not is_gone or self.ingress_id == network.id):
-            self.ingress_id = "" if is_gone else network.id
+            self.addresses.add_network(network)
+        if network.spec.Ingress and (not is_deleted or self.ingress_id == network.id):
+            self.ingress_id = "" if is_deleted else network.id
 
-    def note_service(self, service: Service, *, is_gone: bool = False) -> None:
+    def record_service(self, service: Service, *, is_deleted: bool = False) -> None:
         """Record a service's current allocations; a removed service releases its own."""
-        if is_gone or service.is_removed:
+        if is_deleted or service.is_removed:
             self.ports.release(service.id)
             self.addresses.release(service.id)
         else:
             self.ports.reserve(service, service.endpoint)
             self.addresses.reserve(service.id, vips_by_network(service.endpoint.VirtualIPs))
 
-    def note_task(self, task: Task, *, is_gone: bool = False) -> None:
+    def record_task(self, task: Task, *, is_deleted: bool = False) -> None:
         """Record a task's addresses; an ended task releases them.
 
         An orphaned task keeps its addresses: it may still be running.
         """
-        if is_gone or TaskState.RUNNING < task.status.State < TaskState.ORPHANED:
+        if is_deleted or TaskState.RUNNING < task.status.State < TaskState.ORPHANED:
             self.addresses.release(task.id)
         elif task.networks:
             attachments = {
@@ -102,19 +102,19 @@ class Allocation:
             }
             self.addresses.reserve(task.id, attachments)
 
-    def note_node(self, node: Node, *, is_gone: bool = False) -> None:
+    def record_node(self, node: Node, *, is_deleted: bool = False) -> None:
         """Record a node's addresses; a removed node releases them."""
         for owner, owned in (node.id, node.networks), (gateway_id(node.id), node.gateway_networks):
             attachments = (
-                {} if is_gone else {network.network_id: network.addresses for network in owned}
+                {} if is_deleted else {network.network_id: network.addresses for network in owned}
             )
             self.addresses.reserve(owner, attachments)
 
-    def is_complete(self, service: Service) -> bool:
+    def is_service_allocated(self, service: Service) -> bool:
         """Return whether the service has all allocations that its spec needs."""
         if is_on_ingress(service.spec) and not self.ingress_id:
             return False
-        return is_allocated(service) and has_vips(service, self.ingress_id)
+        return has_allocated_ports(service) and has_vips(service, self.ingress_id)
 
     def plan_service(self, service: Service) -> Endpoint:
         """Allocate the ports and addresses in a service's spec; return its endpoint.
@@ -182,7 +182,7 @@ class Allocation:
         addresses = self.addresses.allocate(node.id, self.ingress_id)
         return [TaskNetwork(network_id=self.ingress_id, addresses=addresses)]
 
-    def is_node_complete(self, node: Node) -> bool:
+    def is_node_allocated(self, node: Node) -> bool:
         """Return whether the node has addresses on the ingress network, and on no former one."""
         network_ids = {network.network_id for network in node.networks}
         return network_ids == ({self.ingress_id} if self.ingress_id else set())

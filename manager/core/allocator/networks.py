@@ -22,7 +22,7 @@ from manager.core.objects.cluster import Cluster
 from manager.core.objects.network import Network
 
 OVERLAY = "overlay"
-PORT = 4789
+DEFAULT_VXLAN_PORT = 4789
 PORT_OPTION = "skep.overlay.port"
 """The driver option for a UDP port of the tunnels other than the default."""
 INGRESS_SUBNET = "10.0.0.0/24"
@@ -51,8 +51,12 @@ def allocate_network(network: Network, others: Sequence[Network], cluster: Clust
         return replace(network, driver_state=driver, ipam=network.spec.IPAMOptions)
     configs = _allocate_subnets(network, others, cluster)
     requested_vnis = parse_vnis(driver.Options.get(OPTION, ""))
-    vnis = allocate_vnis(len(configs), requested_vnis, others, cluster.last_given.vni)
-    extra = {PORT_OPTION: str(cluster.data_path_port)} if cluster.data_path_port != PORT else {}
+    vnis = allocate_vnis(len(configs), requested_vnis, others, cluster.last_allocated.vni)
+    extra = (
+        {PORT_OPTION: str(cluster.data_path_port)}
+        if cluster.data_path_port != DEFAULT_VXLAN_PORT
+        else {}
+    )
     options = network.spec.IPAMOptions or IPAMOptions()
     ipam_driver = replace(options.Driver, Name=options.Driver.Name or "default")
     return replace(
@@ -73,13 +77,13 @@ def record_last_allocated(cluster: Cluster, network: Network) -> Cluster:
     requested_subnets = (
         {str(ip_network(config.Subnet, strict=False)) for config in ipam.Configs} if ipam else set()
     )
-    last = cluster.last_given
+    last = cluster.last_allocated
     for vni in vnis_of(network):
         last = last if vni in requested_vnis else replace(last, vni=vni)
     for subnet in subnets_of([network]):
         if subnet not in requested_subnets:
             last = replace(last, **{f"subnet{ip_network(subnet).version}": subnet})
-    return replace(cluster, last_given=last)
+    return replace(cluster, last_allocated=last)
 
 
 def subnets_of(networks: Iterable[Network]) -> list[str]:
@@ -129,10 +133,10 @@ def _allocate_subnets(
         configs.append(_with_gateway(replace(config, Subnet=subnet)))
     versions = {ip_network(pool.Subnet).version for pool in configs}
     if 4 not in versions and has_ipv4(network.spec):
-        after = "" if network.spec.Ingress else cluster.last_given.subnet4
+        after = "" if network.spec.Ingress else cluster.last_allocated.subnet4
         configs.insert(0, _choose_subnet(_ipv4_pools(network, cluster, used), used, after))
     if _has_ipv6(network) and 6 not in versions:
-        after = cluster.last_given.subnet6
+        after = cluster.last_allocated.subnet6
         configs.append(_choose_subnet([(_ipv6_base(cluster), _IPV6_SIZE)], used, after))
     return configs
 

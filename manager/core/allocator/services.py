@@ -11,7 +11,7 @@ from manager.core.objects.service import Service
 _NO_SPEC = EndpointSpec()
 
 
-def is_allocated(service: Service) -> bool:
+def has_allocated_ports(service: Service) -> bool:
     """Return whether the service has the ports that its spec needs."""
     return service.endpoint.Spec == (service.spec.EndpointSpec or _NO_SPEC)
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from api.types.cluster_networks import Endpoint, NetworkAttachmentConfig, PublishMode
 from api.types.tasks import TaskState, TaskStatus
 from manager.core.allocator.node_local import NODE_LOCAL
-from manager.core.allocator.services import is_allocated
+from manager.core.allocator.services import has_allocated_ports
 from manager.core.allocator.vips import is_on_ingress
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
@@ -27,7 +27,7 @@ def allocate_task(
     `attachments` may be None for a service without cluster networks, since node-local ones need no
     addresses.
     """
-    if not is_allocated(service):
+    if not has_allocated_ports(service):
         return task
     if attachments is None and needs_addresses(task, service):
         return task

@@ -26,10 +26,12 @@ def attachments_of(spec: ServiceSpec) -> list[NetworkAttachmentConfig]:
 def is_on_ingress(spec: ServiceSpec) -> bool:
     """Return whether the service is on the ingress network: for published ports, or host names."""
     ports = spec.EndpointSpec.Ports if spec.EndpointSpec is not None else []
-    return any(port.PublishMode != PublishMode.HOST for port in ports) or has_hosts_only(spec)
+    return any(port.PublishMode != PublishMode.HOST for port in ports) or needs_ingress_for_gateway(
+        spec
+    )
 
 
-def has_hosts_only(spec: ServiceSpec) -> bool:
+def needs_ingress_for_gateway(spec: ServiceSpec) -> bool:
     """Return whether a service has host names, but no network on which gateways reach its tasks."""
     settings = None if attachments_of(spec) else http_settings(spec.Labels)
     return settings is not None and bool(settings.hosts)

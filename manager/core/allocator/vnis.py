@@ -52,8 +52,8 @@ def allocate_vnis(
     """
     taken = {vni for network in others for vni in vnis_of(network)}
     vnis = list(requested)[:count]
-    if clash := taken.intersection(vnis):
-        raise VniTaken(min(clash))
+    if conflicts := taken.intersection(vnis):
+        raise VniTaken(min(conflicts))
     taken.update(vnis)
     start = after + 1 if FIRST <= after < LAST else FIRST
     free = (vni for vni in chain(range(start, LAST + 1), range(FIRST, start)) if vni not in taken)

@@ -66,11 +66,11 @@ def plan(root: RootCA, config: CAConfig) -> RotationPlan:
         return StartRotation()
     if not certificate:
         signer = signer_of(root)
-        which = "current" if root.rotation is None else "next"
-        _check_can_sign(signer.certificate, signer.key, which, root, config.ExternalCAs)
+        root_description = "current" if root.rotation is None else "next"
+        _check_can_sign(signer.certificate, signer.key, root_description, root, config.ExternalCAs)
         return KeepRoot()
     step = _plan_for_root(certificate, key, root)
-    _check_can_sign(certificate, _key_of(step, root), "desired", root, config.ExternalCAs)
+    _check_can_sign(certificate, _signing_key(step, root), "desired", root, config.ExternalCAs)
     return step
 
 
@@ -84,37 +84,37 @@ def _plan_for_root(certificate: str, key: str, root: RootCA) -> RotationPlan:
     return StartRotation(certificate, key)
 
 
-def _key_of(step: RotationPlan, root: RootCA) -> str:
+def _signing_key(step: RotationPlan, root: RootCA) -> str:
     return signer_of(root).key if isinstance(step, KeepRoot) else step.key
 
 
 def _check_can_sign(
-    certificate: str, key: str, which: str, root: RootCA, external: list[ExternalCA]
+    certificate: str, key: str, root_description: str, root: RootCA, external: list[ExternalCA]
 ) -> None:
     if not key and not external_cas_of(certificate, external, root.certificate):
         raise InvalidSpec(
             "there must be at least one valid, reachable external CA corresponding to the "
-            f"{which} CA certificate"
+            f"{root_description} CA certificate"
         )
 
 
 def start_rotation(
-    root: RootCA, certificate: str, key: str, cross_signed: str, forced: int
+    root: RootCA, certificate: str, key: str, cross_signed: str, force_rotate: int
 ) -> RootCA:
     """Return the CA in rotation to a new root. The tokens stay until the end."""
     rotation = RootRotation(certificate=certificate, key=key, cross_signed=cross_signed)
-    return replace(root, rotation=rotation, last_forced=forced)
+    return replace(root, rotation=rotation, last_forced=force_rotate)
 
 
-def cancel_rotation(root: RootCA, key: str, forced: int) -> RootCA:
+def cancel_rotation(root: RootCA, key: str, force_rotate: int) -> RootCA:
     """Return the CA with its current root and no rotation."""
-    return replace(root, key=key, rotation=None, last_forced=forced)
+    return replace(root, key=key, rotation=None, last_forced=force_rotate)
 
 
-def continue_rotation(root: RootCA, key: str, forced: int) -> RootCA:
+def continue_rotation(root: RootCA, key: str, force_rotate: int) -> RootCA:
     """Return the CA in the same rotation, with another signing key."""
     assert root.rotation is not None
-    return replace(root, rotation=replace(root.rotation, key=key), last_forced=forced)
+    return replace(root, rotation=replace(root.rotation, key=key), last_forced=force_rotate)
 
 
 def finish_rotation(root: RootCA, digest: str) -> RootCA:

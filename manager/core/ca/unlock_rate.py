@@ -39,4 +39,4 @@ class UnlockRate:
         return UnlockRate(failures, now_s + min(_FIRST_WAIT_S * 2 ** min(excess, 10), _MAX_WAIT_S))
 
 
-FIRST_TRY = UnlockRate()
+NO_FAILURES = UnlockRate()

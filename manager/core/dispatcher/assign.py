@@ -45,7 +45,7 @@ class _SentTask(Struct, frozen=True, gc=False):
     networks: list[TaskNetwork]
     ports: list[PortConfig]
     spec: TaskSpec
-    is_over: bool
+    has_ended: bool
 
 
 class NodeAssignments:
@@ -121,7 +121,7 @@ def concerns_node(old: Task | None, new: Task, action: Action) -> bool:
     before, after = _to_sent_task(old), _to_sent_task(new)
     if _needs_resend(before, after):
         return True
-    return after.is_over and not before.is_over and bool(_dependencies_of(before))
+    return after.has_ended and not before.has_ended and bool(_dependencies_of(before))
 
 
 def _to_sent_task(task: Task) -> _SentTask:
@@ -138,7 +138,7 @@ def _dependencies_of(sent: _SentTask) -> list[Key]:
     """Return the networks, secrets and configs that a node needs for a task."""
     networks: list[Key] = [(ClusterNetwork, network.network_id) for network in sent.networks]
     container = sent.spec.ContainerSpec
-    if container is None or sent.is_over:
+    if container is None or sent.has_ended:
         return networks
     return [
         *networks,
@@ -176,7 +176,7 @@ def _to_assigned_task(task: Task, registry_auth: str) -> AssignedTask:
         ServiceID=task.service_id,
         ServiceName=task.service_name,
         ServiceLabels=task.service_labels,
-        Slot=task.shown_slot,
+        Slot=task.api_slot,
         NodeID=task.node_id,
         Spec=task.spec,
         DesiredState=task.desired_state,

@@ -19,7 +19,7 @@ from manager.core.objects.task import Task
 # The kernel's limit; no container starts with a longer host name.
 _MAX_HOSTNAME_LENGTH = 64
 # The leader expands a template for every task, so it allows far less work than an agent does.
-_TOKENS, _STEPS, _TEXT_BYTES = 200, 400, 64 << 10
+_MAX_TOKENS, _MAX_STEPS, _MAX_TEXT_BYTES = 200, 400, 64 << 10
 
 
 def names_of(task: Task, network_id: str) -> tuple[str, ...]:
@@ -75,7 +75,7 @@ def _expand_hostname(task: Task, node: Node) -> str:
         template,
         (task.service_id, task.service_name, labels),
         (node.id, node.description.Hostname, platform.OS, platform.Architecture),
-        (task.id, task.name, str(task.shown_slot or node.id)),
+        (task.id, task.name, str(task.api_slot or node.id)),
     )
 
 
@@ -93,9 +93,9 @@ def _expand(
         task_id=task[0], task_name=task[1], task_slot=task[2],
     )  # fmt: skip
     budget = Budget()
-    budget.spend_tokens(TOKEN_LIMIT - _TOKENS)
-    budget.spend_steps(STEP_LIMIT - _STEPS)
-    budget.spend_text(TEXT_LIMIT_BYTES - _TEXT_BYTES)
+    budget.spend_tokens(TOKEN_LIMIT - _MAX_TOKENS)
+    budget.spend_steps(STEP_LIMIT - _MAX_STEPS)
+    budget.spend_text(TEXT_LIMIT_BYTES - _MAX_TEXT_BYTES)
     try:
         hostname = expand_container(ContainerSpec(Hostname=template), context, budget).Hostname
     except SkepError:

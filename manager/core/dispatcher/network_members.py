@@ -21,7 +21,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
 from manager.core.orchestrator.view import is_up
-from manager.core.rollout.traffic import side_of, split_id, weights_of
+from manager.core.rollout.traffic import compute_target_weights, side_name_and_tasks, split_id
 from manager.core.store.query import View
 from manager.gateway.core.routes import route_of
 
@@ -48,7 +48,7 @@ def is_target_of(view: View, task: Task, service_id: str, network_id: str) -> bo
     return is_eligible and is_up(view.nodes.get(task.node_id))
 
 
-def member_of(view: View, network_id: str, member_id: str) -> Member | None:
+def build_network_member(view: View, network_id: str, member_id: str) -> Member | None:
     """Return a member of a network by the id of its task, node or gateway; None if not a member."""
     task = view.tasks.get(member_id)
     if task is not None:
@@ -67,20 +67,20 @@ def member_of(view: View, network_id: str, member_id: str) -> Member | None:
     return _build_member(member_id, (), attachments, network_id, node)
 
 
-def endpoint_of(view: View, network: Network, endpoint_id: str) -> OverlayService | None:
+def build_overlay_service(view: View, network: Network, endpoint_id: str) -> OverlayService | None:
     """Return a service, or a side of its rollout, on a network; None if it is not on it."""
     service_id, side = split_id(endpoint_id)
     service = view.services.get(service_id)
     if service is None or service.is_removed:
         return None
     if side:
-        return _side_endpoint(view, network, service, endpoint_id)
+        return _build_side_service(view, network, service, endpoint_id)
     tasks = [
         task
         for task in view.tasks.by(service=service_id)
         if is_target_of(view, task, service_id, network.id)
     ]
-    targets = weights_of(view, service, tasks)
+    targets = compute_target_weights(view, service, tasks)
     addresses = bare_vips_by_network(service.endpoint.VirtualIPs).get(network.id, ())
     route = route_of(view, service, network, targets)
     if not targets and not addresses and (route is None or not route.hosts):
@@ -98,11 +98,11 @@ def endpoint_of(view: View, network: Network, endpoint_id: str) -> OverlayServic
     )
 
 
-def _side_endpoint(
+def _build_side_service(
     view: View, network: Network, service: Service, endpoint_id: str
 ) -> OverlayService | None:
     """Return one side of a rollout: a DNS name for its tasks, beside the service's address."""
-    name, tasks = side_of(view, service, split_id(endpoint_id)[1])
+    name, tasks = side_name_and_tasks(view, service, split_id(endpoint_id)[1])
     targets = {t.id: 1 for t in tasks if is_target_of(view, t, service.id, network.id)}
     if not targets or network.spec.Ingress:
         return None

@@ -15,11 +15,11 @@ from manager.core.allocator.vips import networks_of
 from manager.core.cluster_network import network_to_api
 from manager.core.dispatcher.member_names import container_id_of, has_hostname
 from manager.core.dispatcher.network_members import (
-    endpoint_of,
+    build_network_member,
+    build_overlay_service,
     is_member,
     is_target,
     is_target_of,
-    member_of,
 )
 from manager.core.network_keys import is_encrypted, keys_of
 from manager.core.objects.network import Network
@@ -74,9 +74,9 @@ class _Diff(Generic[T]):
 class OverlayAssignments:
     """The networks sent to one node; an old node gets whole services, not single targets."""
 
-    def __init__(self, node_id: str, *, takes_targets: bool = True) -> None:
+    def __init__(self, node_id: str, *, supports_target_deltas: bool = True) -> None:
         self._node_id = node_id
-        self._takes_targets = takes_targets
+        self._supports_target_deltas = supports_target_deltas
         self._sent: dict[str, _SentState] = {}
         self._keys: tuple[OverlayKey, ...] | None = None
 
@@ -121,7 +121,10 @@ class OverlayAssignments:
             dirty = mark_all_dirty(network, view)
         members = _diff(
             sent.members,
-            {member_id: member_of(view, network.id, member_id) for member_id in dirty.members},
+            {
+                member_id: build_network_member(view, network.id, member_id)
+                for member_id in dirty.members
+            },
         )
         services, targets = self._diff_services_and_targets(sent, network, dirty, view)
         return NetworkUpdate(
@@ -143,7 +146,11 @@ class OverlayAssignments:
             resend |= _rollout_side_ids(sent, view, service_id)
         targets = []
         for service_id, ids in dirty.targets.items():
-            if service_id in resend or service_id not in sent.services or not self._takes_targets:
+            if (
+                service_id in resend
+                or service_id not in sent.services
+                or not self._supports_target_deltas
+            ):
                 resend.add(service_id)
                 continue
             change = _diff_targets(sent.targets[service_id], network, service_id, ids, view)
@@ -152,7 +159,9 @@ class OverlayAssignments:
                 resend.add(service_id)
             elif change.targets or change.removed:
                 targets.append(change)
-        current = {endpoint_id: endpoint_of(view, network, endpoint_id) for endpoint_id in resend}
+        current = {
+            endpoint_id: build_overlay_service(view, network, endpoint_id) for endpoint_id in resend
+        }
         return _diff_services(sent, current), tuple(targets)
 
 
@@ -184,7 +193,9 @@ def _diff_targets(
     return TargetsChange(service_id=service_id, targets=changed, removed=tuple(removed))
 
 
-def dirty_by_task(old: Task | None, task: Task, *, is_gone: bool = False) -> dict[str, DirtySet]:
+def dirty_sets_for_task(
+    old: Task | None, task: Task, *, is_deleted: bool = False
+) -> dict[str, DirtySet]:
     """Return the dirty sets for a task's change, by network; {} if no node needs to know.
 
     For a deleted task, pass its last version.
@@ -196,8 +207,8 @@ def dirty_by_task(old: Task | None, task: Task, *, is_gone: bool = False) -> dic
     if not networks:
         return {}
     before, after = (
-        _overlay_fields(task if is_gone else old),
-        _overlay_fields(None if is_gone else task),
+        _overlay_fields(task if is_deleted else old),
+        _overlay_fields(None if is_deleted else task),
     )
     if before == after:
         return {}
@@ -209,7 +220,7 @@ def dirty_by_task(old: Task | None, task: Task, *, is_gone: bool = False) -> dic
     }
 
 
-def dirty_by_node(view: View, node: Node, *, has_moved: bool) -> dict[str, DirtySet]:
+def dirty_sets_for_node(view: View, node: Node, *, has_moved: bool) -> dict[str, DirtySet]:
     """Return the dirty sets for a node's change, by network.
 
     has_moved: its address or its own networks have changed; otherwise it came up or went down,
@@ -230,7 +241,7 @@ def dirty_by_node(view: View, node: Node, *, has_moved: bool) -> dict[str, Dirty
     return dirty
 
 
-def dirty_by_gateway(old: Node | None, node: Node | None) -> dict[str, DirtySet]:
+def dirty_sets_for_gateway(old: Node | None, node: Node | None) -> dict[str, DirtySet]:
     """Return the networks that a node's gateway has joined or left; None stands for no node."""
     changed = _gateway_attachments(old) ^ _gateway_attachments(node)
     return {network_id: DirtySet({gateway_id(node_id)}) for network_id, node_id, _ in changed}
@@ -245,7 +256,7 @@ def _gateway_attachments(node: Node | None) -> set[tuple[str, str, tuple[str, ..
     }
 
 
-def dirty_by_service(service: Service, ingress_id: str) -> dict[str, DirtySet]:
+def dirty_sets_for_service(service: Service, ingress_id: str) -> dict[str, DirtySet]:
     """Return the dirty sets for a service's change, by network."""
     networks = {vip.NetworkID for vip in service.endpoint.VirtualIPs}
     networks.update(networks_of(service.spec, ingress_id))
@@ -256,15 +267,15 @@ def networks_of_node(view: View, node_id: str) -> list[str]:
     """Return the networks of a node, those of its own attachments first."""
     node = view.nodes.get(node_id)
     attachments = [*node.networks, *node.gateway_networks] if node is not None else []
-    own = [network.network_id for network in attachments]
-    of_tasks = (
+    node_networks = [network.network_id for network in attachments]
+    task_networks = (
         network.network_id
         for task in view.tasks.by(node=node_id)
         if is_member(task)
         for network in task.networks
         if network.network_id not in NODE_LOCAL
     )
-    return list(dict.fromkeys([*own, *of_tasks]))
+    return list(dict.fromkeys([*node_networks, *task_networks]))
 
 
 def mark_all_dirty(network: Network, view: View) -> DirtySet:
@@ -302,9 +313,9 @@ def _diff_services(
             if sent.services.pop(service_id, None) is not None:
                 removed.append(service_id)
             continue
-        bare, targets = replace(service, targets={}), dict(service.targets)
-        if sent.services.get(service_id) != bare or sent.targets[service_id] != targets:
-            sent.services[service_id], sent.targets[service_id] = bare, targets
+        without_targets, targets = replace(service, targets={}), dict(service.targets)
+        if sent.services.get(service_id) != without_targets or sent.targets[service_id] != targets:
+            sent.services[service_id], sent.targets[service_id] = without_targets, targets
             changed.append(service)
     return _Diff(tuple(changed), tuple(removed))
 

@@ -57,7 +57,7 @@ class NetworkKey(Struct, frozen=True, kw_only=True):
         return f"NetworkKey(subsystem={self.subsystem!r}, clock={self.clock})"
 
 
-class LastGiven(Struct, frozen=True, kw_only=True):
+class LastAllocated(Struct, frozen=True, kw_only=True):
     """The last subnet and VXLAN id assigned to a network, "" and 0 if there was none.
 
     The next network gets the values that follow, not ones that were just released: some nodes may
@@ -85,7 +85,7 @@ class Cluster(StoredObject, frozen=True, kw_only=True):
     address_pools: list[str] = field(default_factory=list)
     subnet_size: int = 24
     data_path_port: int = 4789
-    last_given: LastGiven = LastGiven()
+    last_allocated: LastAllocated = field(default=LastAllocated(), name="last_given")
 
     def __repr__(self) -> str:
         return f"Cluster(id={self.id!r}, meta={self.meta!r})"

@@ -1,4 +1,7 @@
-"""A rollout: replaces a service's revision by a new one, step by step."""
+"""The stored state of a canary or blue-green rollout, which replaces a revision step by step.
+
+The *share* is the canary weight: the percentage of new connections that go to the canary tasks.
+"""
 
 from __future__ import annotations
 
@@ -13,16 +16,16 @@ DEFAULT_INTERVAL_NS = 30 * 10**9
 
 
 class RolloutState(StrEnum):
-    """The state of a rollout; the last two are final."""
+    """The state of a rollout; COMPLETED and ABORTED are final."""
 
     STARTING = "starting"
-    """The step's tasks are starting; traffic is unchanged."""
+    """The step's canary tasks are starting; traffic is unchanged."""
     HOLDING = "holding"
     """The step's share is in effect, and is monitored for the step's duration."""
     PAUSED = "paused"
     """The rollout waits for a user's decision."""
     BAKING = "baking"
-    """All traffic goes to the new tasks; the old ones stay for a quick rollback."""
+    """The canary tasks get all traffic; the stable tasks keep running for a quick rollback."""
     COMPLETED = "completed"
     ABORTED = "aborted"
 
@@ -33,14 +36,14 @@ class RolloutState(StrEnum):
 
 
 class Step(Struct, frozen=True, gc=False):
-    """A share of new connections in percent, and its duration; None: until promoted."""
+    """A canary weight in percent, and how long it is held; None holds it until promotion."""
 
     share: int
     hold_ns: int | None = None
 
 
 class Check(Struct, frozen=True, gc=False):
-    """A condition on two Prometheus expressions."""
+    """An analysis check: a comparison of two PromQL expressions."""
 
     name: str
     left: str
@@ -49,21 +52,23 @@ class Check(Struct, frozen=True, gc=False):
 
 
 class ConnectionLimit(Struct, frozen=True, gc=False):
-    """The percentage of connections to new tasks that may fail, given `least` or more of them.
+    """The maximum percentage of failed connections to the canary tasks.
 
-    is_required: a user set the limit, so without enough connections a step does not end by itself.
+    min_connections: the sample size below which the limit is not evaluated.
+    is_required: a user set the limit, so a step does not end without enough connections.
     """
 
-    most_percent: float
-    least: int
+    max_percent: float = field(name="most_percent")
+    min_connections: int = field(name="least")
     is_required: bool = False
 
 
 class Analysis(Struct, frozen=True, kw_only=True):
-    """Queries that run at an interval while a share is in effect: to Prometheus, to a webhook.
+    """Prometheus queries and webhook calls that run at an interval during each step.
 
-    smoke: the job that must complete before the new tasks get traffic. max_failed_checks: how often
-    each check may fail in one step. resumes: a pause for missing data ends when data returns.
+    smoke: the job that must complete before the canary tasks get traffic.
+    max_failed_checks: how often each check may fail in one step.
+    resumes: a rollout that paused for missing data resumes automatically when data returns.
     """
 
     prometheus: str = ""
@@ -85,14 +90,14 @@ class Analysis(Struct, frozen=True, kw_only=True):
 
 
 class SmokeTest(Struct, frozen=True, gc=False):
-    """The job run that tests the new tasks, and the attempt it belongs to (`watched_ns`)."""
+    """The job iteration that tests the canary tasks, and the rollout attempt it belongs to."""
 
     iteration: int
-    watched_ns: int
+    attempt_started_ns: int = field(name="watched_ns")
 
 
 class Notification(Struct, frozen=True, kw_only=True, gc=False):
-    """A state of a rollout that is still to be sent; `step` counts from 1."""
+    """A pending notification about a rollout's state; `step` counts from 1."""
 
     time_ns: int
     state: RolloutState
@@ -108,15 +113,21 @@ class Notification(Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Rollout(StoredObject, frozen=True, kw_only=True):
-    """A rollout. Its id is the service's, since a service has only one at a time.
+    """A rollout. It has the id of its service, since a service has only one at a time.
 
-    `stable` and `canary` are the numbers of the old and new revision. `canaries` is the number of
-    new tasks: 0 follows the step's share, -1 is a full set. `share` is the one in effect.
-    `since_ns` is the start of the state; failures count from `watched_ns` on. `reason` says why the
-    rollout waits or ended. `checked_ns` is when the analysis passed at the end of a step.
-    `failed_checks` counts this step's tolerated failures by check. `notifications` are still to be
-    sent, and `notify_error` names the last one that was lost. With `is_global`, new tasks replace
-    old ones node by node; `is_single_node` says that only one node suited them at the start.
+    stable, canary:      the numbers of the old and the new revision.
+    canaries:            the number of canary tasks; 0 follows the step's share, -1 is a full set.
+    share:               the canary weight that is currently in effect.
+    since_ns:            when the current state was entered.
+    attempt_started_ns:  when the rollout was started, resumed or promoted; earlier task failures
+                         are ignored.
+    reason:              why the rollout is waiting or has ended.
+    checked_ns:          when the analysis last passed at the end of a step.
+    failed_checks:       the tolerated failures in this step, by check.
+    notifications:       the notifications that have not been sent yet.
+    notify_error:        describes the last notification that could not be delivered.
+    is_global:           canary tasks replace stable tasks node by node.
+    is_single_node:      only one node was eligible when a global rollout started.
     """
 
     stable: int = 0
@@ -136,7 +147,7 @@ class Rollout(StoredObject, frozen=True, kw_only=True):
     checked_ns: int = 0
     smoke: SmokeTest | None = None
     since_ns: int = 0
-    watched_ns: int = 0
+    attempt_started_ns: int = field(default=0, name="watched_ns")
     reason: str = ""
     failed_checks: dict[str, int] = field(default_factory=dict)
     notifications: list[Notification] = field(default_factory=list)
@@ -146,5 +157,5 @@ class Rollout(StoredObject, frozen=True, kw_only=True):
 
     @property
     def is_over(self) -> bool:
-        """Whether the service has a single revision again."""
+        """Whether the rollout has completed or was aborted."""
         return self.state.is_final

@@ -34,19 +34,21 @@ def intern_status(status: TaskStatus) -> TaskStatus:
 
 
 class Task(StoredObject, frozen=True, kw_only=True):
-    """A task. It never moves: another node means another task.
+    """A task. It never moves: rescheduling creates a new task.
 
     `spec` is the service's TaskTemplate and `spec_version` its version when the task was created.
     `slot` counts from 1; tasks of global services have 0, since the node is their slot.
     `desired_state` is set by the managers, `status` is reported by the agent. `service_name` and
     `service_labels` are copies that outlive the service. `service_id` is "" for a standalone
     container on a cluster network.
-    `start_ns`: after a restart delay, the earliest time to leave READY. `attempt` counts the
-    restarts in the slot with this spec, from 0. `restart_times_ns` are the latest of them, for
-    policies with a window. `quick_ends` counts directly preceding tasks that ended soon after their
-    start.
-    `running_ns` and `ended_ns` are when the managers learned that the task ran and ended, 0 before.
-    Updates use these times, since the agents' clocks in `status` may differ.
+
+    `start_ns` is the end of the restart delay: the earliest time to leave READY. `attempt` counts
+    the restarts in the slot with this spec, from 0. `restart_times_ns` are the times of the latest
+    restarts, for `--restart-window`. `consecutive_early_exits` counts the directly preceding tasks
+    that exited soon after they started, for the crash-loop backoff.
+
+    `running_ns` and `ended_ns` are the times when the managers learned that the task was running
+    and had ended, 0 until then. Updates use these times, since the agents' clocks may be skewed.
     """
 
     spec: TaskSpec = field(default_factory=TaskSpec)
@@ -67,16 +69,16 @@ class Task(StoredObject, frozen=True, kw_only=True):
     job_iteration: int | None = None
     attempt: int = 0
     restart_times_ns: list[int] = field(default_factory=list)
-    quick_ends: int = 0
+    consecutive_early_exits: int = field(default=0, name="quick_ends")
     running_ns: int = 0
     ended_ns: int = 0
 
     @property
     def name(self) -> str:
         """The full name, also of the task's container: `<service>.<slot or node>.<id>`."""
-        return f"{self.service_name}.{self.shown_slot or self.node_id}.{self.id}"
+        return f"{self.service_name}.{self.api_slot or self.node_id}.{self.id}"
 
     @property
-    def shown_slot(self) -> int:
+    def api_slot(self) -> int:
         """The slot for clients and nodes: the CLI expects slots of jobs to count from 0."""
         return self.slot if self.job_iteration is None else max(self.slot - 1, 0)

@@ -6,8 +6,8 @@ from msgspec.structs import replace
 
 from api.types.services import ServiceSpec
 from api.types.tasks import Placement, TaskSpec, TaskState
-from manager.core.allocator.vips import has_hosts_only
-from manager.core.content_references import content_ids, without_versions
+from manager.core.allocator.vips import needs_ingress_for_gateway
+from manager.core.content_references import secret_and_config_ids, without_versions
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -27,7 +27,11 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
         return False
     if task.endpoint.Spec != (service.spec.EndpointSpec or NO_ENDPOINT):
         return True
-    if not task.networks and task.status.State > TaskState.NEW and has_hosts_only(service.spec):
+    if (
+        not task.networks
+        and task.status.State > TaskState.NEW
+        and needs_ingress_for_gateway(service.spec)
+    ):
         return True  # the gateway cannot reach it
     before, after = task.spec, service.spec.TaskTemplate
     if before is after or before == after:
@@ -38,7 +42,7 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
     return not is_met(parse_constraints(constraints), node)
 
 
-def is_on_new_side(
+def is_canary_task(
     service: Service, stable: ServiceSpec | None, task: Task, node: Node | None
 ) -> bool:
     """Return whether a task belongs to the new side of a rollout; `stable` is the old side's spec.
@@ -56,7 +60,7 @@ def has_older_versions(service: Service, task: Task) -> bool:
     """Return whether a task differs from a spec in versions of secrets and configs alone."""
     template = service.spec.TaskTemplate
     return (
-        content_ids(task.spec) != content_ids(template)
+        secret_and_config_ids(task.spec) != secret_and_config_ids(template)
         and task.endpoint.Spec == (service.spec.EndpointSpec or NO_ENDPOINT)
         and without_versions(task.spec) == without_versions(template)
     )

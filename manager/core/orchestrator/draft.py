@@ -13,7 +13,7 @@ from manager.core.objects.rollout import DEFAULT_INTERVAL_NS, Rollout
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import Action, CreateTask, ReconcilePlan, SetDesired
-from manager.core.orchestrator.dirty import is_on_new_side
+from manager.core.orchestrator.dirty import is_canary_task
 from manager.core.orchestrator.new_task import new_task
 from manager.core.orchestrator.view import NewId, ServiceView, is_up
 from manager.core.scheduler.pipeline import fits_any
@@ -69,7 +69,7 @@ class ServiceDraft:
         """Return whether a task should run, now or later."""
         return task.desired_state.rank <= self._target_rank
 
-    def may_run(self, task: Task) -> bool:
+    def may_still_be_running(self, task: Task) -> bool:
         """Return whether a task that should stop may still be running, according to its node."""
         return (
             not self.is_runnable(task)
@@ -84,13 +84,13 @@ class ServiceDraft:
         back. A new task on another node does not wait for that; a new task without a node does,
         since it may be placed on that one.
         """
-        if not self.may_run(old):
+        if not self.may_still_be_running(old):
             return False
         return is_up(self.nodes.get(old.node_id)) or new.node_id in ("", old.node_id)
 
     def initial_state(self, slot: Iterable[Task]) -> TaskState:
         """Return the first desired state of a new task in a slot: READY if an old task is there."""
-        return TaskState.READY if any(map(self.may_run, slot)) else self.target_state
+        return TaskState.READY if any(map(self.may_still_be_running, slot)) else self.target_state
 
     @cached_property
     def has_suitable_node(self) -> bool:
@@ -103,23 +103,25 @@ class ServiceDraft:
             self._slots = _group_by_slot(self._tasks.values())
         return self._slots
 
-    def source_of(self, task: Task) -> Service:
+    def service_for(self, task: Task) -> Service:
         """Return the service with a task's spec: the current or, in a rollout, the stable one."""
         stable, node = self.view.stable, self.nodes.get(task.node_id)
-        if stable is None or is_on_new_side(self.service, stable.spec, task, node):
+        if stable is None or is_canary_task(self.service, stable.spec, task, node):
             return self.service
         return stable
 
-    def sides(self, tasks: list[Task]) -> list[list[Task]]:
+    def split_by_side(self, tasks: list[Task]) -> list[list[Task]]:
         """Return a slot's tasks, grouped by the sides of a rollout."""
         if self.view.stable is None:
             return [tasks]
-        new = [task for task in tasks if self.source_of(task) is self.service]
+        new = [task for task in tasks if self.service_for(task) is self.service]
         return [[task for task in tasks if task not in new], new]
 
     def has_canary(self, tasks: list[Task]) -> bool:
         """Return whether a slot has a rollout's new task beside the old one."""
-        return self.view.stable is not None and any(map(self.is_runnable, self.sides(tasks)[1]))
+        return self.view.stable is not None and any(
+            map(self.is_runnable, self.split_by_side(tasks)[1])
+        )
 
     def create(
         self,
@@ -131,14 +133,14 @@ class ServiceDraft:
         start_ns: int = 0,
         attempt: int = 0,
         restart_times_ns: Iterable[int] = (),
-        quick_ends: int = 0,
+        consecutive_early_exits: int = 0,
     ) -> None:
         """Plan a task in a slot or on a node.
 
         During a rollout it belongs to the old side, unless `source` differs. While the service
         waits for its dependencies, the task stays in READY.
         """
-        if self.view.waits_for:
+        if self.view.unmet_dependencies:
             desired = TaskState.READY
         task = new_task(
             self.view,
@@ -157,7 +159,7 @@ class ServiceDraft:
             start_ns=start_ns,
             attempt=attempt,
             restart_times_ns=list(restart_times_ns),
-            quick_ends=quick_ends,
+            consecutive_early_exits=consecutive_early_exits,
         )
 
     def set_desired(self, task: Task, state: TaskState) -> None:
@@ -169,7 +171,7 @@ class ServiceDraft:
         """Plan any other action."""
         self._other_actions.append(action)
 
-    def wake(self, time_ns: int) -> None:
+    def wake_at(self, time_ns: int) -> None:
         """Request another reconciliation at a later time."""
         self._wake_times_ns.append(time_ns)
 

@@ -24,7 +24,7 @@ def stop_duplicates(draft: ServiceDraft) -> None:
         # An update cancels a move: the task will be replaced anyway.
         if is_move_in_progress(draft, runnable) and (clean or draft.view.stable is not None):
             continue
-        for group in (*draft.sides(clean), *draft.sides(dirty)):
+        for group in (*draft.split_by_side(clean), *draft.split_by_side(dirty)):
             for task in sorted(group, key=_rank)[1:]:
                 draft.set_desired(task, TaskState.SHUTDOWN)
 
@@ -35,4 +35,4 @@ def _rank(task: Task) -> tuple[bool, int]:
 
 
 def _is_dirty(draft: ServiceDraft, task: Task) -> bool:
-    return is_dirty(draft.source_of(task), task, draft.nodes.get(task.node_id))
+    return is_dirty(draft.service_for(task), task, draft.nodes.get(task.node_id))

@@ -14,8 +14,8 @@ from manager.core.orchestrator.view import is_schedulable
 from manager.core.scheduler.constraint import is_met, parse_constraints
 from manager.core.scheduler.resources import AvailableResources, reservation_of
 
-UNFIT = "assigned node no longer meets constraints"
-UNREADABLE = "assigned node runs an older version of Skep, which cannot read this task"
+CONSTRAINTS_NOT_MET = "assigned node no longer meets constraints"
+AGENT_TOO_OLD = "assigned node runs an older version of Skep, which cannot read this task"
 _NO_PLACEMENT = Placement()
 
 
@@ -36,7 +36,7 @@ def enforce(
         if not _is_active(task):
             continue
         if required_version(task.spec) > supported_version(node.description):
-            rejected.append(RejectTask(task.id, UNREADABLE))
+            rejected.append(RejectTask(task.id, AGENT_TOO_OLD))
             continue
         service = service_of(task.service_id)
         spec = task.spec if service is None else service.spec.TaskTemplate
@@ -45,7 +45,7 @@ def enforce(
         if is_met(parse_constraints(placement.Constraints), node) and available.has(reservation):
             available.claim(reservation)
         else:
-            rejected.append(RejectTask(task.id, UNFIT))
+            rejected.append(RejectTask(task.id, CONSTRAINTS_NOT_MET))
     return rejected
 
 

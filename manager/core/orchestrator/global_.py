@@ -7,8 +7,8 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.replicated import remove_slot
-from manager.core.orchestrator.restart import is_finished, may_wait
-from manager.core.orchestrator.view import is_away, is_schedulable, may_keep_tasks
+from manager.core.orchestrator.restart import is_finished, may_stay_on_down_node
+from manager.core.orchestrator.view import is_schedulable, is_temporarily_down, may_keep_tasks
 from manager.core.scheduler.constraint import is_met, parse_constraints
 
 
@@ -24,8 +24,10 @@ def stop_ineligible(draft: ServiceDraft) -> None:
             remove_slot(draft, tasks)
             continue
         for task in filter(draft.is_runnable, tasks):
-            may_stay = may_keep_tasks(node) or (is_away(node) and may_wait(task, draft.now_ns))
-            if not may_stay or not meets_constraints(draft.source_of(task), node):
+            may_stay = may_keep_tasks(node) or (
+                is_temporarily_down(node) and may_stay_on_down_node(task, draft.now_ns)
+            )
+            if not may_stay or not meets_constraints(draft.service_for(task), node):
                 draft.set_desired(task, TaskState.SHUTDOWN)
 
 

@@ -26,7 +26,7 @@ AUTO = "auto"
 STABLE_PERIOD_NS = 10 * SECOND_NS
 """How long all tasks must have run before a move, and so the minimum time between moves."""
 
-AVOID_NS = 600 * SECOND_NS
+FAILED_NODE_COOLDOWN_NS = 600 * SECOND_NS
 """How long a node is avoided as a target after a task of the service failed there."""
 
 _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED, TaskState.ORPHANED)
@@ -63,7 +63,7 @@ def _finish_move(draft: ServiceDraft, tasks: list[Task]) -> None:
         if new.status.State is TaskState.RUNNING:
             draft.set_desired(old, TaskState.SHUTDOWN)
         else:
-            draft.wake(new.meta.created_ns + MOVE_TIMEOUT_NS)
+            draft.wake_at(new.meta.created_ns + MOVE_TIMEOUT_NS)
 
 
 def _is_stable(draft: ServiceDraft, tasks: list[Task]) -> bool:
@@ -78,7 +78,7 @@ def _is_stable(draft: ServiceDraft, tasks: list[Task]) -> bool:
     last_created_ns = max(task.meta.created_ns for task in draft.tasks)
     stable_ns = max(last_start_ns, last_created_ns) + STABLE_PERIOD_NS
     if draft.now_ns < stable_ns:
-        draft.wake(stable_ns)
+        draft.wake_at(stable_ns)
         return False
     return True
 
@@ -112,7 +112,7 @@ def _start_move(draft: ServiceDraft, tasks: list[Task]) -> None:
 
 
 def _avoided_nodes(draft: ServiceDraft) -> set[str]:
-    since_ns = draft.now_ns - AVOID_NS
+    since_ns = draft.now_ns - FAILED_NODE_COOLDOWN_NS
     return {
         task.node_id
         for task in draft.tasks

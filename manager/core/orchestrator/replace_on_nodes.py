@@ -50,7 +50,7 @@ def replace_on_nodes(
     waiting = []
     for node in nodes:
         if node.current:
-            _finish_swap(draft, node)
+            _stop_replaced_tasks(draft, node)
         elif node.finished is None and node.outdated:
             waiting.append(node)
         elif node.finished is None:
@@ -66,7 +66,9 @@ def replace_on_nodes(
 
 def _read_node(draft: ServiceDraft, node_id: str, source: Service, since_ns: int) -> _NodeTasks:
     def is_current(task: Task) -> bool:
-        return draft.source_of(task) is source and not is_dirty(source, task, draft.nodes[node_id])
+        return draft.service_for(task) is source and not is_dirty(
+            source, task, draft.nodes[node_id]
+        )
 
     tasks = draft.slots().get(node_id, [])
     runnable = [task for task in tasks if draft.is_runnable(task)]
@@ -74,8 +76,8 @@ def _read_node(draft: ServiceDraft, node_id: str, source: Service, since_ns: int
     outdated = [task for task in runnable if not is_current(task)]
     finished = None
     if tasks and not current and is_current(tasks[-1]) and is_finished(tasks[-1], draft.now_ns):
-        is_new_side = draft.view.stable is not None and source is draft.service
-        if not is_new_side or tasks[-1].ended_ns >= since_ns:  # `resume` tries a new task again
+        is_canary = draft.view.stable is not None and source is draft.service
+        if not is_canary or tasks[-1].ended_ns >= since_ns:  # `resume` tries a new task again
             finished = tasks[-1]
     return _NodeTasks(node_id, source, current, outdated, finished)
 
@@ -92,7 +94,7 @@ def _is_busy(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings, sinc
             continue
         if task.status.State < TaskState.RUNNING:
             return not _is_unschedulable(draft, node, task)
-        return _is_younger(draft, task, policy.delay_ns)
+        return _has_run_less_than(draft, task, policy.delay_ns)
     return False
 
 
@@ -106,17 +108,17 @@ def _is_failing(
     for task in node.current:
         if task.attempt and task.meta.created_ns >= since_ns:
             is_running = task.status.State is TaskState.RUNNING
-            return not is_running or _is_younger(draft, task, policy.monitor_ns)
+            return not is_running or _has_run_less_than(draft, task, policy.monitor_ns)
         if task.meta.created_ns >= since_ns and _is_unschedulable(draft, node, task):
             return True
     return False
 
 
-def _is_younger(draft: ServiceDraft, task: Task, age_ns: int) -> bool:
+def _has_run_less_than(draft: ServiceDraft, task: Task, age_ns: int) -> bool:
     """Return whether a task has run for less than a time; if so, check again at its end."""
     if task.running_ns + age_ns <= draft.now_ns:
         return False
-    draft.wake(task.running_ns + age_ns)
+    draft.wake_at(task.running_ns + age_ns)
     return True
 
 
@@ -126,11 +128,13 @@ def _is_refused_by_scheduler(task: Task) -> bool:
 
 def _is_unschedulable(draft: ServiceDraft, node: _NodeTasks, task: Task) -> bool:
     """Return whether the scheduler refuses a task although no other task blocks it."""
-    is_only_task = not node.outdated and not any(map(draft.may_run, draft.slots()[node.node_id]))
+    is_only_task = not node.outdated and not any(
+        map(draft.may_still_be_running, draft.slots()[node.node_id])
+    )
     return is_only_task and _is_refused_by_scheduler(task)
 
 
-def _finish_swap(draft: ServiceDraft, node: _NodeTasks) -> None:
+def _stop_replaced_tasks(draft: ServiceDraft, node: _NodeTasks) -> None:
     """Stop the outdated task once its successor runs, or has no room beside it."""
     if any(
         task.status.State is TaskState.RUNNING or _is_refused_by_scheduler(task)
@@ -139,13 +143,13 @@ def _finish_swap(draft: ServiceDraft, node: _NodeTasks) -> None:
         for task in node.outdated:
             draft.set_desired(task, TaskState.SHUTDOWN)
     elif node.outdated and any(task.status.State <= TaskState.PENDING for task in node.current):
-        draft.wake(draft.now_ns + _PLACEMENT_POLL_NS)  # a refusal is no change of state
+        draft.wake_at(draft.now_ns + _PLACEMENT_POLL_NS)  # a refusal is no change of state
 
 
 def _replace(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings) -> None:
     if policy.is_start_first and not _has_host_port(node.source):
         draft.create(draft.target_state, node_id=node.node_id, source=node.source)
-        draft.wake(draft.now_ns + _PLACEMENT_POLL_NS)
+        draft.wake_at(draft.now_ns + _PLACEMENT_POLL_NS)
         return
     for task in node.outdated:
         draft.set_desired(task, TaskState.SHUTDOWN)

@@ -16,7 +16,12 @@ from manager.core.orchestrator.actions import ExplainTask
 from manager.core.orchestrator.defaults import SECOND_NS, RestartSettings, restart_policy
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.move import is_move_in_progress
-from manager.core.orchestrator.view import is_away, is_schedulable, is_up, may_keep_tasks
+from manager.core.orchestrator.view import (
+    is_schedulable,
+    is_temporarily_down,
+    is_up,
+    may_keep_tasks,
+)
 from manager.core.service_spec import stop_grace_ns
 from process.backoff import Backoff
 from process.times import from_api_time
@@ -29,10 +34,10 @@ _STOP_MARGIN_NS = 30 * SECOND_NS
 MAX_RESTART_HISTORY = 1000
 """Restarts remembered for a policy with a window. A policy that allows more has no limit."""
 
-QUICK_NS = 10 * SECOND_NS
+EARLY_EXIT_NS = 10 * SECOND_NS
 """A task that ran for less than this time ended quickly."""
 
-TOLERATED_QUICK_ENDS = 3
+TOLERATED_EARLY_EXITS = 3
 """Consecutive quick exits after which restarts back off."""
 
 _CRASH_BACKOFF = Backoff(first_s=0.1, longest_s=5.0)
@@ -46,35 +51,35 @@ def restart_tasks(draft: ServiceDraft) -> None:
     In a rollout, the two sides of a slot are separate: a lost task is replaced on its own side.
     """
     for tasks in draft.slots().values():
-        for side in draft.sides(tasks):
+        for side in draft.split_by_side(tasks):
             _restart_slot(draft, side)
 
 
 def _restart_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
-    has_other = _is_moving(draft, tasks)
+    has_live_task = _is_moving(draft, tasks)
     for task in reversed(tasks):
         if not draft.is_runnable(task):
             continue
-        if not _needs_successor(draft, task):
-            has_other = True
+        if not _needs_replacement(draft, task):
+            has_live_task = True
             continue
         draft.set_desired(task, TaskState.SHUTDOWN)
-        if not has_other:
-            has_other = _replace(draft, task)
+        if not has_live_task:
+            has_live_task = _replace(draft, task)
 
 
 def _is_moving(draft: ServiceDraft, tasks: list[Task]) -> bool:
     """Return whether a slot's task is moving: it stays until its successor runs."""
     runnable = [task for task in tasks if draft.is_runnable(task)]
     return is_move_in_progress(draft, runnable) and not any(
-        _needs_successor(draft, task) for task in runnable[:1]
+        _needs_replacement(draft, task) for task in runnable[:1]
     )
 
 
-def _needs_successor(draft: ServiceDraft, task: Task) -> bool:
+def _needs_replacement(draft: ServiceDraft, task: Task) -> bool:
     if task.status.State > TaskState.RUNNING:
-        is_due = draft.service.job is None or task.status.State is not TaskState.COMPLETE
-        return is_due and not _ended_during_delay(draft, task)
+        may_be_replaced = draft.service.job is None or task.status.State is not TaskState.COMPLETE
+        return may_be_replaced and not _ended_during_delay(draft, task)
     return _is_displaced(draft, task)
 
 
@@ -91,19 +96,21 @@ def _is_delayed(draft: ServiceDraft, task: Task) -> bool:
 
     A start time further away than the delay comes from a wrong clock, and is ignored.
     """
-    delay_ns = max(restart_policy(task.spec).delay_ns, crash_backoff_ns(task.quick_ends))
+    delay_ns = max(
+        restart_policy(task.spec).delay_ns, crash_backoff_ns(task.consecutive_early_exits)
+    )
     if not draft.now_ns < task.start_ns <= draft.now_ns + delay_ns:
         return False
-    draft.wake(task.start_ns)
+    draft.wake_at(task.start_ns)
     return True
 
 
 def _replace(draft: ServiceDraft, task: Task) -> bool:
     """Create a successor if the policy wants one; return whether it did."""
     if task.status.State <= TaskState.RUNNING:
-        _move(draft, task)
+        _reschedule(draft, task)
         return True
-    if not may_restart(task, draft.now_ns) or not _has_node_for_successor(draft, task):
+    if not may_restart(task, draft.now_ns) or not _has_node_for_replacement(draft, task):
         return False
     _restart(draft, task)
     return True
@@ -115,7 +122,7 @@ def start_waiting(draft: ServiceDraft) -> None:
         for task in tasks:
             if task.desired_state is not TaskState.READY:
                 continue
-            if draft.view.waits_for:
+            if draft.view.unmet_dependencies:
                 _explain_wait(draft, task)
                 continue
             if _must_wait(draft, task, tasks):
@@ -125,7 +132,7 @@ def start_waiting(draft: ServiceDraft) -> None:
 
 def _explain_wait(draft: ServiceDraft, task: Task) -> None:
     """Show the missing dependency in `docker service ps`, if nothing else delays the task."""
-    reason = f"waits for {draft.view.waits_for}"
+    reason = f"waits for {draft.view.unmet_dependencies}"
     if task.status.State is TaskState.READY and task.status.Err != reason:
         draft.add_action(ExplainTask(task.id, reason))
 
@@ -161,72 +168,80 @@ def _is_displaced(draft: ServiceDraft, task: Task) -> bool:
     if not task.slot or not task.node_id:
         return False
     node = draft.nodes.get(task.node_id)
-    return not may_keep_tasks(node) and not (is_away(node) and _stays_on_down_node(draft, task))
+    return not may_keep_tasks(node) and not (
+        is_temporarily_down(node) and _stays_on_down_node(draft, task)
+    )
 
 
 def _stays_on_down_node(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task stays on a node that is down, because no other node suits it."""
-    return not draft.has_suitable_node and may_wait(task, draft.now_ns)
+    return not draft.has_suitable_node and may_stay_on_down_node(task, draft.now_ns)
 
 
-def may_wait(task: Task, now_ns: int) -> bool:
+def may_stay_on_down_node(task: Task, now_ns: int) -> bool:
     """Return whether a task may stay assigned to a node that is down until the node is back.
 
     Not if its policy would refuse a successor, should the task turn out to have ended.
     """
-    has_failed = replace(task, status=replace(task.status, State=TaskState.FAILED))
-    return task.status.State <= TaskState.RUNNING and may_restart(has_failed, now_ns)
+    failed_task = replace(task, status=replace(task.status, State=TaskState.FAILED))
+    return task.status.State <= TaskState.RUNNING and may_restart(failed_task, now_ns)
 
 
-def _has_node_for_successor(draft: ServiceDraft, task: Task) -> bool:
+def _has_node_for_replacement(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a successor can get a node; a global service's task needs its own node."""
     node = draft.nodes.get(task.node_id)
     return bool(task.slot) or (node is not None and is_schedulable(node))
 
 
 def _restart(draft: ServiceDraft, task: Task) -> None:
-    policy, source = restart_policy(task.spec), draft.source_of(task)
-    is_same = task.spec_version == source.spec_version
-    times = [*task.restart_times_ns, draft.now_ns][-MAX_RESTART_HISTORY:] if is_same else []
-    quick_ends = task.quick_ends + 1 if is_same and _ended_quickly(task) else 0
+    policy, source = restart_policy(task.spec), draft.service_for(task)
+    has_same_spec = task.spec_version == source.spec_version
+    restart_times_ns = (
+        [*task.restart_times_ns, draft.now_ns][-MAX_RESTART_HISTORY:] if has_same_spec else []
+    )
+    consecutive_early_exits = (
+        task.consecutive_early_exits + 1 if has_same_spec and _exited_early(task) else 0
+    )
     draft.create(
         TaskState.READY,
         slot=task.slot,
         node_id="" if task.slot else task.node_id,
         source=source,
-        start_ns=draft.now_ns + max(policy.delay_ns, crash_backoff_ns(quick_ends)),
-        attempt=task.attempt + 1 if is_same else 0,
-        restart_times_ns=times if policy.window_ns else [],
-        quick_ends=quick_ends,
+        start_ns=draft.now_ns + max(policy.delay_ns, crash_backoff_ns(consecutive_early_exits)),
+        attempt=task.attempt + 1 if has_same_spec else 0,
+        restart_times_ns=restart_times_ns if policy.window_ns else [],
+        consecutive_early_exits=consecutive_early_exits,
     )
 
 
-def crash_backoff_ns(quick_ends: int) -> int:
+def crash_backoff_ns(consecutive_early_exits: int) -> int:
     """Return the minimum delay after this many consecutive quick exits.
 
     It matters only if users set a delay below the default. Without it, a task that crashes on start
     would be replaced as fast as the cluster can.
     """
-    if quick_ends <= TOLERATED_QUICK_ENDS:
+    if consecutive_early_exits <= TOLERATED_EARLY_EXITS:
         return 0
-    return int(_CRASH_BACKOFF.wait_s(quick_ends - TOLERATED_QUICK_ENDS, random=0) * SECOND_NS)
+    return int(
+        _CRASH_BACKOFF.wait_s(consecutive_early_exits - TOLERATED_EARLY_EXITS, random=0) * SECOND_NS
+    )
 
 
-def _ended_quickly(task: Task) -> bool:
-    return not task.running_ns or task.ended_ns - task.running_ns < QUICK_NS
+def _exited_early(task: Task) -> bool:
+    return not task.running_ns or task.ended_ns - task.running_ns < EARLY_EXIT_NS
 
 
-def _move(draft: ServiceDraft, task: Task) -> None:
+def _reschedule(draft: ServiceDraft, task: Task) -> None:
     """Replace a task on another node immediately; this does not count as an attempt."""
-    source = draft.source_of(task)
-    is_same = task.spec_version == source.spec_version
+    source = draft.service_for(task)
+    has_same_spec = task.spec_version == source.spec_version
     draft.create(
         TaskState.READY,
         slot=task.slot,
         source=source,
-        attempt=task.attempt if is_same else 0,
-        restart_times_ns=task.restart_times_ns if is_same else [],
-        quick_ends=task.quick_ends if is_same else 0,
+        attempt=task.attempt if has_same_spec else 0,
+        restart_times_ns=task.restart_times_ns if has_same_spec else [],
+        consecutive_early_exits=task.consecutive_early_exits if has_same_spec else 0,
     )
 
 
@@ -240,7 +255,7 @@ def _must_wait(draft: ServiceDraft, task: Task, slot: list[Task]) -> bool:
         return True  # it needs a node first, and that node must report the old task's state
     deadline_ns = max(_stop_deadline_ns(other, task) for other in blockers)
     if draft.now_ns < deadline_ns:
-        draft.wake(deadline_ns)
+        draft.wake_at(deadline_ns)
         return True
     return False
 

@@ -20,9 +20,9 @@ def roll_out(draft: ServiceDraft) -> None:
     count = desired_canaries(rollout, replicas_of(draft.service.spec))
     order = sorted(slots, key=lambda key: (not draft.has_canary(slots[key]), slot_order(key)))
     for key in order[:count]:
-        _, new = draft.sides(slots[key])
+        _, new = draft.split_by_side(slots[key])
         is_present = any(map(draft.is_runnable, new))
-        if not is_present and not (new and _is_done(draft, new[-1], rollout.watched_ns)):
+        if not is_present and not (new and _is_done(draft, new[-1], rollout.attempt_started_ns)):
             draft.create(draft.target_state, slot=int(key), source=draft.service)
 
 

@@ -11,7 +11,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
 from manager.core.orchestrator.defaults import update_policy
-from manager.core.orchestrator.dirty import is_on_new_side
+from manager.core.orchestrator.dirty import is_canary_task
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.global_ import meets_constraints
 from manager.core.orchestrator.replace_on_nodes import replace_on_nodes
@@ -32,7 +32,7 @@ def roll_out_global(draft: ServiceDraft, rollout: Rollout, stable: Service) -> N
         elif meets_constraints(stable, node):
             sources[node.id] = stable
     policy = update_policy(draft.service.spec, is_rollback=False)
-    replace_on_nodes(draft, sources, policy, rollout.watched_ns)
+    replace_on_nodes(draft, sources, policy, rollout.attempt_started_ns)
 
 
 def restore_global(draft: ServiceDraft, aborted_ns: int) -> None:
@@ -60,7 +60,7 @@ def _choose_nodes(draft: ServiceDraft, rollout: Rollout, stable: Service) -> set
         node.id
         for node in nodes
         if meets_constraints(stable, node)
-        and is_on_new_side(draft.service, stable.spec, sample, node)
+        and is_canary_task(draft.service, stable.spec, sample, node)
     }
     count = desired_canaries(rollout, len(nodes))
     if not count or is_paused_manually(rollout) or is_kept_for_inspection(rollout):
@@ -75,13 +75,13 @@ def _choose_nodes(draft: ServiceDraft, rollout: Rollout, stable: Service) -> set
 
 def _has_new_version(draft: ServiceDraft, rollout: Rollout, node: Node) -> bool:
     """Return whether a node has a new task, or had one in this attempt that finished for good."""
-    _, new = draft.sides(draft.slots().get(node.id, []))
+    _, new = draft.split_by_side(draft.slots().get(node.id, []))
     if any(map(draft.is_runnable, new)):
         return True
-    is_recent = bool(new) and new[-1].ended_ns >= rollout.watched_ns
+    is_recent = bool(new) and new[-1].ended_ns >= rollout.attempt_started_ns
     return is_recent and is_finished(new[-1], draft.now_ns)
 
 
 def _runs_new_version(draft: ServiceDraft, node_id: str) -> bool:
-    _, new = draft.sides(draft.slots().get(node_id, []))
+    _, new = draft.split_by_side(draft.slots().get(node_id, []))
     return any(draft.is_runnable(task) and task.status.State is TaskState.RUNNING for task in new)

@@ -17,7 +17,7 @@ def rotate_sides(draft: ServiceDraft) -> None:
     side replaces as many tasks at a time as an update would.
     """
     slots = draft.slots()
-    sides_by_slot = [draft.sides(slots[key]) for key in sorted(slots, key=slot_order)]
+    sides_by_slot = [draft.split_by_side(slots[key]) for key in sorted(slots, key=slot_order)]
     for side in zip(*sides_by_slot, strict=True):
         _rotate_side(draft, side)
 
@@ -40,11 +40,11 @@ def _rotate_side(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
             waiting.append(outdated[0])
     parallelism = update_policy(draft.service.spec, is_rollback=False).parallelism
     for task in waiting[: max(parallelism - busy, 0)] if parallelism else waiting:
-        draft.create(draft.target_state, slot=task.slot, source=draft.source_of(task))
+        draft.create(draft.target_state, slot=task.slot, source=draft.service_for(task))
 
 
 def _is_outdated(draft: ServiceDraft, task: Task) -> bool:
-    return is_dirty(draft.source_of(task), task, draft.nodes.get(task.node_id))
+    return is_dirty(draft.service_for(task), task, draft.nodes.get(task.node_id))
 
 
 def _has_given_up(draft: ServiceDraft, newest: Task) -> bool:
@@ -64,5 +64,5 @@ def rotate_waiting_tasks(draft: ServiceDraft) -> None:
                 start_ns=task.start_ns,
                 attempt=task.attempt,
                 restart_times_ns=task.restart_times_ns,
-                quick_ends=task.quick_ends,
+                consecutive_early_exits=task.consecutive_early_exits,
             )

@@ -20,7 +20,7 @@ from manager.core.orchestrator.defaults import UpdateSettings, update_policy
 from manager.core.orchestrator.dirty import is_dirty
 from manager.core.orchestrator.draft import ServiceDraft, SlotKey, slot_order
 from manager.core.orchestrator.restart import is_finished
-from manager.core.orchestrator.view import is_away
+from manager.core.orchestrator.view import is_temporarily_down
 from process.times import from_api_time, to_api_time
 
 _PAUSED = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
@@ -33,7 +33,7 @@ def update(draft: ServiceDraft) -> None:
     """Start, advance or end a service's update."""
     status = draft.service.update_status
     slots = _read_slots(draft)
-    _finish_swaps(draft, slots)
+    _stop_replaced_tasks(draft, slots)
     dirty = [key for key, slot in slots.items() if slot.needs_replacement]
     # An aborted rollout is shown as `rollback_paused`, but is complete.
     if status is None or status.CompletedAt or status.State not in (*_RUNNING, *_PAUSED):
@@ -75,7 +75,7 @@ class _Progress(Struct, frozen=True):
 def _read_slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
     slots = {}
     for key, tasks in draft.slots().items():
-        if _is_on_hold(draft, key):
+        if _is_node_unavailable(draft, key):
             continue
         runnable = [task for task in tasks if draft.is_runnable(task)]
         dirty = [task for task in runnable if _is_dirty(draft, task)]
@@ -87,17 +87,19 @@ def _read_slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
     return slots
 
 
-def _is_on_hold(draft: ServiceDraft, key: SlotKey) -> bool:
+def _is_node_unavailable(draft: ServiceDraft, key: SlotKey) -> bool:
     """Return whether a slot is on a paused or down node: its task stays until the node is back."""
     node = draft.nodes.get(key) if isinstance(key, str) else None
-    return is_away(node) or (node is not None and node.spec.Availability == NodeAvailability.PAUSE)
+    return is_temporarily_down(node) or (
+        node is not None and node.spec.Availability == NodeAvailability.PAUSE
+    )
 
 
 def _is_dirty(draft: ServiceDraft, task: Task) -> bool:
     return is_dirty(draft.service, task, draft.nodes.get(task.node_id))
 
 
-def _finish_swaps(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> None:
+def _stop_replaced_tasks(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> None:
     """Stop old tasks whose successors run, when the update starts new tasks first."""
     for slot in slots.values():
         if any(task.status.State is TaskState.RUNNING for task in slot.clean):
@@ -122,21 +124,21 @@ def _measure_progress(
     monitor_until_ns = 0
     failed = []
     for key, tasks in draft.slots().items():
-        first = _task_created_by_update(draft, tasks, started_ns)
-        if first is None or (isinstance(key, str) and is_away(draft.nodes.get(key))):
+        task = _task_created_by_update(draft, tasks, started_ns)
+        if task is None or (isinstance(key, str) and is_temporarily_down(draft.nodes.get(key))):
             continue
         updated += 1
-        up_ns = _started_ns(first)
-        if first.status.State < TaskState.RUNNING:
+        task_started_ns = _started_ns(task)
+        if task.status.State < TaskState.RUNNING:
             busy += 1
             continue
-        if up_ns + policy.delay_ns > draft.now_ns:
+        if task_started_ns + policy.delay_ns > draft.now_ns:
             delayed += 1
-            draft.wake(up_ns + policy.delay_ns)
-        if _failed_early(first, policy):
-            failed.append(first)
-        elif first.status.State is TaskState.RUNNING:
-            monitor_until_ns = max(monitor_until_ns, up_ns + policy.monitor_ns)
+            draft.wake_at(task_started_ns + policy.delay_ns)
+        if _failed_early(task, policy):
+            failed.append(task)
+        elif task.status.State is TaskState.RUNNING:
+            monitor_until_ns = max(monitor_until_ns, task_started_ns + policy.monitor_ns)
     return _Progress(busy, delayed, failed, updated, monitor_until_ns)
 
 
@@ -148,8 +150,8 @@ def _task_created_by_update(draft: ServiceDraft, tasks: list[Task], started_ns: 
     version = draft.service.spec_version
     ended = None
     for task in tasks:
-        is_ours = task.spec_version == version and task.attempt == 0
-        if is_ours and task.meta.created_ns >= started_ns:
+        is_first_attempt = task.spec_version == version and task.attempt == 0
+        if is_first_attempt and task.meta.created_ns >= started_ns:
             if draft.is_runnable(task):
                 return task
             ended = ended or (task if _has_ended(task) else None)
@@ -217,8 +219,8 @@ def _replace_batch(
 ) -> None:
     """Replace as many slots as the policy allows, those without a running task first."""
     capacity = policy.parallelism - progress.busy - progress.delayed
-    chosen = sorted(dirty, key=lambda key: (_has_running_task(slots[key]), slot_order(key)))
-    for key in chosen if not policy.parallelism else chosen[: max(capacity, 0)]:
+    ordered = sorted(dirty, key=lambda key: (_has_running_task(slots[key]), slot_order(key)))
+    for key in ordered if not policy.parallelism else ordered[: max(capacity, 0)]:
         slot = slots[key]
         has_no_task = not slot.dirty
         if policy.is_start_first and not has_no_task:
@@ -241,7 +243,7 @@ def _has_running_task(slot: _Slot) -> bool:
 def _complete_update(draft: ServiceDraft, progress: _Progress, status: UpdateStatus) -> None:
     """End an update after its last task's monitored time."""
     if draft.now_ns < progress.monitor_until_ns:
-        draft.wake(progress.monitor_until_ns)
+        draft.wake_at(progress.monitor_until_ns)
         return
     is_rollback = status.State == UpdateState.ROLLBACK_STARTED
     # The docker command shows only this message, which must not look like success without a reason.

@@ -32,7 +32,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     log_driver: Driver | None = None
     history_limit: int = 5
     is_rebalanced: bool = False
-    waits_for: str = ""
+    unmet_dependencies: str = ""
     rollout: Rollout | None = None
     stable: Service | None = None
     aborted_ns: int = 0
@@ -43,7 +43,7 @@ def is_up(node: Node | None) -> bool:
     return node is not None and node.status.State != NodeState.DOWN
 
 
-def is_away(node: Node | None) -> bool:
+def is_temporarily_down(node: Node | None) -> bool:
     """Return whether a node is down but expected back with its tasks: it is not drained."""
     return (
         node is not None

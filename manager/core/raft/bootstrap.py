@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from manager.core.raft.messages import (
-    ChangeKind,
     ConfChange,
+    ConfChangeKind,
     ConfChangeSingle,
     Entry,
     EntryKind,
     HardState,
-    encode_change,
+    encode_conf_change,
 )
 
 
@@ -25,9 +25,9 @@ def first_entries(voters: Mapping[int, bytes]) -> tuple[HardState, tuple[Entry, 
         Entry(
             term=1,
             index=index,
-            kind=EntryKind.CHANGE,
-            data=encode_change(
-                ConfChange((ConfChangeSingle(ChangeKind.ADD_VOTER, id_),), context=context)
+            kind=EntryKind.CONF_CHANGE,
+            data=encode_conf_change(
+                ConfChange((ConfChangeSingle(ConfChangeKind.ADD_VOTER, id_),), context=context)
             ),
         )
         for index, (id_, context) in enumerate(sorted(voters.items()), start=1)

@@ -20,7 +20,7 @@ _REPLIES = {
 
 def campaign(state: RaftState, *, is_transfer: bool = False) -> None:
     """Start an election, unless this member leads or may not lead."""
-    if state.role is RaftRole.LEADER or not state.may_lead() or _has_unapplied_change(state):
+    if state.role is RaftRole.LEADER or not state.is_promotable() or _has_unapplied_change(state):
         return
     if state.config.has_pre_vote and not is_transfer:
         _become_pre_candidate(state)
@@ -38,7 +38,7 @@ def handle_vote_request(state: RaftState, message: Message) -> None:
     )
     # A learner votes too: it may be a voter already, by an entry that its log still lacks.
     is_granted = may_vote and state.log.is_up_to_date(message.log_term, message.index)
-    state.send_when_stored(
+    state.send_after_append(
         Message(
             kind=_REPLIES[message.kind],
             to=message.sender,
@@ -88,7 +88,9 @@ def _request_votes(state: RaftState, kind: MessageKind, term: int, context: byte
     for id_ in sorted(state.tracker.members.all_voters()):
         if id_ == state.id:
             # The candidate's own vote counts once it is stored.
-            state.send_when_stored(Message(kind=_REPLIES[kind], to=id_, sender=state.id, term=term))
+            state.send_after_append(
+                Message(kind=_REPLIES[kind], to=id_, sender=state.id, term=term)
+            )
             continue
         state.send(
             Message(
@@ -125,6 +127,6 @@ def _has_unapplied_change(state: RaftState) -> bool:
     """
     log = state.log
     return any(
-        entry.kind is EntryKind.CHANGE
+        entry.kind is EntryKind.CONF_CHANGE
         for entry in log.scan(log.applied + 1, log.committed + 1, state.config.max_apply_bytes)
     )

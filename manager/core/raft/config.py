@@ -57,7 +57,7 @@ class MemberConfig:
     read_mode: ReadMode = ReadMode.SAFE
     is_async_storage: bool = False
     forwards_proposals: bool = True
-    validates_changes: bool = True
+    validates_conf_changes: bool = True
     steps_down_on_removal: bool = True
 
     def __post_init__(self) -> None:

@@ -11,7 +11,7 @@ from manager.core.raft.state import RaftState
 from manager.core.raft.status import RaftRole
 
 _GRACE_HEARTBEATS = 3
-_TURN_HEARTBEATS = 2
+_STAGGER_HEARTBEATS = 2
 
 
 def become_follower(state: RaftState, term: int, leader: int) -> None:
@@ -24,7 +24,7 @@ def become_follower(state: RaftState, term: int, leader: int) -> None:
 def tick(state: RaftState) -> bool:
     """Count one tick on a follower or candidate; return True when an election is due."""
     state.election_elapsed += 1
-    if state.election_elapsed < state.election_timeout or not state.may_lead():
+    if state.election_elapsed < state.election_timeout or not state.is_promotable():
         return False
     state.election_elapsed = 0
     return True
@@ -81,10 +81,10 @@ def on_leader_unreachable(state: RaftState) -> None:
     config = state.config
     if not config.has_pre_vote or config.read_mode is ReadMode.LEASE:
         return
-    rivals = state.tracker.members.all_voters() - {state.leader}
-    turn = sum(voter < state.id for voter in rivals)
+    candidates = state.tracker.members.all_voters() - {state.leader}
+    rank = sum(voter < state.id for voter in candidates)
     # One tick more, so that the others' leases have ended when the first pre-vote arrives.
-    delay_ticks = 1 + turn * _TURN_HEARTBEATS * config.heartbeat_ticks
+    delay_ticks = 1 + rank * _STAGGER_HEARTBEATS * config.heartbeat_ticks
     grace_ticks = _GRACE_HEARTBEATS * config.heartbeat_ticks
     state.election_timeout = config.election_ticks + delay_ticks % config.election_ticks
     state.election_elapsed = max(state.election_elapsed, config.election_ticks - grace_ticks)
@@ -128,7 +128,7 @@ def _handle_append(state: RaftState, message: Message) -> None:
         return
     # Entries of terms above the leader's cannot match, so skip back over all of them at once.
     hint = log.find_conflict_by_term(min(message.index, log.last_index()), message.log_term)
-    state.send_when_stored(
+    state.send_after_append(
         Message(
             kind=MessageKind.APPEND_REPLY,
             to=message.sender,
@@ -143,7 +143,7 @@ def _handle_append(state: RaftState, message: Message) -> None:
 
 
 def _acknowledge(state: RaftState, leader: int, index: int) -> None:
-    state.send_when_stored(
+    state.send_after_append(
         Message(
             kind=MessageKind.APPEND_REPLY,
             to=leader,

@@ -21,11 +21,11 @@ def become_leader(state: RaftState) -> None:
     state.reset(state.term)
     state.leader = state.id
     state.role = RaftRole.LEADER
-    me = state.tracker.peers[state.id]
-    me.become_replicate()
-    me.is_active = True
+    own_progress = state.tracker.peers[state.id]
+    own_progress.become_replicate()
+    own_progress.is_recently_active = True
     # An unapplied entry may change the membership: accept no other change until all are applied.
-    state.pending_change = state.log.last_index()
+    state.pending_conf_index = state.log.last_index()
     is_appended = proposing.append(state, [Entry()])
     assert is_appended, "an empty entry has no size, so it is always appended"
 
@@ -38,7 +38,7 @@ def tick(state: RaftState) -> None:
         state.election_elapsed = 0
         if state.config.has_check_quorum:
             _check_quorum(state)
-        state.transferee = NONE
+        state.lead_transferee = NONE
     if state.role is RaftRole.LEADER and state.heartbeat_elapsed >= state.config.heartbeat_ticks:
         state.heartbeat_elapsed = 0
         broadcast_heartbeat(state, state.reads.last_context())
@@ -64,13 +64,13 @@ def step(state: RaftState, message: Message) -> None:
 def transfer(state: RaftState, to: int) -> None:
     """Transfer leadership to a voter once it has the whole log; until then, drop proposals."""
     peer = state.tracker.peers.get(to)
-    if peer is None or peer.is_learner or to == state.transferee:
+    if peer is None or peer.is_learner or to == state.lead_transferee:
         return
-    state.transferee = NONE
+    state.lead_transferee = NONE
     if to == state.id:
         return
     state.election_elapsed = 0
-    state.transferee = to
+    state.lead_transferee = to
     if peer.match == state.log.last_index():
         _send_timeout_now(state, to)
     else:
@@ -93,7 +93,7 @@ def on_snapshot_sent(state: RaftState, id_: int, *, is_ok: bool) -> None:
         peer.pending_snapshot = 0
     peer.become_probe()
     # Before sending more, wait for the member's reply to the snapshot or the next heartbeat.
-    peer.is_paused_by_probe = True
+    peer.is_append_flow_paused = True
 
 
 def on_members_changed(state: RaftState) -> None:
@@ -110,8 +110,8 @@ def on_members_changed(state: RaftState) -> None:
         for id_ in state.tracker.ids:
             if id_ != state.id:
                 send_append(state, id_, is_empty_allowed=False)
-    if state.transferee not in members.all_voters():
-        state.transferee = NONE
+    if state.lead_transferee not in members.all_voters():
+        state.lead_transferee = NONE
 
 
 def _check_quorum(state: RaftState) -> None:
@@ -119,29 +119,29 @@ def _check_quorum(state: RaftState) -> None:
         follower.become_follower(state, state.term, NONE)
     for id_, peer in state.tracker.peers.items():
         if id_ != state.id:
-            peer.is_active = False
+            peer.is_recently_active = False
 
 
 def _on_append_reply(state: RaftState, message: Message) -> None:
     peer = state.tracker.peers.get(message.sender)
     if peer is None:
         return
-    peer.is_active = True
+    peer.is_recently_active = True
     if message.reject:
         _on_rejection(state, peer, message)
         return
     was_probed = peer.kind is ProgressKind.PROBE and peer.match == message.index
-    if not peer.update(message.index) and not was_probed:
+    if not peer.maybe_update(message.index) and not was_probed:
         return
-    _resume(state, peer, message.index)
+    _resume_replication(state, peer, message.index)
     if maybe_commit(state):
         reads.release_pending(state)
         broadcast_append(state)
-    elif message.sender != state.id and peer.may_learn_commit(state.log.committed):
+    elif message.sender != state.id and peer.can_bump_commit(state.log.committed):
         send_append(state, message.sender)
     if message.sender != state.id:
         send_all_appends(state, message.sender)
-    if message.sender == state.transferee and peer.match == state.log.last_index():
+    if message.sender == state.lead_transferee and peer.match == state.log.last_index():
         _send_timeout_now(state, message.sender)
 
 
@@ -150,13 +150,13 @@ def _on_rejection(state: RaftState, peer: Progress, message: Message) -> None:
     if message.log_term:
         # Entries of terms above the follower's cannot match either.
         hint = state.log.find_conflict_by_term(hint, message.log_term).index
-    if peer.back_off(message.index, hint):
+    if peer.maybe_decrement_to(message.index, hint):
         if peer.kind is ProgressKind.REPLICATE:
             peer.become_probe()
         send_append(state, message.sender)
 
 
-def _resume(state: RaftState, peer: Progress, index: int) -> None:
+def _resume_replication(state: RaftState, peer: Progress, index: int) -> None:
     """Send at full speed again once the matching index is known."""
     match peer.kind:
         case ProgressKind.PROBE:
@@ -174,8 +174,8 @@ def _on_heartbeat_reply(state: RaftState, message: Message) -> None:
     peer = state.tracker.peers.get(message.sender)
     if peer is None:
         return
-    peer.is_active = True
-    peer.is_paused_by_probe = False
+    peer.is_recently_active = True
+    peer.is_append_flow_paused = False
     if peer.match < state.log.last_index() or peer.kind is ProgressKind.PROBE:
         send_append(state, message.sender)
     if message.context:

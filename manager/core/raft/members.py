@@ -12,8 +12,8 @@ import msgspec
 from manager.core.raft.errors import ChangeRefused
 from manager.core.raft.messages import (
     NONE,
-    ChangeKind,
     ConfChange,
+    ConfChangeKind,
     ConfChangeSingle,
     ConfState,
 )
@@ -71,7 +71,7 @@ def from_conf_state(conf: ConfState) -> Configuration:
     )
 
 
-def change(members: Configuration, conf_change: ConfChange) -> Configuration:
+def apply_change(members: Configuration, conf_change: ConfChange) -> Configuration:
     """Return the configuration after a change. Errors: ChangeRefused."""
     if conf_change.is_leave():
         return leave_joint(members)
@@ -81,19 +81,19 @@ def change(members: Configuration, conf_change: ConfChange) -> Configuration:
 
 
 def apply_simple_change(
-    members: Configuration, steps: tuple[ConfChangeSingle, ...]
+    members: Configuration, changes: tuple[ConfChangeSingle, ...]
 ) -> Configuration:
     """Return the configuration after steps that move at most one voter. Errors: ChangeRefused."""
     if members.is_joint():
         raise ChangeRefused("can't apply simple config change in joint config")
-    changed = _validate(_apply(members, steps))
+    changed = _validate(_apply(members, changes))
     if len(members.voters ^ changed.voters) > 1:
         raise ChangeRefused("more than one voter changed without entering joint config")
     return changed
 
 
 def enter_joint(
-    members: Configuration, steps: tuple[ConfChangeSingle, ...], *, auto_leave: bool
+    members: Configuration, changes: tuple[ConfChangeSingle, ...], *, auto_leave: bool
 ) -> Configuration:
     """Return the joint configuration that leads to the result of these steps.
 
@@ -104,7 +104,7 @@ def enter_joint(
     if not members.voters:
         raise ChangeRefused("can't make a zero-voter config joint")
     joint = msgspec.structs.replace(members, outgoing=members.voters)
-    return _validate(msgspec.structs.replace(_apply(joint, steps), auto_leave=auto_leave))
+    return _validate(msgspec.structs.replace(_apply(joint, changes), auto_leave=auto_leave))
 
 
 def leave_joint(members: Configuration) -> Configuration:
@@ -116,20 +116,20 @@ def leave_joint(members: Configuration) -> Configuration:
     )
 
 
-def _apply(members: Configuration, steps: tuple[ConfChangeSingle, ...]) -> Configuration:
-    for step in steps:
-        if step.id == NONE:
+def _apply(members: Configuration, changes: tuple[ConfChangeSingle, ...]) -> Configuration:
+    for change in changes:
+        if change.id == NONE:
             continue
-        match step.kind:
-            case ChangeKind.ADD_VOTER:
+        match change.kind:
+            case ConfChangeKind.ADD_VOTER:
                 members = msgspec.structs.replace(
-                    _without(members, step.id), voters=members.voters | {step.id}
+                    _without(members, change.id), voters=members.voters | {change.id}
                 )
-            case ChangeKind.ADD_LEARNER:
-                members = _with_learner(members, step.id)
-            case ChangeKind.REMOVE:
-                members = _without(members, step.id)
-            case ChangeKind.UPDATE:
+            case ConfChangeKind.ADD_LEARNER:
+                members = _with_learner(members, change.id)
+            case ConfChangeKind.REMOVE:
+                members = _without(members, change.id)
+            case ConfChangeKind.UPDATE:
                 pass
     if not members.voters:
         raise ChangeRefused("removed all voters")

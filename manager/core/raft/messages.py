@@ -22,7 +22,7 @@ class EntryKind(enum.IntEnum):
     """Whether an entry holds a command of the store or a change of membership."""
 
     NORMAL = 0
-    CHANGE = 1
+    CONF_CHANGE = 1
 
 
 class Entry(msgspec.Struct, frozen=True, gc=False):
@@ -87,7 +87,7 @@ NO_HARD_STATE = HardState()
 NO_SNAPSHOT = Snapshot()
 
 
-class ChangeKind(enum.IntEnum):
+class ConfChangeKind(enum.IntEnum):
     """One step of a change. UPDATE leaves the membership alone and only carries `context`."""
 
     ADD_VOTER = 0
@@ -96,7 +96,7 @@ class ChangeKind(enum.IntEnum):
     ADD_LEARNER = 3
 
 
-class Transition(enum.IntEnum):
+class ConfChangeTransition(enum.IntEnum):
     """How to reach the new membership.
 
     AUTO      one step directly, several as IMPLICIT
@@ -112,7 +112,7 @@ class Transition(enum.IntEnum):
 class ConfChangeSingle(msgspec.Struct, frozen=True):
     """A member to add, remove, or turn into a voter or learner; id 0 is ignored."""
 
-    kind: ChangeKind
+    kind: ConfChangeKind
     id: int
 
 
@@ -123,20 +123,20 @@ class ConfChange(msgspec.Struct, frozen=True):
     """
 
     changes: tuple[ConfChangeSingle, ...] = ()
-    transition: Transition = Transition.AUTO
+    transition: ConfChangeTransition = ConfChangeTransition.AUTO
     context: bytes = b""
 
     def is_leave(self) -> bool:
         """Return whether the change ends a joint configuration."""
-        return not self.changes and self.transition is Transition.AUTO
+        return not self.changes and self.transition is ConfChangeTransition.AUTO
 
     def is_joint(self) -> bool:
         """Return whether the change leads through a joint configuration."""
-        return self.transition is not Transition.AUTO or len(self.changes) > 1
+        return self.transition is not ConfChangeTransition.AUTO or len(self.changes) > 1
 
     def is_auto_leave(self) -> bool:
         """Return whether the joint configuration ends without another proposal."""
-        return self.transition is not Transition.EXPLICIT
+        return self.transition is not ConfChangeTransition.EXPLICIT
 
 
 class MessageKind(enum.IntEnum):
@@ -195,17 +195,17 @@ class Message(msgspec.Struct, frozen=True, kw_only=True):
     responses: tuple[Message, ...] = ()
 
 
-_CHANGE_DECODER = msgspec.msgpack.Decoder(ConfChange)
+_CONF_CHANGE_DECODER = msgspec.msgpack.Decoder(ConfChange)
 
 
-def encode_change(change: ConfChange) -> bytes:
+def encode_conf_change(change: ConfChange) -> bytes:
     """Return a change as an entry's data, b"" for the end of a joint configuration."""
     return b"" if change == ConfChange() else msgspec.msgpack.encode(change)
 
 
-def decode_change(data: bytes) -> ConfChange:
+def decode_conf_change(data: bytes) -> ConfChange:
     """Return the change in an entry's data. Errors: msgspec.DecodeError."""
-    return _CHANGE_DECODER.decode(data) if data else ConfChange()
+    return _CONF_CHANGE_DECODER.decode(data) if data else ConfChange()
 
 
 def entries_size(entries: tuple[Entry, ...] | list[Entry]) -> int:

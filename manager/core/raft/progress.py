@@ -62,9 +62,9 @@ class Progress:
     __slots__ = (
         "_sent_commit",
         "inflights",
-        "is_active",
+        "is_append_flow_paused",
         "is_learner",
-        "is_paused_by_probe",
+        "is_recently_active",
         "kind",
         "match",
         "next",
@@ -72,70 +72,70 @@ class Progress:
     )
 
     def __init__(
-        self, *, next_index: int, inflights: Inflights, is_learner: bool, is_active: bool
+        self, *, next_index: int, inflights: Inflights, is_learner: bool, is_recently_active: bool
     ) -> None:
         self.kind = ProgressKind.PROBE
         self.match = 0
         self.next = next_index
         self.inflights = inflights
         self.is_learner = is_learner
-        self.is_active = is_active
-        self.is_paused_by_probe = False
+        self.is_recently_active = is_recently_active
+        self.is_append_flow_paused = False
         self.pending_snapshot = 0
         self._sent_commit = 0
 
     def is_paused(self) -> bool:
         """Return whether no append may be sent now."""
-        return self.is_paused_by_probe or self.kind is ProgressKind.SNAPSHOT
+        return self.is_append_flow_paused or self.kind is ProgressKind.SNAPSHOT
 
     def become_probe(self) -> None:
         """Send single appends again; after a pending snapshot, continue after it."""
         after_snapshot = self.pending_snapshot + 1 if self.kind is ProgressKind.SNAPSHOT else 0
-        self._enter(ProgressKind.PROBE)
+        self._reset_state(ProgressKind.PROBE)
         self.next = max(self.match + 1, after_snapshot)
         self._sent_commit = min(self._sent_commit, self.next - 1)
 
     def become_replicate(self) -> None:
         """Send at full speed, starting after the last matching entry."""
-        self._enter(ProgressKind.REPLICATE)
+        self._reset_state(ProgressKind.REPLICATE)
         self.next = self.match + 1
 
     def become_snapshot(self, index: int) -> None:
         """Wait for the snapshot that ends at `index`."""
-        self._enter(ProgressKind.SNAPSHOT)
+        self._reset_state(ProgressKind.SNAPSHOT)
         self.pending_snapshot = index
         self.next = index + 1
         self._sent_commit = index
 
-    def note_append(self, count: int, size_bytes: int) -> None:
+    def record_sent_entries(self, count: int, size_bytes: int) -> None:
         """Record an append of `count` entries; a full window pauses a probe."""
         assert self.kind is not ProgressKind.SNAPSHOT, "an append was sent beside a snapshot"
         if self.kind is ProgressKind.REPLICATE:
             if count:
                 self.next += count
                 self.inflights.add(self.next - 1, size_bytes)
-            self.is_paused_by_probe = self.inflights.is_full()
+            self.is_append_flow_paused = self.inflights.is_full()
         elif count:
-            self.is_paused_by_probe = True
+            self.is_append_flow_paused = True
 
-    def note_commit(self, index: int) -> None:
+    def record_sent_commit(self, index: int) -> None:
         """Record the commit index that was sent to the member."""
         self._sent_commit = index
 
-    def may_learn_commit(self, index: int) -> bool:
+    def can_bump_commit(self, index: int) -> bool:
         """Return whether sending this commit index may raise the member's own."""
         return self._sent_commit < min(index, self.next - 1)
 
-    def update(self, match: int) -> bool:
+    def maybe_update(self, match: int) -> bool:
         """Record that the logs agree up to `match`; return whether this is an advance."""
         if match <= self.match:
             return False
         self.match = match
         self.next = max(self.next, match + 1)
-        self.is_paused_by_probe = False
+        self.is_append_flow_paused = False
         return True
 
-    def back_off(self, rejected: int, hint: int) -> bool:
+    def maybe_decrement_to(self, rejected: int, hint: int) -> bool:
         """Decrease `next` after a rejected append at `rejected`; return False for a stale reply."""
         if self.kind is ProgressKind.REPLICATE:
             if rejected <= self.match:
@@ -146,7 +146,7 @@ class Progress:
             if self.next - 1 != rejected:
                 return False
             self.next = max(min(rejected, hint + 1), self.match + 1)
-            self.is_paused_by_probe = False
+            self.is_append_flow_paused = False
         self._sent_commit = min(self._sent_commit, self.next - 1)
         return True
 
@@ -158,14 +158,14 @@ class Progress:
             next=self.next,
             is_learner=self.is_learner,
             is_paused=self.is_paused(),
-            is_active=self.is_active,
+            is_recently_active=self.is_recently_active,
             pending_snapshot=self.pending_snapshot,
             inflight=len(self.inflights),
             is_inflight_full=self.inflights.is_full(),
         )
 
-    def _enter(self, kind: ProgressKind) -> None:
+    def _reset_state(self, kind: ProgressKind) -> None:
         self.kind = kind
-        self.is_paused_by_probe = False
+        self.is_append_flow_paused = False
         self.pending_snapshot = 0
         self.inflights.clear()

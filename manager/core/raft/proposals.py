@@ -18,7 +18,7 @@ class ProposalOutcome(enum.Enum):
     """How a proposal ended. After CERTAINLY_NOT, propose it again; after UNKNOWN, look it up."""
 
     COMMITTED = "committed"
-    CERTAINLY_NOT = "certainly not"
+    NOT_COMMITTED = "not committed"
     UNKNOWN = "unknown"
 
 
@@ -44,22 +44,22 @@ class ProposalTracker(Generic[Ticket]):
 
     def on_committed(self, entry: Entry) -> list[tuple[Ticket, ProposalOutcome]]:
         """Process a committed entry; return the proposals whose outcome it decides."""
-        settled: list[tuple[Ticket, ProposalOutcome]] = []
+        outcomes: list[tuple[Ticket, ProposalOutcome]] = []
         for term, ticket in self._by_index.pop(entry.index, ()):
             is_same_entry = term == entry.term
-            settled.append(
+            outcomes.append(
                 (
                     ticket,
-                    ProposalOutcome.COMMITTED if is_same_entry else ProposalOutcome.CERTAINLY_NOT,
+                    ProposalOutcome.COMMITTED if is_same_entry else ProposalOutcome.NOT_COMMITTED,
                 )
             )
         if entry.term > self._term:
-            settled += self._fail_older_terms(entry.term)
-        return settled
+            outcomes += self._fail_older_terms(entry.term)
+        return outcomes
 
     def on_snapshot(self, meta: SnapshotMeta) -> list[tuple[Ticket, ProposalOutcome]]:
         """Process a snapshot that replaced entries which this member never saw committed."""
-        settled: list[tuple[Ticket, ProposalOutcome]] = []
+        outcomes: list[tuple[Ticket, ProposalOutcome]] = []
         for index in sorted(index for index in self._by_index if index <= meta.index):
             for term, ticket in self._by_index.pop(index):
                 outcome = ProposalOutcome.UNKNOWN
@@ -68,11 +68,11 @@ class ProposalTracker(Generic[Ticket]):
                     outcome = (
                         ProposalOutcome.COMMITTED
                         if is_same_entry
-                        else ProposalOutcome.CERTAINLY_NOT
+                        else ProposalOutcome.NOT_COMMITTED
                     )
-                settled.append((ticket, outcome))
-        settled += self._fail_older_terms(meta.term)
-        return settled
+                outcomes.append((ticket, outcome))
+        outcomes += self._fail_older_terms(meta.term)
+        return outcomes
 
     def abandon(self, ticket: Ticket) -> list[tuple[Ticket, ProposalOutcome]]:
         """Stop tracking a proposal; its outcome is unknown unless it has ended."""
@@ -96,16 +96,20 @@ class ProposalTracker(Generic[Ticket]):
         proposals.
         """
         self._term = max(self._term, term)
-        settled: list[tuple[Ticket, ProposalOutcome]] = []
+        outcomes: list[tuple[Ticket, ProposalOutcome]] = []
         for index, waiting in list(self._by_index.items()):
-            settled += [
-                (ticket, ProposalOutcome.CERTAINLY_NOT)
-                for old, ticket in waiting
-                if old < self._term
+            outcomes += [
+                (ticket, ProposalOutcome.NOT_COMMITTED)
+                for proposal_term, ticket in waiting
+                if proposal_term < self._term
             ]
-            remaining = [(old, ticket) for old, ticket in waiting if old >= self._term]
+            remaining = [
+                (proposal_term, ticket)
+                for proposal_term, ticket in waiting
+                if proposal_term >= self._term
+            ]
             if remaining:
                 self._by_index[index] = remaining
             else:
                 del self._by_index[index]
-        return settled
+        return outcomes

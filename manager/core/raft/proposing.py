@@ -13,7 +13,7 @@ from manager.core.raft.messages import (
     EntryKind,
     Message,
     MessageKind,
-    decode_change,
+    decode_conf_change,
     entries_size,
 )
 from manager.core.raft.replication import broadcast_append
@@ -29,10 +29,10 @@ def propose(state: RaftState, proposed: tuple[Entry, ...]) -> None:
     """
     if state.id not in state.tracker.peers:
         raise ProposalDropped("this manager is no longer a member")
-    if state.transferee != NONE:
+    if state.lead_transferee != NONE:
         raise ProposalDropped("leadership is being transferred")
     check_size(state, proposed)
-    if not append(state, _blank_invalid_changes(state, proposed)):
+    if not append(state, _drop_invalid_conf_changes(state, proposed)):
         raise ProposalDropped("too many proposals are not committed yet")
     broadcast_append(state)
 
@@ -47,15 +47,15 @@ def check_size(state: RaftState, proposed: tuple[Entry, ...]) -> None:
 
 def check_change(state: RaftState, change: ConfChange) -> None:
     """Reject a change of membership that is invalid now. Errors: ChangeRefused."""
-    if state.pending_change > state.log.applied:
+    if state.pending_conf_index > state.log.applied:
         raise ChangeRefused(
             "another change of membership is in progress "
-            f"(index {state.pending_change}, applied {state.log.applied})"
+            f"(index {state.pending_conf_index}, applied {state.log.applied})"
         )
     current = state.tracker.members
     if current.is_joint() and not change.is_leave():
         raise ChangeRefused("the joint configuration must end first")
-    members.change(current, change)
+    members.apply_change(current, change)
 
 
 def append(state: RaftState, proposed: list[Entry]) -> bool:
@@ -72,11 +72,11 @@ def append(state: RaftState, proposed: list[Entry]) -> bool:
         for index, entry in enumerate(proposed, first)
     ]
     for entry in entries:
-        if entry.kind is EntryKind.CHANGE:
-            state.pending_change = entry.index
+        if entry.kind is EntryKind.CONF_CHANGE:
+            state.pending_conf_index = entry.index
     last = state.log.append(entries)
     # The leader counts itself once its own copy is stored.
-    state.send_when_stored(
+    state.send_after_append(
         Message(
             kind=MessageKind.APPEND_REPLY,
             to=state.id,
@@ -101,22 +101,22 @@ def applied_to(state: RaftState, index: int, size_bytes: int) -> None:
     if (
         state.role is RaftRole.LEADER
         and state.tracker.members.auto_leave
-        and state.log.applied >= state.pending_change
+        and state.log.applied >= state.pending_conf_index
     ):
         try:
-            propose(state, (Entry(kind=EntryKind.CHANGE),))
+            propose(state, (Entry(kind=EntryKind.CONF_CHANGE),))
         except ProposalDropped:
             # A transfer of leadership is in progress; the next leader tries again.
             return
 
 
-def _blank_invalid_changes(state: RaftState, proposed: tuple[Entry, ...]) -> list[Entry]:
+def _drop_invalid_conf_changes(state: RaftState, proposed: tuple[Entry, ...]) -> list[Entry]:
     """Return the entries for the log, with refused changes replaced by empty entries."""
     admitted: list[Entry] = []
     has_change = False
     for entry in proposed:
-        if entry.kind is EntryKind.CHANGE and state.config.validates_changes:
-            is_valid = not has_change and _is_valid_change(state, entry)
+        if entry.kind is EntryKind.CONF_CHANGE and state.config.validates_conf_changes:
+            is_valid = not has_change and _is_valid_conf_change(state, entry)
             has_change = has_change or is_valid
             admitted.append(entry if is_valid else Entry(key=entry.key))
         else:
@@ -124,9 +124,9 @@ def _blank_invalid_changes(state: RaftState, proposed: tuple[Entry, ...]) -> lis
     return admitted
 
 
-def _is_valid_change(state: RaftState, entry: Entry) -> bool:
+def _is_valid_conf_change(state: RaftState, entry: Entry) -> bool:
     try:
-        check_change(state, decode_change(entry.data))
+        check_change(state, decode_conf_change(entry.data))
     except (ChangeRefused, msgspec.DecodeError):
         return False
     return True

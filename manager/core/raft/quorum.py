@@ -50,7 +50,7 @@ def joint_vote_result(
     voters: Collection[int], outgoing: Collection[int], votes: Mapping[int, bool]
 ) -> VoteResult:
     """Return the result of a vote that needs majorities of both sets."""
-    verdicts = {vote_result(voters, votes), vote_result(outgoing, votes)}
-    if VoteResult.LOST in verdicts:
+    results = {vote_result(voters, votes), vote_result(outgoing, votes)}
+    if VoteResult.LOST in results:
         return VoteResult.LOST
-    return VoteResult.PENDING if VoteResult.PENDING in verdicts else VoteResult.WON
+    return VoteResult.PENDING if VoteResult.PENDING in results else VoteResult.WON

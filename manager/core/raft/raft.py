@@ -16,7 +16,7 @@ from manager.core.raft.messages import (
     EntryKind,
     Message,
     MessageKind,
-    encode_change,
+    encode_conf_change,
 )
 from manager.core.raft.ready import Ready
 from manager.core.raft.ready_tracker import ReadyTracker
@@ -24,7 +24,7 @@ from manager.core.raft.state import RaftState
 from manager.core.raft.status import MemberStatus, RaftRole
 from manager.core.raft.storage import Storage
 from manager.core.raft.terms import check_term
-from manager.core.raft.validation import check_message, check_start
+from manager.core.raft.validation import check_message, check_stored_state
 
 
 class Raft:
@@ -41,7 +41,7 @@ class Raft:
 
         Errors:  LogCorrupt when hard state, log and snapshot contradict one another.
         """
-        hard_state = check_start(config, storage)
+        hard_state = check_stored_state(config, storage)
         meta = storage.snapshot().meta
         self._config = config
         self._state = RaftState(
@@ -54,7 +54,7 @@ class Raft:
             ),
             hard_state,
         )
-        self._state.switch_members(from_conf_state(storage.initial_state()[1]))
+        self._state.switch_to_config(from_conf_state(storage.initial_state()[1]))
         become_follower(self._state, self._state.term, NONE)
         self._ready_tracker = ReadyTracker(self._state)
 
@@ -95,9 +95,11 @@ class Raft:
         Errors:  also ChangeRefused, if this member leads and the change is invalid. An invalid
                  change that was forwarded is committed as an empty entry with its key.
         """
-        if self._state.role is RaftRole.LEADER and self._config.validates_changes:
+        if self._state.role is RaftRole.LEADER and self._config.validates_conf_changes:
             proposing.check_change(self._state, change)
-        return self._propose(Entry(kind=EntryKind.CHANGE, data=encode_change(change), key=key))
+        return self._propose(
+            Entry(kind=EntryKind.CONF_CHANGE, data=encode_conf_change(change), key=key)
+        )
 
     def read_index(self, context: bytes) -> None:
         """Request the index that a linearizable read must wait for: see `Ready.read_states`.
@@ -170,7 +172,7 @@ class Raft:
         Errors:  ChangeRefused if the change is invalid; every member then rejects it.
         """
         state = self._state
-        state.switch_members(members.change(state.tracker.members, change))
+        state.switch_to_config(members.apply_change(state.tracker.members, change))
         if state.role is RaftRole.LEADER:
             leader.on_members_changed(state)
         return state.tracker.members.conf_state()
@@ -187,7 +189,7 @@ class Raft:
             applied=state.log.applied,
             first_index=state.log.first_index(),
             last_index=state.log.last_index(),
-            transferee=state.transferee,
+            lead_transferee=state.lead_transferee,
             peers={i: p.status() for i, p in state.tracker.peers.items()} if is_leader else {},
         )
 

@@ -31,7 +31,7 @@ class ReadyTracker:
         log = state.log
         return bool(
             state.outbox
-            or state.when_stored
+            or state.messages_after_append
             or state.read_states
             or log.unstable.has_next_entries()
             or log.has_next_committed(is_unstable_allowed=self._may_apply_unstable())
@@ -46,9 +46,9 @@ class ReadyTracker:
         state = self._state
         ready = self._collect()
         if state.config.is_async_storage:
-            messages = self._messages_with_storage(ready)
+            messages = self._messages_for_async_storage(ready)
         else:
-            messages = self._messages_after_storage(ready)
+            messages = self._messages_for_sync_storage(ready)
         self._accept(ready)
         return Ready(
             soft_state=ready.soft_state,
@@ -98,29 +98,31 @@ class ReadyTracker:
         self._hard_state = ready.hard_state or self._hard_state
         state.read_states = []
         state.outbox = []
-        state.when_stored = []
-        state.log.unstable.accept()
+        state.messages_after_append = []
+        state.log.unstable.accept_in_progress()
         if ready.committed:
             state.log.accept_committed(
                 ready.committed, is_unstable_allowed=self._may_apply_unstable()
             )
 
-    def _messages_after_storage(self, ready: Ready) -> list[Message]:
+    def _messages_for_sync_storage(self, ready: Ready) -> list[Message]:
         """Return the messages to others; messages to itself wait for `advance`."""
         state = self._state
-        others = [message for message in state.when_stored if message.to != state.id]
-        self._after_advance = [message for message in state.when_stored if message.to == state.id]
-        if self._needs_stored_reply(ready):
-            self._after_advance.append(self._stored_reply(ready))
+        others = [message for message in state.messages_after_append if message.to != state.id]
+        self._after_advance = [
+            message for message in state.messages_after_append if message.to == state.id
+        ]
+        if self._needs_storage_append_reply(ready):
+            self._after_advance.append(self._storage_append_reply(ready))
         if ready.committed:
-            self._after_advance.append(self._applied_reply(ready))
+            self._after_advance.append(self._storage_apply_reply(ready))
         return state.outbox + others
 
-    def _messages_with_storage(self, ready: Ready) -> list[Message]:
+    def _messages_for_async_storage(self, ready: Ready) -> list[Message]:
         """Return the messages to others, then the messages for the two storage workers."""
         state = self._state
         messages = list(state.outbox)
-        if ready.entries or ready.hard_state or ready.snapshot or state.when_stored:
+        if ready.entries or ready.hard_state or ready.snapshot or state.messages_after_append:
             messages.append(self._storage_append(ready))
         if ready.committed:
             messages.append(
@@ -129,7 +131,7 @@ class ReadyTracker:
                     to=LOCAL_APPLY,
                     sender=state.id,
                     entries=ready.committed,
-                    responses=(self._applied_reply(ready),),
+                    responses=(self._storage_apply_reply(ready),),
                 )
             )
         return messages
@@ -139,9 +141,9 @@ class ReadyTracker:
         hard_state = ready.hard_state or HardState()
         # The leader's own acknowledgement precedes the storage reply. In the other order, the
         # entries would have left memory, and the leader would have to read their term from storage.
-        responses = list(state.when_stored)
-        if self._needs_stored_reply(ready):
-            responses.append(self._stored_reply(ready))
+        responses = list(state.messages_after_append)
+        if self._needs_storage_append_reply(ready):
+            responses.append(self._storage_append_reply(ready))
         return Message(
             kind=MessageKind.STORAGE_APPEND,
             to=LOCAL_APPEND,
@@ -154,10 +156,10 @@ class ReadyTracker:
             responses=tuple(responses),
         )
 
-    def _needs_stored_reply(self, ready: Ready) -> bool:
+    def _needs_storage_append_reply(self, ready: Ready) -> bool:
         return bool(self._state.log.unstable.entries) or ready.snapshot is not None
 
-    def _stored_reply(self, ready: Ready) -> Message:
+    def _storage_append_reply(self, ready: Ready) -> Message:
         """Return the message that confirms to this member that everything so far is stored.
 
         It names the last entry and the current term. If entries were replaced while they were being
@@ -177,7 +179,7 @@ class ReadyTracker:
             snapshot=ready.snapshot,
         )
 
-    def _applied_reply(self, ready: Ready) -> Message:
+    def _storage_apply_reply(self, ready: Ready) -> Message:
         return Message(
             kind=MessageKind.STORAGE_APPLY_REPLY,
             to=self._state.id,

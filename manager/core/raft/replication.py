@@ -46,8 +46,8 @@ def send_append(state: RaftState, to: int, *, is_empty_allowed: bool = True) -> 
             commit=state.log.committed,
         )
     )
-    peer.note_append(len(entries), entries_size(entries))
-    peer.note_commit(state.log.committed)
+    peer.record_sent_entries(len(entries), entries_size(entries))
+    peer.record_sent_commit(state.log.committed)
     return True
 
 
@@ -81,7 +81,7 @@ def _entries_for(state: RaftState, peer: Progress) -> list[Entry]:
 
 
 def _send_snapshot(state: RaftState, to: int, peer: Progress) -> bool:
-    if not peer.is_active:
+    if not peer.is_recently_active:
         return False
     try:
         snapshot = state.log.snapshot()
@@ -118,4 +118,4 @@ def _send_heartbeat(state: RaftState, to: int, context: bytes) -> None:
             context=context,
         )
     )
-    peer.note_commit(commit)
+    peer.record_sent_commit(commit)

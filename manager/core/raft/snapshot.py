@@ -27,5 +27,5 @@ def restore(state: RaftState, snapshot: Snapshot) -> bool:
         state.log.commit_to(meta.index)
         return False
     state.log.restore(snapshot)
-    state.switch_members(members)
+    state.switch_to_config(members)
     return True

@@ -32,19 +32,19 @@ class RaftState:
         "has_transferred_leadership",
         "heartbeat_elapsed",
         "id",
+        "lead_transferee",
         "leader",
         "log",
+        "messages_after_append",
         "outbox",
-        "pending_change",
+        "pending_conf_index",
         "read_states",
         "reads",
         "role",
         "term",
         "tracker",
-        "transferee",
         "uncommitted_bytes",
         "vote",
-        "when_stored",
     )
 
     def __init__(self, config: MemberConfig, log: RaftLog, hard_state: HardState) -> None:
@@ -59,17 +59,17 @@ class RaftState:
         self.vote = hard_state.vote
         self.role = RaftRole.FOLLOWER
         self.leader = NONE
-        self.transferee = NONE
+        self.lead_transferee = NONE
         self.has_transferred_leadership = False
         self.election_elapsed = 0
         self.heartbeat_elapsed = 0
         self.election_timeout = 0
-        self.pending_change = 0
+        self.pending_conf_index = 0
         self.uncommitted_bytes = 0
         self.reads = ReadQueue()
         self.read_states: list[ReadState] = []
         self.outbox: list[Message] = []
-        self.when_stored: list[Message] = []
+        self.messages_after_append: list[Message] = []
 
     def soft_state(self) -> SoftState:
         """Return the leader and this member's role."""
@@ -84,9 +84,9 @@ class RaftState:
         assert message.to != self.id, "a message to oneself waits until the state is stored"
         self.outbox.append(message)
 
-    def send_when_stored(self, message: Message) -> None:
+    def send_after_append(self, message: Message) -> None:
         """Send a message, possibly to this member itself, once the current state is stored."""
-        self.when_stored.append(message)
+        self.messages_after_append.append(message)
 
     def reset(self, term: int) -> None:
         """Enter `term` without any knowledge of the other members."""
@@ -95,17 +95,17 @@ class RaftState:
             self.term = term
             self.vote = NONE
         self.leader = NONE
-        self.transferee = NONE
+        self.lead_transferee = NONE
         self.has_transferred_leadership = False
         self.election_elapsed = 0
         self.heartbeat_elapsed = 0
         self.randomize_election_timeout()
         last = self.log.last_index()
         self.tracker.reset(last)
-        me = self.tracker.peers.get(self.id)
-        if me:
-            me.match = last
-        self.pending_change = 0
+        own_progress = self.tracker.peers.get(self.id)
+        if own_progress:
+            own_progress.match = last
+        self.pending_conf_index = 0
         self.uncommitted_bytes = 0
         self.reads = ReadQueue()
 
@@ -114,16 +114,20 @@ class RaftState:
         ticks = self.config.election_ticks
         self.election_timeout = ticks + self.config.random_below(ticks)
 
-    def may_lead(self) -> bool:
+    def is_promotable(self) -> bool:
         """Return whether this member is a voter and no snapshot is being restored."""
-        me = self.tracker.peers.get(self.id)
-        return me is not None and not me.is_learner and self.log.unstable.snapshot is None
+        own_progress = self.tracker.peers.get(self.id)
+        return (
+            own_progress is not None
+            and not own_progress.is_learner
+            and self.log.unstable.snapshot is None
+        )
 
     def has_committed_in_term(self) -> bool:
         """Return whether an entry of this term is committed, and so all older ones as well."""
         return self.log.matches(self.term, self.log.committed)
 
-    def switch_members(self, members: Configuration) -> None:
+    def switch_to_config(self, members: Configuration) -> None:
         """Install a membership."""
         self.tracker.switch(members, self.log.last_index())
 

@@ -47,7 +47,7 @@ class PeerStatus(msgspec.Struct, frozen=True):
     next: int
     is_learner: bool
     is_paused: bool
-    is_active: bool
+    is_recently_active: bool
     pending_snapshot: int
     inflight: int
     is_inflight_full: bool
@@ -63,5 +63,5 @@ class MemberStatus(msgspec.Struct, frozen=True):
     applied: int
     first_index: int
     last_index: int
-    transferee: int
+    lead_transferee: int
     peers: dict[int, PeerStatus]

@@ -51,7 +51,7 @@ def _handle_stale_message(state: RaftState, message: Message) -> None:
             if state.config.has_check_quorum or state.config.has_pre_vote:
                 # Reply to a stale leader. Otherwise it may never learn of the newer term: vote
                 # requests are ignored within a lease, and pre-votes raise no term.
-                state.send_when_stored(
+                state.send_after_append(
                     Message(
                         kind=MessageKind.APPEND_REPLY,
                         to=message.sender,
@@ -60,7 +60,7 @@ def _handle_stale_message(state: RaftState, message: Message) -> None:
                     )
                 )
         case MessageKind.PRE_VOTE:
-            state.send_when_stored(
+            state.send_after_append(
                 Message(
                     kind=MessageKind.PRE_VOTE_REPLY,
                     to=message.sender,

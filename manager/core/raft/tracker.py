@@ -37,7 +37,7 @@ class ProgressTracker:
             # New members count as active: a quorum check could otherwise end the term before they
             # had a chance to respond.
             id_: before.get(id_)
-            or self._new_progress(next_index=max(last_index, 1), is_active=True)
+            or self._new_progress(next_index=max(last_index, 1), is_recently_active=True)
             for id_ in self.ids
         }
         for id_, progress in self.peers.items():
@@ -47,7 +47,9 @@ class ProgressTracker:
         """Forget all progress and votes."""
         self.votes.clear()
         for id_ in self.ids:
-            self.peers[id_] = self._new_progress(next_index=last_index + 1, is_active=False)
+            self.peers[id_] = self._new_progress(
+                next_index=last_index + 1, is_recently_active=False
+            )
             self.peers[id_].is_learner = id_ in self.members.learners
 
     def is_singleton(self) -> bool:
@@ -61,7 +63,9 @@ class ProgressTracker:
 
     def is_quorum_active(self) -> bool:
         """Return whether a quorum has responded since the last check."""
-        active = {id_: peer.is_active for id_, peer in self.peers.items() if not peer.is_learner}
+        active = {
+            id_: peer.is_recently_active for id_, peer in self.peers.items() if not peer.is_learner
+        }
         return self.tally_votes(active) is VoteResult.WON
 
     def record_vote(self, id_: int, is_granted: bool) -> None:
@@ -75,10 +79,10 @@ class ProgressTracker:
     def _matched(self, id_: int) -> int:
         return self.peers[id_].match
 
-    def _new_progress(self, *, next_index: int, is_active: bool) -> Progress:
+    def _new_progress(self, *, next_index: int, is_recently_active: bool) -> Progress:
         return Progress(
             next_index=next_index,
             inflights=Inflights(self._max_inflight_messages, self._max_inflight_bytes),
             is_learner=False,
-            is_active=is_active,
+            is_recently_active=is_recently_active,
         )

@@ -11,13 +11,13 @@ class Unstable:
     Entries move from *next* (not handed out) to *in progress* (being written) to *stable*.
     """
 
-    __slots__ = ("_in_progress", "_is_snapshot_in_progress", "entries", "offset", "snapshot")
+    __slots__ = ("_is_snapshot_in_progress", "_offset_in_progress", "entries", "offset", "snapshot")
 
     def __init__(self, offset: int) -> None:
         self.snapshot: Snapshot | None = None
         self.entries: list[Entry] = []
         self.offset = offset
-        self._in_progress = offset
+        self._offset_in_progress = offset
         self._is_snapshot_in_progress = False
 
     def last_index(self) -> int | None:
@@ -28,28 +28,28 @@ class Unstable:
 
     def term(self, index: int) -> int | None:
         """Return the term at an index, None if the entry is not here."""
-        at = index - self.offset
-        if at >= 0:
-            return self.entries[at].term if at < len(self.entries) else None
+        position = index - self.offset
+        if position >= 0:
+            return self.entries[position].term if position < len(self.entries) else None
         if self.snapshot and self.snapshot.meta.index == index:
             return self.snapshot.meta.term
         return None
 
     def next_entries(self) -> list[Entry]:
         """Return the entries that are not handed out for writing yet."""
-        return self.entries[self._in_progress - self.offset :]
+        return self.entries[self._offset_in_progress - self.offset :]
 
     def has_next_entries(self) -> bool:
         """Return whether `next_entries` returns any."""
-        return self._in_progress - self.offset < len(self.entries)
+        return self._offset_in_progress - self.offset < len(self.entries)
 
     def next_snapshot(self) -> Snapshot | None:
         """Return the snapshot unless it was handed out for writing."""
         return None if self._is_snapshot_in_progress else self.snapshot
 
-    def accept(self) -> None:
+    def accept_in_progress(self) -> None:
         """Mark everything as being written."""
-        self._in_progress = self.offset + len(self.entries)
+        self._offset_in_progress = self.offset + len(self.entries)
         self._is_snapshot_in_progress = self.snapshot is not None
 
     def stable_to(self, id_: EntryId) -> None:
@@ -59,7 +59,7 @@ class Unstable:
             return
         del self.entries[:count]
         self.offset += count
-        self._in_progress = max(self._in_progress, self.offset)
+        self._offset_in_progress = max(self._offset_in_progress, self.offset)
 
     def snapshot_stable_to(self, index: int) -> None:
         """Drop the snapshot once it is stored."""
@@ -70,7 +70,7 @@ class Unstable:
     def restore(self, snapshot: Snapshot) -> None:
         """Continue from a snapshot."""
         self.offset = snapshot.meta.index + 1
-        self._in_progress = self.offset
+        self._offset_in_progress = self.offset
         self.entries = []
         self.snapshot = snapshot
         self._is_snapshot_in_progress = False
@@ -79,13 +79,13 @@ class Unstable:
         """Append entries, replacing any from the first one's index on."""
         first = entries[0].index
         if first <= self.offset:
-            self.offset = self._in_progress = first
+            self.offset = self._offset_in_progress = first
             self.entries = list(entries)
             return
-        keep = first - self.offset
-        assert keep <= len(self.entries), "entries would leave a gap in the log"
-        if keep < len(self.entries):
-            del self.entries[keep:]
+        keep_count = first - self.offset
+        assert keep_count <= len(self.entries), "entries would leave a gap in the log"
+        if keep_count < len(self.entries):
+            del self.entries[keep_count:]
             # Entries in progress from here on will be overwritten.
-            self._in_progress = min(self._in_progress, first)
+            self._offset_in_progress = min(self._offset_in_progress, first)
         self.entries.extend(entries)

@@ -61,7 +61,7 @@ def check_message(state: RaftState, message: Message) -> None:
             return
 
 
-def check_start(config: MemberConfig, storage: Storage) -> HardState:
+def check_stored_state(config: MemberConfig, storage: Storage) -> HardState:
     """Return the hard state to start with. Errors: LogCorrupt.
 
     Never repairs storage by dropping entries: this member may have acknowledged them.
@@ -92,15 +92,15 @@ def check_start(config: MemberConfig, storage: Storage) -> HardState:
 def _check_terms(storage: Storage, meta: SnapshotMeta, term: int) -> None:
     """Reject gaps, falling terms, and entries of terms above the hard state's."""
     index, last = storage.first_index(), storage.last_index()
-    before = storage.term(index - 1)
+    previous_term = storage.term(index - 1)
     while index <= last:
         for entry in storage.entries(index, last + 1, _PAGE_BYTES):
-            if entry.index != index or entry.term < before:
+            if entry.index != index or entry.term < previous_term:
                 raise LogCorrupt(f"entry {entry.index} of term {entry.term} is out of place")
-            index, before = index + 1, entry.term
+            index, previous_term = index + 1, entry.term
     # A log that starts with a snapshot of term 1 needs no hard state yet.
-    if before > term and (last > meta.index or before > 1 or term):
-        raise LogCorrupt(f"it reached term {before}, and the stored term is {term}")
+    if previous_term > term and (last > meta.index or previous_term > 1 or term):
+        raise LogCorrupt(f"it reached term {previous_term}, and the stored term is {term}")
 
 
 def _check_append(message: Message) -> None:

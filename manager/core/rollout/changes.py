@@ -14,11 +14,11 @@ from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Analysis, Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.dirty import is_dirty, is_on_new_side
+from manager.core.orchestrator.dirty import is_canary_task, is_dirty
 from manager.core.revisions import record_revision, revisions_of
 from manager.core.rollout.history import with_result
 from manager.core.rollout.machine import Verdict, judge
-from manager.core.rollout.nodes import is_minor_side, rollout_nodes
+from manager.core.rollout.nodes import is_canary_minority, rollout_nodes
 from manager.core.rollout.policy import RolloutPolicy, Strategy, policy_of
 from manager.core.rollout.reasons import is_halted
 from manager.core.store.additions import KINDS
@@ -131,7 +131,7 @@ def supersede_rollout(tx: Transaction, after: Service, rollout: Rollout) -> int:
         return 0
     is_done = rollout.share == _FULL_SHARE
     state = S.COMPLETED if is_done else S.ABORTED
-    _stop_side(tx, after, rollout, state)
+    _stop_discarded_tasks(tx, after, rollout, state)
     _save(tx, after, _mark_ended(tx, rollout, state, "another update replaced it"))
     return rollout.canary if is_done else rollout.stable
 
@@ -157,7 +157,7 @@ def _start_rollout(tx: Transaction, service: Service, stable: int, canary: int) 
         pauses_on_failure=policy.pauses_on_failure,
         analysis=policy.analysis,
         since_ns=tx.now_ns,
-        watched_ns=tx.now_ns,
+        attempt_started_ns=tx.now_ns,
     )
     old = tx.rollouts.get(service.id)
     if old is not None:
@@ -209,7 +209,7 @@ def _end_rollout(
     tx: Transaction, service: Service, rollout: Rollout, state: RolloutState, reason: str
 ) -> None:
     """End a rollout; from this entry on, the tasks to stop get no traffic."""
-    _stop_side(tx, service, rollout, state)
+    _stop_discarded_tasks(tx, service, rollout, state)
     if state is S.ABORTED:
         restored = replace(stable_service(tx, service, rollout), previous_spec=None)
         record_revision(tx, service, restored, "aborted rollout")
@@ -223,16 +223,22 @@ def _mark_ended(tx: Transaction, rollout: Rollout, state: RolloutState, reason: 
     return with_result(tx, ended)
 
 
-def _stop_side(tx: Transaction, service: Service, rollout: Rollout, state: RolloutState) -> None:
+def _stop_discarded_tasks(
+    tx: Transaction, service: Service, rollout: Rollout, state: RolloutState
+) -> None:
     """Stop the losing side's tasks, whatever the service's spec is by then."""
     canary = as_revision(service, _get_revision(tx, service, rollout.canary))
-    new, old = split_sides(tx, canary)
-    tasks = old if state is S.COMPLETED else new
+    canary_tasks, stable_tasks = split_sides(tx, canary)
+    tasks = stable_tasks if state is S.COMPLETED else canary_tasks
     if rollout.is_global:
         # The orchestrator replaces the other tasks in turn, so that no node is left without one.
-        is_immediate = state is S.ABORTED and is_minor_side(new, old)
+        is_immediate = state is S.ABORTED and is_canary_minority(canary_tasks, stable_tasks)
         stable = stable_service(tx, service, rollout)
-        tasks = [task for task in new if _is_replaceable(tx, stable, task)] if is_immediate else []
+        tasks = (
+            [task for task in canary_tasks if _is_replaceable(tx, stable, task)]
+            if is_immediate
+            else []
+        )
     for task in tasks:
         if task.desired_state < TaskState.SHUTDOWN:
             tx.tasks.update(replace(task, desired_state=TaskState.SHUTDOWN))
@@ -247,14 +253,14 @@ def _is_replaceable(tx: Transaction, stable: Service, task: Task) -> bool:
 
 def split_sides(view: View | Transaction, service: Service) -> tuple[list[Task], list[Task]]:
     """Return the service's tasks with its current spec, and the others."""
-    new: list[Task] = []
-    old: list[Task] = []
+    canary_tasks: list[Task] = []
+    stable_tasks: list[Task] = []
     rollout = active_rollout(view, service.id)
     stable = None if rollout is None else _get_revision(view, service, rollout.stable).spec
     for task in view.tasks.by(service=service.id):
         node = view.nodes.get(task.node_id)
-        (new if is_on_new_side(service, stable, task, node) else old).append(task)
-    return new, old
+        (canary_tasks if is_canary_task(service, stable, task, node) else stable_tasks).append(task)
+    return canary_tasks, stable_tasks
 
 
 def _publish_update_status(tx: Transaction, service: Service, rollout: Rollout) -> None:

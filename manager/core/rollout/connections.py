@@ -40,7 +40,7 @@ class ConnectionReports:
     def __init__(self) -> None:
         self.services: tuple[str, ...] = ()
         self.nodes: dict[str, ConnectionCounts] = {}
-        self.silent: set[str] = set()
+        self.nodes_without_counts: set[str] = set()
         self.verdicts: dict[str, Verdict] = {}
         self.tallies: dict[tuple[str, int], ConnectionTally] = {}
 
@@ -50,10 +50,10 @@ class ConnectionReports:
         None comes from a node that cannot count, such as one with an older release.
         """
         if counts is None:
-            self.silent.add(node_id)
+            self.nodes_without_counts.add(node_id)
             self.nodes.pop(node_id, None)
         else:
-            self.silent.discard(node_id)
+            self.nodes_without_counts.discard(node_id)
             self.nodes[node_id] = counts
 
     def counts_for(self, tasks: Collection[str]) -> dict[CountKey, ConnectionCount]:
@@ -69,20 +69,20 @@ class ConnectionReports:
 class TaskSides(Struct, frozen=True, kw_only=True):
     """The tasks of a service in a rollout, by id.
 
-    `young` are new tasks that may not have opened their ports yet.
+    `warming_up` are new tasks that may not have opened their ports yet.
     """
 
-    new: frozenset[str]
-    young: frozenset[str]
-    old: frozenset[str]
+    canary: frozenset[str]
+    warming_up: frozenset[str]
+    stable: frozenset[str]
 
 
 class ConnectionTally:
     """The connections to each side during a rollout, and those at its current share."""
 
     def __init__(self) -> None:
-        self.new = self.old = ConnectionCount()
-        self.step_new = self.step_old = 0
+        self.canary = self.stable = ConnectionCount()
+        self.step_canary = self.step_stable = 0
         self.share = 0
         self._share_ns = 0
         self._last_counts: dict[CountKey, ConnectionCount] = {}
@@ -91,17 +91,17 @@ class ConnectionTally:
         """Add the connections that nodes have reported since the last call."""
         if share != self.share:
             self.share, self._share_ns = share, now_ns
-            self.step_new = self.step_old = 0
-        counts = reports.counts_for(sides.new | sides.young | sides.old)
+            self.step_canary = self.step_stable = 0
+        counts = reports.counts_for(sides.canary | sides.warming_up | sides.stable)
         increase = _increase(counts, self._last_counts)
         self._last_counts |= counts
-        new = _sum(count for key, count in increase.items() if key.task_id not in sides.old)
-        old = _sum(count for key, count in increase.items() if key.task_id in sides.old)
-        self.new += new
-        self.old += old
+        canary = _sum(count for key, count in increase.items() if key.task_id not in sides.stable)
+        stable = _sum(count for key, count in increase.items() if key.task_id in sides.stable)
+        self.canary += canary
+        self.stable += stable
         if now_ns >= self._share_ns + _LAG_NS:  # earlier reports may be of the previous share
-            self.step_new += new.begun
-            self.step_old += old.begun
+            self.step_canary += canary.begun
+            self.step_stable += stable.begun
 
 
 class ConnectionStats:
@@ -113,10 +113,10 @@ class ConnectionStats:
 
     def __init__(self, since_ns: int) -> None:
         self.since_ns = since_ns
-        self._window_ns = since_ns
+        self._window_start_ns = since_ns
         self._nodes: set[str] = set()
-        self._before: dict[CountKey, ConnectionCount] = {}
-        self._base: dict[CountKey, ConnectionCount] = {}
+        self._previous_baseline: dict[CountKey, ConnectionCount] = {}
+        self._baseline: dict[CountKey, ConnectionCount] = {}
         self._has_passed = False
         self._recent = ConnectionCount()
 
@@ -130,30 +130,37 @@ class ConnectionStats:
         """
         limit = analysis.connections
         assert limit is not None
-        current = reports.counts_for(sides.new | sides.young)
-        unjudged = {
+        current = reports.counts_for(sides.canary | sides.warming_up)
+        excluded = {
             key: count
             for key, count in current.items()
-            if key.node_id not in self._nodes or key.task_id in sides.young
+            if key.node_id not in self._nodes or key.task_id in sides.warming_up
         }
         self._nodes = {*reports.nodes}
-        self._before |= unjudged
-        self._base |= unjudged
-        closed = _closed_ports(reports.counts_for(sides.old))
+        self._previous_baseline |= excluded
+        self._baseline |= excluded
+        closed = _closed_ports(reports.counts_for(sides.stable))
         counted = {key: count for key, count in current.items() if key.port not in closed}
-        recent = _increase(counted, self._before)
+        recent = _increase(counted, self._previous_baseline)
         self._recent = total = _sum(recent.values())
-        if total.begun >= limit.least and _exceeds(limit, total):
+        if total.begun >= limit.min_connections and _exceeds(limit, total):
             return Verdict(failure=_describe_failure(limit, total, recent))
-        window = _sum(_increase(counted, self._base).values())
-        if window.begun >= limit.least and now_ns >= self._window_ns + analysis.interval_ns:
-            self._before, self._base, self._window_ns = self._base, current, now_ns
+        window = _sum(_increase(counted, self._baseline).values())
+        if (
+            window.begun >= limit.min_connections
+            and now_ns >= self._window_start_ns + analysis.interval_ns
+        ):
+            self._previous_baseline, self._baseline, self._window_start_ns = (
+                self._baseline,
+                current,
+                now_ns,
+            )
             self._has_passed = True
         if self._has_passed or not limit.is_required:
             return _PASSED
         if now_ns < self.since_ns + 2 * analysis.interval_ns + _LAG_NS:
-            return Verdict(is_early=True)
-        return _inconclusive_verdict(limit, window, len(reports.silent))
+            return Verdict(is_pending=True)
+        return _inconclusive_verdict(limit, window, len(reports.nodes_without_counts))
 
     def result(self, limit: ConnectionLimit) -> CheckResult:
         """Return the state and the counts of the last evaluation."""
@@ -161,15 +168,15 @@ class ConnectionStats:
         state = CheckState.FAILING if _exceeds(limit, count) else CheckState.PASSING
         return CheckResult(
             name=CONNECTIONS,
-            state=state if count.begun >= limit.least else CheckState.PENDING,
+            state=state if count.begun >= limit.min_connections else CheckState.PENDING,
             message=(
                 f"{count.failed} of {count.begun} recent connections to the new tasks failed: "
-                f"at most {limit.most_percent:g} % of {limit.least} or more may"
+                f"at most {limit.max_percent:g} % of {limit.min_connections} or more may"
             ),
             values={
                 "connections": count.begun,
                 "failed": count.failed,
-                "max_percent": limit.most_percent,
+                "max_percent": limit.max_percent,
             },
         )
 
@@ -182,13 +189,13 @@ def _sum(counts: Iterable[ConnectionCount]) -> ConnectionCount:
     return sum(counts, ConnectionCount())
 
 
-def _closed_ports(old: _Counts) -> set[int]:
-    ports = {port: _sum(old[key] for key in old if key.port == port) for _, _, port in old}
+def _closed_ports(stable: _Counts) -> set[int]:
+    ports = {port: _sum(stable[key] for key in stable if key.port == port) for _, _, port in stable}
     return {port for port, count in ports.items() if 0 < count.begun <= count.failed}
 
 
 def _exceeds(limit: ConnectionLimit, count: ConnectionCount) -> bool:
-    return count.failed * _PERCENT > limit.most_percent * count.begun
+    return count.failed * _PERCENT > limit.max_percent * count.begun
 
 
 def _describe_failure(limit: ConnectionLimit, total: ConnectionCount, counts: _Counts) -> str:
@@ -196,11 +203,15 @@ def _describe_failure(limit: ConnectionLimit, total: ConnectionCount, counts: _C
     return (
         f"{total.failed} of {total.begun} connections to the new tasks failed "
         f"({total.refused} refused, {total.unanswered} unanswered; "
-        f"port {', '.join(map(str, ports))}): at most {limit.most_percent:g} % may"
+        f"port {', '.join(map(str, ports))}): at most {limit.max_percent:g} % may"
     )
 
 
-def _inconclusive_verdict(limit: ConnectionLimit, count: ConnectionCount, silent: int) -> Verdict:
-    message = f"only {count.begun} connections to the new tasks were counted, not {limit.least}"
-    nodes = f" (nodes that count none: {silent})" if silent else ""
+def _inconclusive_verdict(
+    limit: ConnectionLimit, count: ConnectionCount, nodes_without_counts: int
+) -> Verdict:
+    message = (
+        f"only {count.begun} connections to the new tasks were counted, not {limit.min_connections}"
+    )
+    nodes = f" (nodes that count none: {nodes_without_counts})" if nodes_without_counts else ""
     return Verdict(inconclusive=f"max-failed-connections: {message}{nodes}")

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from api.errors import Conflict
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout import reasons
-from manager.core.rollout.policy import FULL, MATCH
+from manager.core.rollout.policy import FULL_SET, MATCH_SHARE
 
 S = RolloutState
 _FULL_SHARE = 100
@@ -37,8 +37,8 @@ class Verdict(Struct, frozen=True, kw_only=True):
 
     failure: str = ""
     inconclusive: str = ""
-    is_early: bool = False
-    is_untested: bool = False
+    is_pending: bool = False
+    is_smoke_test_inconclusive: bool = False
     tolerated: tuple[str, ...] = ()
 
 
@@ -47,7 +47,7 @@ class TaskCounts(Struct, frozen=True, kw_only=True):
 
     For a global service, both numbers count nodes.
     failure: the first failed new task and the reason; "" for none.
-    requests: the gateways' verdict on a step that has elapsed; `is_early` before that.
+    requests: the gateways' verdict on a step that has elapsed; `is_pending` before that.
     """
 
     replicas: int
@@ -80,11 +80,11 @@ class InvalidTransition(Conflict):
 def desired_canaries(rollout: Rollout, replicas: int) -> int:
     """Return how many new tasks the rollout needs in its state."""
     share = _FULL_SHARE if rollout.state is S.BAKING else rollout.steps[rollout.step].share
-    if share >= _FULL_SHARE or rollout.canaries == FULL:
+    if share >= _FULL_SHARE or rollout.canaries == FULL_SET:
         return replicas
     count = (
         max(ceil(share * replicas / _FULL_SHARE), 1)
-        if rollout.canaries == MATCH
+        if rollout.canaries == MATCH_SHARE
         else rollout.canaries
     )
     # A global service's new tasks replace old ones, and the rest of the traffic needs an old one.
@@ -94,7 +94,7 @@ def desired_canaries(rollout: Rollout, replicas: int) -> int:
 
 def advance(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     """Return the rollout's next state, and when to check again; 0 to wait for a change."""
-    if not is_watched(rollout) and rollout.state is not S.STARTING:
+    if not is_monitored(rollout) and rollout.state is not S.STARTING:
         return rollout, 0
     if counts.failure:
         return _fail(rollout, counts.failure, now_ns), 0
@@ -111,7 +111,7 @@ def _resume_for_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tup
     """End a pause for too few requests once they have arrived, if the rollout resumes itself."""
     if not reasons.lacks_requests(rollout) or not _auto_resumes(rollout):
         return rollout, 0
-    if verdict.inconclusive or verdict.is_early:
+    if verdict.inconclusive or verdict.is_pending:
         return rollout, now_ns + _REQUESTS_POLL_NS
     return _enter(rollout, S.STARTING, now_ns), now_ns
 
@@ -130,16 +130,16 @@ def _await_replicas(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[
     return _enter(rollout, S.STARTING, now_ns, reason=reason), 0
 
 
-def is_watched(rollout: Rollout) -> bool:
+def is_monitored(rollout: Rollout) -> bool:
     """Return whether failures of the new tasks matter: not after they were kept for inspection."""
     if rollout.state is S.PAUSED:
         return not is_kept_for_inspection(rollout)
     return rollout.state in (S.HOLDING, S.BAKING)
 
 
-def may_fail(rollout: Rollout) -> bool:
+def counts_failed_checks(rollout: Rollout) -> bool:
     """Return whether a failed check counts: also while a step starts and the last share stays."""
-    return is_watched(rollout) or (rollout.state is S.STARTING and rollout.share > 0)
+    return is_monitored(rollout) or (rollout.state is S.STARTING and rollout.share > 0)
 
 
 def is_kept_for_inspection(rollout: Rollout) -> bool:
@@ -150,7 +150,7 @@ def is_kept_for_inspection(rollout: Rollout) -> bool:
 def needs_smoke_test(rollout: Rollout) -> bool:
     """Return whether the rollout has a smoke test, and this attempt has not yet passed it."""
     has_test = rollout.analysis is not None and bool(rollout.analysis.smoke)
-    is_passed = rollout.checked_ns > 0 and rollout.checked_ns >= rollout.watched_ns
+    is_passed = rollout.checked_ns > 0 and rollout.checked_ns >= rollout.attempt_started_ns
     return has_test and rollout.step == 0 and not is_passed
 
 
@@ -180,18 +180,18 @@ def judge(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
     A failure ends it immediately. Success, or missing data, counts at the end of the step: new
     tasks have no data at first. A planned pause shows the missing data to the user who must decide.
     """
-    if verdict.failure and may_fail(rollout):
+    if verdict.failure and counts_failed_checks(rollout):
         return _fail(rollout, verdict.failure, now_ns)
-    if verdict.tolerated and may_fail(rollout):
+    if verdict.tolerated and counts_failed_checks(rollout):
         counts = {name: rollout.failed_checks.get(name, 0) + 1 for name in verdict.tolerated}
         rollout = replace(rollout, failed_checks=rollout.failed_checks | counts)
-    if not is_watched(rollout):
+    if not is_monitored(rollout):
         return rollout
     if rollout.state is S.PAUSED:
         return _judge_paused(rollout, verdict, now_ns)
-    if now_ns < _end_ns(rollout) or verdict.is_early:
+    if now_ns < _end_ns(rollout) or verdict.is_pending:
         return rollout
-    if verdict.inconclusive and (verdict.is_untested or not _is_at_gate(rollout)):
+    if verdict.inconclusive and (verdict.is_smoke_test_inconclusive or not _is_at_gate(rollout)):
         return _enter(rollout, S.PAUSED, now_ns, reason=verdict.inconclusive)
     return replace(rollout, checked_ns=now_ns)
 
@@ -264,7 +264,7 @@ def _await_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tuple[Ro
     """Prolong a step until it has had enough requests; None if it may end."""
     if verdict.failure:
         return _fail(rollout, verdict.failure, now_ns), 0
-    if verdict.is_early:
+    if verdict.is_pending:
         return rollout, now_ns + _REQUESTS_POLL_NS
     if verdict.inconclusive and now_ns >= _end_ns(rollout) + rollout.deadline_ns:
         reason = f"{reasons.TOO_FEW_REQUESTS} {verdict.inconclusive}"
@@ -300,10 +300,12 @@ def apply_command(rollout: Rollout, command: RolloutCommand, now_ns: int) -> Rol
         case RolloutCommand.PAUSE if state in (S.STARTING, S.HOLDING):
             return _enter(rollout, S.PAUSED, now_ns, reason=reasons.MANUAL_PAUSE)
         case RolloutCommand.RESUME if state is S.PAUSED:
-            return replace(_enter(rollout, S.STARTING, now_ns), watched_ns=now_ns, failed_checks={})
+            return replace(
+                _enter(rollout, S.STARTING, now_ns), attempt_started_ns=now_ns, failed_checks={}
+            )
         case RolloutCommand.PROMOTE | RolloutCommand.PROMOTE_FULL if state in (S.HOLDING, S.PAUSED):
             step = last if command is RolloutCommand.PROMOTE_FULL else min(rollout.step + 1, last)
-            return replace(_start_step(rollout, step, now_ns), watched_ns=now_ns)
+            return replace(_start_step(rollout, step, now_ns), attempt_started_ns=now_ns)
         case RolloutCommand.COMPLETE if state is S.BAKING or (
             state is S.PAUSED and rollout.share == _FULL_SHARE
         ):

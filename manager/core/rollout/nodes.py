@@ -39,13 +39,13 @@ def sample_task(service: Service) -> Task:
     return new_task(ServiceView(service=service), "", 0, desired=TaskState.RUNNING)
 
 
-def is_minor_side(new: Collection[Task], old: Collection[Task]) -> bool:
+def is_canary_minority(canaries: Collection[Task], stables: Collection[Task]) -> bool:
     """Return whether the new version runs on about half of the nodes or fewer.
 
     The old tasks can then take all traffic while the new ones are replaced at once.
     """
-    new_count, old_count = (len(_running_nodes(tasks)) for tasks in (new, old))
-    return old_count > 0 and new_count <= old_count + 1
+    canary_count, stable_count = (len(_running_nodes(tasks)) for tasks in (canaries, stables))
+    return stable_count > 0 and canary_count <= stable_count + 1
 
 
 def _running_nodes(tasks: Iterable[Task]) -> set[str]:

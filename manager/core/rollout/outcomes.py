@@ -101,7 +101,7 @@ def tolerate(outcome: CheckOutcome, rollout: Rollout) -> CheckOutcome:
         verdict = Verdict(failure=verdict.failure + note)
     elif verdict.failure:
         verdict = Verdict(
-            inconclusive=verdict.failure + note, is_early=True, tolerated=(result.name,)
+            inconclusive=verdict.failure + note, is_pending=True, tolerated=(result.name,)
         )
     return CheckOutcome(verdict, result)
 

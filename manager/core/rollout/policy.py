@@ -14,13 +14,13 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec
 from api.types.gateway import PORT_LABEL
 from api.types.services import ServiceSpec
-from manager.core.credentials import is_address
+from manager.core.credentials import is_http_url
 from manager.core.label_values import parse_duration, unquote
 from manager.core.objects.rollout import DEFAULT_INTERVAL_NS, Analysis, ConnectionLimit, Step
 from manager.core.rollout.checks import parse_check, validate_check
 
 PREFIX: Final = "skep.rollout."
-MATCH, FULL = 0, -1
+MATCH_SHARE, FULL_SET = 0, -1
 MAX_LABEL_LENGTH: Final = 4096
 MAX_CHECKS: Final = 20
 MAX_CHECKS_LENGTH: Final = 8192
@@ -37,7 +37,7 @@ _MAX_FAILED_CHECKS: Final = 1000
 _DEFAULT_LIMIT: Final = ConnectionLimit(5.0, 20)
 _LIMIT = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,3})?)\s*+%?\s*+(?::\s*+([0-9]{1,9}))?")
 _OLD_DURATION: Final = r"(?:[0-9.]++(?:h|ms|us|ns|m|s))++"
-_OLD_SPELLINGS: Final = {
+_OLD_SYNTAX: Final = {
     "strategy": "rolling|canary|blue-green",
     "steps": rf"(?:\s*+[0-9]++%?(?::(?:pause|{_OLD_DURATION}))?\s*+(?:,(?!$)|$))++",
     "replicas": "match|full|[0-9]+",
@@ -61,7 +61,7 @@ class RolloutPolicy(Struct, frozen=True, kw_only=True):
 
     strategy: Strategy = Strategy.ROLLING
     steps: tuple[Step, ...] = ()
-    canaries: int = MATCH
+    canaries: int = MATCH_SHARE
     bake_ns: int = 0
     deadline_ns: int = 60 * _MINUTE_NS
     pauses_on_failure: bool = False
@@ -96,7 +96,7 @@ def validate_labels(labels: Mapping[str, str], *stored: Mapping[str, str]) -> No
         validate_check(PREFIX + key, unquote(changed[key]))
 
 
-def has_new_spelling(spec: ServiceSpec) -> bool:
+def uses_new_syntax(spec: ServiceSpec) -> bool:
     """Return whether valid labels are spelled in a way that release 0.2.0 cannot read."""
     labels = {
         name.removeprefix(PREFIX): text.strip()
@@ -106,7 +106,7 @@ def has_new_spelling(spec: ServiceSpec) -> bool:
     if any(len(text) > MAX_LABEL_LENGTH for text in labels.values()):
         return False
     is_new = (labels.get("strategy") == Strategy.ROLLING and len(labels) > 1) or any(
-        text != unquote(text) or not re.fullmatch(_OLD_SPELLINGS.get(key, "(?s).*"), text)
+        text != unquote(text) or not re.fullmatch(_OLD_SYNTAX.get(key, "(?s).*"), text)
         for key, text in labels.items()
     )
     if not is_new or len(labels) > MAX_CHECKS + len(_PARSERS):
@@ -118,7 +118,7 @@ def has_new_spelling(spec: ServiceSpec) -> bool:
     return True
 
 
-def is_staged_global(spec: ServiceSpec) -> bool:
+def is_global_rollout(spec: ServiceSpec) -> bool:
     """Return whether a global service requests rollouts, which release 0.2.0 refuses."""
     strategy = unquote(spec.Labels.get(f"{PREFIX}strategy", Strategy.ROLLING))
     return spec.Mode.Global is not None and strategy.lower() != Strategy.ROLLING
@@ -151,17 +151,17 @@ def policy_of(spec: ServiceSpec) -> RolloutPolicy:
         raise _label_error(
             "strategy", f"{strategy} needs a replicated or global service, not a job"
         )
-    if mode.Global and settings.setdefault("replicas", MATCH) == FULL:
+    if mode.Global and settings.setdefault("replicas", MATCH_SHARE) == FULL_SET:
         raise _label_error(
             "replicas", "a global service has no room for a full second set of tasks"
         )
-    names = {"replicas": "canaries", "bake": "bake_ns", "deadline": "deadline_ns"}
-    names["on-fail"] = "pauses_on_failure"
+    field_names = {"replicas": "canaries", "bake": "bake_ns", "deadline": "deadline_ns"}
+    field_names["on-fail"] = "pauses_on_failure"
     if PORT_LABEL in spec.Labels and settings.get(_CONNECTIONS) is not None:
         # Connections through the gateway are not counted, so there may never be enough.
         settings[_CONNECTIONS] = replace(settings[_CONNECTIONS], is_required=False)
     analysis = _parse_analysis(settings, checks)
-    changes: dict[str, Any] = {names.get(key, key): value for key, value in settings.items()}
+    changes: dict[str, Any] = {field_names.get(key, key): value for key, value in settings.items()}
     policy = RolloutPolicy(
         **{**_DEFAULTS[strategy], **changes, "strategy": strategy}, analysis=analysis
     )
@@ -177,18 +177,20 @@ _DEFAULTS: Mapping[Strategy, Mapping[str, Any]] = {
     },
     Strategy.BLUE_GREEN: {
         "steps": (Step(_FULL_SHARE),),
-        "canaries": FULL,
+        "canaries": FULL_SET,
         "bake_ns": 30 * _MINUTE_NS,
     },
 }
 
 
-def _parse_analysis(settings: dict[str, Any], texts: Mapping[str, str]) -> Analysis | None:
+def _parse_analysis(settings: dict[str, Any], check_labels: Mapping[str, str]) -> Analysis | None:
     """Return the analysis to run during a rollout; remove its labels from `settings`."""
     prometheus, webhook = settings.pop("prometheus", ""), settings.pop("webhook", "")
     interval_ns = settings.pop("interval", DEFAULT_INTERVAL_NS)
-    if texts and not prometheus:
-        raise _label_error(next(iter(texts)), f"it needs {PREFIX}prometheus, the server's address")
+    if check_labels and not prometheus:
+        raise _label_error(
+            next(iter(check_labels)), f"it needs {PREFIX}prometheus, the server's address"
+        )
     secrets = {key: settings.pop(f"{key}.secret", "") for key in ("prometheus", "webhook")}
     for key, address in (("prometheus", prometheus), ("webhook", webhook)):
         if secrets[key] and not address:
@@ -196,9 +198,11 @@ def _parse_analysis(settings: dict[str, Any], texts: Mapping[str, str]) -> Analy
     max_failed_checks, resumes = settings.pop("max-failed-checks", 0), settings.pop("resume", False)
     smoke = settings.pop("smoke", "")
     connections = settings.pop(_CONNECTIONS, _DEFAULT_LIMIT)
-    if not texts and not webhook and not smoke and connections is None:
+    if not check_labels and not webhook and not smoke and connections is None:
         return None
-    checks = [parse_check(PREFIX + key, key.removeprefix(_CHECK), t) for key, t in texts.items()]
+    checks = [
+        parse_check(PREFIX + key, key.removeprefix(_CHECK), t) for key, t in check_labels.items()
+    ]
     return Analysis(
         prometheus=prometheus,
         checks=checks,
@@ -220,16 +224,16 @@ def _parse_connection_limit(key: str, text: str) -> ConnectionLimit | None:
     match = _LIMIT.fullmatch(text)
     if match is None:
         raise _label_error(key, f"{text!r} is not a limit: write 1%, 0.5%:200 or off")
-    most_percent, least = float(match[1]), int(match[2] or _DEFAULT_LIMIT.least)
-    if most_percent > _FULL_SHARE:
+    max_percent, min_connections = float(match[1]), int(match[2] or _DEFAULT_LIMIT.min_connections)
+    if max_percent > _FULL_SHARE:
         raise _label_error(key, f"a share cannot exceed 100: {text}")
-    if not least:
+    if not min_connections:
         raise _label_error(key, f"{text}: at least one connection is needed")
-    return ConnectionLimit(most_percent, least, is_required=True)
+    return ConnectionLimit(max_percent, min_connections, is_required=True)
 
 
 def _parse_url(key: str, text: str) -> str:
-    if not is_address(text):
+    if not is_http_url(text):
         # The text may contain a password.
         raise _label_error(key, "this is not an address: write http://host:port")
     return text
@@ -291,7 +295,7 @@ def _parse_step(key: str, text: str) -> Step:
 
 def _parse_canaries(key: str, text: str) -> int:
     if text.lower() in ("match", "full"):
-        return MATCH if text.lower() == "match" else FULL
+        return MATCH_SHARE if text.lower() == "match" else FULL_SET
     if not text.isascii() or not text.isdecimal() or not int(text[:9]):
         raise _label_error(key, f"{text!r} is neither match, full nor a positive number")
     return int(text[:9])

@@ -40,24 +40,26 @@ def start_smoke_test(tx: Transaction, rollout: Rollout, name: str) -> None:
         return  # the loop checks it again
     iteration = job.job.iteration + 1
     tx.services.update(replace(job, job=JobRun(iteration=iteration, started_ns=tx.now_ns)))
-    tx.rollouts.update(replace(rollout, smoke=SmokeTest(iteration, rollout.watched_ns)))
+    tx.rollouts.update(replace(rollout, smoke=SmokeTest(iteration, rollout.attempt_started_ns)))
 
 
 def has_started(rollout: Rollout) -> bool:
     """Return whether the job was started for this attempt: each user command starts a new one."""
-    return rollout.smoke is not None and rollout.smoke.watched_ns == rollout.watched_ns
+    return (
+        rollout.smoke is not None and rollout.smoke.attempt_started_ns == rollout.attempt_started_ns
+    )
 
 
 def judge_smoke_test(view: View | Transaction, rollout: Rollout, name: str) -> Verdict | None:
     """Return the verdict of the job; None while it runs."""
     job = _find_job(view, rollout, name)
     if job is None or job.job is None:
-        return _untested(f"there is no job {name}")
+        return _inconclusive(f"there is no job {name}")
     if not has_started(rollout):
         return None
     assert rollout.smoke is not None
     if job.job.iteration != rollout.smoke.iteration:
-        return _untested(f"somebody else started {name} again")
+        return _inconclusive(f"somebody else started {name} again")
     return _judge_run(view, job, rollout.smoke.iteration)
 
 
@@ -70,12 +72,12 @@ def _judge_run(view: View | Transaction, job: Service, iteration: int) -> Verdic
     if is_met(view, job, Condition.COMPLETE):
         return Verdict()
     if any(map(died_with_node, tasks)):
-        return _untested(f"the restart of a node interrupted {job.spec.Name}")
+        return _inconclusive(f"the restart of a node interrupted {job.spec.Name}")
     return None
 
 
-def _untested(reason: str) -> Verdict:
-    return Verdict(inconclusive=f"smoke test: {reason}", is_untested=True)
+def _inconclusive(reason: str) -> Verdict:
+    return Verdict(inconclusive=f"smoke test: {reason}", is_smoke_test_inconclusive=True)
 
 
 def _find_job(view: View | Transaction, rollout: Rollout, name: str) -> Service | None:

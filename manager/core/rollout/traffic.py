@@ -14,10 +14,12 @@ from manager.core.store.query import View
 
 _SEPARATOR: Final = "+"
 _FULL_SHARE: Final = 100
-_NEW, _OLD = "new", "old"
+_CANARY, _STABLE = "new", "old"
 
 
-def weights_of(view: View, service: Service, targets: Collection[Task]) -> Mapping[str, int]:
+def compute_target_weights(
+    view: View, service: Service, targets: Collection[Task]
+) -> Mapping[str, int]:
     """Return the weights of a service's targets by id, 1 without a rollout."""
     rollout = active_rollout(view, service.id)
     if rollout is None:
@@ -36,7 +38,7 @@ def share_in_effect(rollout: Rollout, stables: int) -> int:
 
 def side_ids(service_id: str) -> tuple[str, str]:
     """Return the ids that represent a service's two sides on a network."""
-    return f"{service_id}{_SEPARATOR}{_NEW}", f"{service_id}{_SEPARATOR}{_OLD}"
+    return f"{service_id}{_SEPARATOR}{_CANARY}", f"{service_id}{_SEPARATOR}{_STABLE}"
 
 
 def split_id(endpoint_id: str) -> tuple[str, str]:
@@ -45,16 +47,19 @@ def split_id(endpoint_id: str) -> tuple[str, str]:
     return service_id, side
 
 
-def side_of(view: View, service: Service, side: str) -> tuple[str, list[Task]]:
+def side_name_and_tasks(view: View, service: Service, side: str) -> tuple[str, list[Task]]:
     """Return a side's name and tasks; "" and [] without a rollout."""
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return "", []
-    new, old = split_sides(view, service)
-    return f"{service.spec.Name}-{_side_suffix(rollout, side)}", new if side == _NEW else old
+    canary_tasks, stable_tasks = split_sides(view, service)
+    return (
+        f"{service.spec.Name}-{_side_suffix(rollout, side)}",
+        canary_tasks if side == _CANARY else stable_tasks,
+    )
 
 
 def _side_suffix(rollout: Rollout, side: str) -> str:
-    if side == _OLD:
+    if side == _STABLE:
         return "stable"
     return "preview" if rollout.is_blue_green else "canary"

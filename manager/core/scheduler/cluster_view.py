@@ -66,24 +66,24 @@ class ClusterView:
             del self._node_ids[task_id]
             info.remove(task_id)
 
-    def hold(self, task: Task, requirements: Requirements) -> None:
+    def add_task(self, task: Task, requirements: Requirements) -> None:
         """Add or update a task on its node."""
         info = self._infos.get(task.node_id)
-        if info is None or info.holds(task, requirements):
+        if info is None or info.has_task(task, requirements):
             return
         before = info.active
         info.add(task, requirements)
         if info.active < before:
             self._invalidate_loads()
-        self.note_assigned(task.service_id, task.id, task.node_id)
+        self.record_assignment(task.service_id, task.id, task.node_id)
 
-    def note_assigned(self, service_id: str, task_id: str, node_id: str) -> None:
+    def record_assignment(self, service_id: str, task_id: str, node_id: str) -> None:
         """Record the node of a task that the node already counts."""
         info = self._infos[node_id]
         self._node_ids[task_id] = node_id
         self._by_service.setdefault(service_id, {})[info.order] = info
 
-    def free(self, task_id: str) -> bool:
+    def release_task(self, task_id: str) -> bool:
         """Release a task's resources; return False if it held none."""
         node_id = self._node_ids.pop(task_id, None)
         info = self._infos.get(node_id) if node_id is not None else None
@@ -92,11 +92,11 @@ class ClusterView:
         self._invalidate_loads()
         return info.remove(task_id)
 
-    def note_failure(self, node_id: str, version: ServiceVersion, now_ns: int) -> None:
+    def record_failure(self, node_id: str, version: ServiceVersion, now_ns: int) -> None:
         """Record the failure of a task on a node."""
         info = self._infos.get(node_id)
         if info is not None:
-            info.note_failure(version, now_ns)
+            info.record_failure(version, now_ns)
             self._by_failure.setdefault(version, {})[info.order] = info
 
     def service_nodes(self, requirements: Requirements, now_ns: int) -> list[ServiceNode]:

@@ -18,7 +18,7 @@ Path = tuple[str, ...]
 """Values of the preferred labels."""
 
 
-class Pool:
+class NodePool:
     """Nodes by load. `heap` holds (running tasks, order, node); entries may be outdated."""
 
     __slots__ = ("_infos", "active", "heap")
@@ -49,7 +49,7 @@ class Pool:
         return self.active / len(self._infos)
 
 
-class Fork:
+class PreferenceLevel:
     """One preference, with a branch per value of its label in the values' order."""
 
     __slots__ = ("branches",)
@@ -63,7 +63,7 @@ class Fork:
         return sum(branch.load for branch in self.branches.values()) / len(self.branches)
 
 
-LayoutNode = Pool | Fork
+LayoutNode = NodePool | PreferenceLevel
 
 
 class Layout:
@@ -72,7 +72,7 @@ class Layout:
     def __init__(self, candidates: Iterable[NodeInfo], preferences: Sequence[str]) -> None:
         self._preferences = tuple(preferences)
         self._paths: dict[int, Path] = {}
-        self._pools: list[Pool] = []
+        self._pools: list[NodePool] = []
         self._orders: set[int] = set()
         groups: dict[Path, list[NodeInfo]] = {}
         for info in candidates:
@@ -99,9 +99,11 @@ class Layout:
     def _build_tree(self, groups: dict[Path, list[NodeInfo]], depth: int) -> LayoutNode:
         if depth == len(self._preferences):
             (infos,) = groups.values()
-            self._pools.append(Pool(infos))
+            self._pools.append(NodePool(infos))
             return self._pools[-1]
         parts: dict[str, dict[Path, list[NodeInfo]]] = {}
         for path, infos in sorted(groups.items(), key=lambda item: item[0]):
             parts.setdefault(path[depth], {})[path] = infos
-        return Fork({value: self._build_tree(part, depth + 1) for value, part in parts.items()})
+        return PreferenceLevel(
+            {value: self._build_tree(part, depth + 1) for value, part in parts.items()}
+        )

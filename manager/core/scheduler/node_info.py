@@ -59,10 +59,10 @@ class NodeInfo:
     def assign(self, task_id: str, requirements: Requirements) -> list[GenericResource]:
         """Add a newly placed task; return its generic resources."""
         generic_resources = self.free.claim(requirements.reservation)
-        self._hold(task_id, _HeldTask(requirements, generic_resources))
+        self._add_held_task(task_id, _HeldTask(requirements, generic_resources))
         return generic_resources
 
-    def holds(self, task: Task, requirements: Requirements) -> bool:
+    def has_task(self, task: Task, requirements: Requirements) -> bool:
         """Return whether the record already has the task in this form."""
         held = self._held.get(task.id)
         return (
@@ -78,7 +78,7 @@ class NodeInfo:
         self.free.reclaim(requirements.reservation, task.generic_resources)
         held = _HeldTask(requirements, task.generic_resources)
         held.is_active = task.desired_state <= TaskState.COMPLETE
-        self._hold(task.id, held)
+        self._add_held_task(task.id, held)
 
     def remove(self, task_id: str) -> bool:
         """Remove an ended task; return False if it was not here."""
@@ -91,7 +91,7 @@ class NodeInfo:
             self._count_active(held.requirements.service_id, -1)
         return True
 
-    def note_failure(self, version: ServiceVersion, now_ns: int) -> None:
+    def record_failure(self, version: ServiceVersion, now_ns: int) -> None:
         """Record the failure of a task."""
         times_ns = self._failures.setdefault(version, [])
         times_ns.append(now_ns)
@@ -116,7 +116,7 @@ class NodeInfo:
         """Return the tasks that hold resources here."""
         return list(self._held)
 
-    def _hold(self, task_id: str, held: _HeldTask) -> None:
+    def _add_held_task(self, task_id: str, held: _HeldTask) -> None:
         self._held[task_id] = held
         self._count_ports(held.requirements, 1)
         if held.is_active:

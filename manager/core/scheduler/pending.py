@@ -11,14 +11,14 @@ from manager.core.scheduler.requirements import ServiceVersion
 class _Waiting:
     """Tasks of one version by id: those bound to a node, and those free to run anywhere."""
 
-    __slots__ = ("bound", "free")
+    __slots__ = ("preassigned", "unassigned")
 
     def __init__(self) -> None:
-        self.bound: dict[str, Task] = {}
-        self.free: dict[str, Task] = {}
+        self.preassigned: dict[str, Task] = {}
+        self.unassigned: dict[str, Task] = {}
 
     def __bool__(self) -> bool:
-        return bool(self.bound or self.free)
+        return bool(self.preassigned or self.unassigned)
 
 
 class PendingTasks:
@@ -36,7 +36,7 @@ class PendingTasks:
         """Add or update a waiting task."""
         version = (task.service_id, task.spec_version)
         waiting = self._waiting.setdefault(version, _Waiting())
-        tasks = waiting.bound if task.node_id else waiting.free
+        tasks = waiting.preassigned if task.node_id else waiting.unassigned
         if task.id not in tasks:
             self.remove(task.id)
             self._waiting[version] = waiting
@@ -50,8 +50,8 @@ class PendingTasks:
         if version is None:
             return
         waiting = self._waiting[version]
-        waiting.bound.pop(task_id, None)
-        waiting.free.pop(task_id, None)
+        waiting.preassigned.pop(task_id, None)
+        waiting.unassigned.pop(task_id, None)
         if not waiting:
             del self._waiting[version]
             self._unplaceable.discard(version)
@@ -62,22 +62,22 @@ class PendingTasks:
         if version is None:
             return None
         waiting = self._waiting[version]
-        return waiting.free.get(task_id) or waiting.bound.get(task_id)
+        return waiting.unassigned.get(task_id) or waiting.preassigned.get(task_id)
 
-    def any_free(self, version: ServiceVersion) -> Task | None:
+    def any_unassigned(self, version: ServiceVersion) -> Task | None:
         """Return any task of a version that is not bound to a node."""
         waiting = self._waiting.get(version)
-        return None if waiting is None else next(iter(waiting.free.values()), None)
+        return None if waiting is None else next(iter(waiting.unassigned.values()), None)
 
-    def bound(self, version: ServiceVersion) -> list[Task]:
+    def preassigned(self, version: ServiceVersion) -> list[Task]:
         """Return the tasks of a version that are bound to a node."""
         waiting = self._waiting.get(version)
-        return [] if waiting is None else list(waiting.bound.values())
+        return [] if waiting is None else list(waiting.preassigned.values())
 
-    def free(self, version: ServiceVersion, limit: int | None = None) -> list[str]:
+    def unassigned(self, version: ServiceVersion, limit: int | None = None) -> list[str]:
         """Return unbound tasks of a version, those that have waited longest first."""
         waiting = self._waiting.get(version)
-        return [] if waiting is None else list(islice(waiting.free, limit))
+        return [] if waiting is None else list(islice(waiting.unassigned, limit))
 
     def schedulable(self) -> list[ServiceVersion]:
         """Return the versions worth a search."""

@@ -55,7 +55,7 @@ class FilterPipeline:
         """Return whether the service's tasks can fill up a node."""
         return bool(self._dynamic)
 
-    def has_room(self, info: NodeInfo) -> bool:
+    def has_capacity(self, info: NodeInfo) -> bool:
         """Return whether a suitable node can take another task."""
         return all(node_filter.fits(info) for node_filter in self._dynamic)
 

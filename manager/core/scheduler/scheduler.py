@@ -1,8 +1,8 @@
-"""The scheduler's state: nodes, their tasks, and tasks that wait for a node.
+"""The scheduler's state: nodes, their tasks, and pending tasks.
 
-It receives every change, and returns decisions on request. It records a decision immediately, as if
-it were committed; `forget` undoes one that was not. It has no clock or store: the loop around it
-commits decisions in batches, and checks each again at the commit.
+The scheduler receives every change of a node or task, and returns decisions on request. It applies
+a decision immediately, as if it were committed; `undo_decision` reverts a decision whose commit
+failed. It has no clock or store: its loop commits decisions in batches, and revalidates each one.
 """
 
 from __future__ import annotations
@@ -86,21 +86,21 @@ class Scheduler:
         """
         state, version = task.status.State, (task.service_id, task.spec_version)
         if state is TaskState.PENDING and task.desired_state <= TaskState.COMPLETE:
-            self._free(task.id)
+            self._release(task.id)
             self._pending.add(task)
             return
         self._pending.remove(task.id)
         if task.node_id and TaskState.PENDING < state <= TaskState.RUNNING:
-            self._view.hold(task, self._get_requirements(task))
-        elif self._free(task.id) and state in _FAILED:
-            self._view.note_failure(task.node_id, version, now_ns)
+            self._view.add_task(task, self._get_requirements(task))
+        elif self._release(task.id) and state in _FAILED:
+            self._view.record_failure(task.node_id, version, now_ns)
 
     def remove_task(self, task_id: str) -> None:
         """Remove a deleted task."""
         self._pending.remove(task_id)
-        self._free(task_id)
+        self._release(task_id)
 
-    def forget(self, task: Task) -> None:
+    def undo_decision(self, task: Task) -> None:
         """Undo a decision that was not committed; `task` is the current object."""
         self.set_task(task, 0)
 
@@ -113,24 +113,26 @@ class Scheduler:
         """
         versions = self._pending.schedulable()
         for version in versions:
-            if decisions := self._isolate(version, partial(self._confirm, version)):
+            if decisions := self._decide_or_report_error(version, partial(self._confirm, version)):
                 yield decisions
         size = max(_MIN_BATCH_SIZE, len(self._view) // 2)
-        turns = versions
-        while turns:
-            later = []
-            for version in turns:
-                decisions = self._isolate(version, partial(self._place, version, size, now_ns))
+        current_round = versions
+        while current_round:
+            next_round = []
+            for version in current_round:
+                decisions = self._decide_or_report_error(
+                    version, partial(self._place, version, size, now_ns)
+                )
                 if decisions and not isinstance(decisions[-1], Unplaced):
-                    later.append(version)
+                    next_round.append(version)
                 unreported = [
                     decision for decision in decisions if not self._is_already_reported(decision)
                 ]
                 if unreported:
                     yield unreported
-            turns = later
+            current_round = next_round
 
-    def _isolate(
+    def _decide_or_report_error(
         self, version: ServiceVersion, decide: Callable[[], list[Decision]]
     ) -> list[Decision]:
         """Return the decisions; if they fail, only this version's tasks wait, with the error."""
@@ -139,12 +141,15 @@ class Scheduler:
         except Exception as error:
             self._pending.mark_unplaceable(version)
             reason = f"the task cannot be scheduled: {type(error).__name__}: {error}"[:500]
-            bound = [task.id for task in self._pending.bound(version)]
-            return [Unplaced(task_id, reason) for task_id in (*bound, *self._pending.free(version))]
+            preassigned = [task.id for task in self._pending.preassigned(version)]
+            return [
+                Unplaced(task_id, reason)
+                for task_id in (*preassigned, *self._pending.unassigned(version))
+            ]
 
     def _confirm(self, version: ServiceVersion) -> list[Decision]:
         """Return decisions on tasks that are bound to a node."""
-        tasks = self._pending.bound(version)
+        tasks = self._pending.preassigned(version)
         if not tasks:
             return []
         requirements = self._get_requirements(tasks[0])
@@ -158,11 +163,11 @@ class Scheduler:
 
     def _place(self, version: ServiceVersion, size: int, now_ns: int) -> list[Decision]:
         """Return decisions on a version's next tasks, or on all of them if one found no node."""
-        sample = self._pending.any_free(version)
+        sample = self._pending.any_unassigned(version)
         if sample is None:
             return []
         requirements, view = self._get_requirements(sample), self._view
-        task_ids = self._pending.free(version, size)
+        task_ids = self._pending.unassigned(version, size)
         leaving = self._count_leaving(task_ids)
         layout, service_nodes = view.layout(requirements), view.service_nodes(requirements, now_ns)
         if leaving:
@@ -178,7 +183,9 @@ class Scheduler:
         if isinstance(last, Unplaced):
             self._pending.mark_unplaceable(version)
             decided = {decision.task_id for decision in decisions}
-            rest = [task_id for task_id in self._pending.free(version) if task_id not in decided]
+            rest = [
+                task_id for task_id in self._pending.unassigned(version) if task_id not in decided
+            ]
             decisions += [Unplaced(task_id, last.reason) for task_id in rest]
         return decisions
 
@@ -199,7 +206,7 @@ class Scheduler:
     def _record_assignments(self, version: ServiceVersion, decisions: list[Decision]) -> None:
         for decision in decisions:
             if not isinstance(decision, Unplaced):
-                self._view.note_assigned(version[0], decision.task_id, decision.node_id)
+                self._view.record_assignment(version[0], decision.task_id, decision.node_id)
                 self._pending.remove(decision.task_id)
 
     def _is_already_reported(self, decision: Decision) -> bool:
@@ -221,9 +228,9 @@ class Scheduler:
             requirements = self._requirements[version] = requirements_of(task)
         return requirements
 
-    def _free(self, task_id: str) -> bool:
+    def _release(self, task_id: str) -> bool:
         """Release a task's resources; return False if it held none."""
-        if not self._view.free(task_id):
+        if not self._view.release_task(task_id):
             return False
         self._pending.retry_all()
         return True

@@ -14,7 +14,7 @@ from heapq import heapify, heappop, heappush, heapreplace
 
 from msgspec import Struct
 
-from manager.core.scheduler.layout import Layout, LayoutNode, Path, Pool
+from manager.core.scheduler.layout import Layout, LayoutNode, NodePool, Path
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements
@@ -67,7 +67,7 @@ class DecisionTree:
 
     def _build(self, layout_node: LayoutNode, path: Path) -> _Branch | _Leaf:
         tasks = self._counts.get(path, 0)
-        if isinstance(layout_node, Pool):
+        if isinstance(layout_node, NodePool):
             leaf = _Leaf(
                 self._requirements.service_id,
                 self._pipeline,
@@ -128,7 +128,7 @@ class _Leaf:
         self,
         service_id: str,
         pipeline: FilterPipeline,
-        pool: Pool,
+        pool: NodePool,
         tasks: int,
         service_nodes: list[ServiceNode],
     ) -> None:
@@ -175,7 +175,7 @@ class _Leaf:
             if order in self._service_nodes:
                 continue
             self._service_nodes.add(order)
-            if not self._has_limits or self._pipeline.has_room(info):
+            if not self._has_limits or self._pipeline.has_capacity(info):
                 heappush(self._heap, (0, 1, active + 1, order, info))
                 return info
         return None
@@ -187,7 +187,7 @@ class _Leaf:
             current = info.by_service.get(service_id, 0) - self._leaving.get(order, 0)
             if current != tasks or info.active != active:
                 heapreplace(heap, (failures, current, info.active, order, info))
-            elif self._has_limits and not self._pipeline.has_room(info):
+            elif self._has_limits and not self._pipeline.has_capacity(info):
                 heappop(heap)
             else:
                 return info

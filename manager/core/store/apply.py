@@ -93,7 +93,7 @@ def _apply_change(
         return old
     created_ns = command.time_ns if old is None else old.meta.created_ns
     meta = Meta(index, created_ns, command.time_ns)
-    values = reader.read(codec, change.own, change.places, command.shared)
+    values = reader.read(codec, change.own, change.shared_positions, command.shared)
     table.put(codec.build(old, change.id, meta, values))
     return old
 

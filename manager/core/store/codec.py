@@ -27,14 +27,19 @@ _ENCODER: Final = Encoder()
 
 
 class FieldCodec:
-    """The codec of one kind of objects."""
+    """The codec of one kind of object.
 
-    __slots__ = ("_blank", "_decoders", "_interners", "table")
+    Fields are keyed by their stored names, which `msgspec.field(name=...)` can override.
+    """
+
+    __slots__ = ("_attributes", "_blank", "_decoders", "_interners", "table")
 
     def __init__(self, table: Table[Any]) -> None:
         self.table = table
         self._blank = table.type(id="")
-        types = {f.name: f.type for f in structs.fields(table.type) if f.name in table.fields}
+        fields = [f for f in structs.fields(table.type) if f.encode_name in table.fields]
+        types = {f.encode_name: f.type for f in fields}
+        self._attributes = {f.encode_name: f.name for f in fields if f.name != f.encode_name}
         self._decoders: Mapping[str, Decoder[Any]] = {n: Decoder(t) for n, t in types.items()}
         interned = {name: intern for name, kind in types.items() if kind is str}
         self._interners: Mapping[str, Callable[[Any], Any]] = {**interned, **table.interners}
@@ -67,6 +72,8 @@ class FieldCodec:
         self, old: StoredObject | None, object_id: str, meta: Meta, values: Mapping[str, Any]
     ) -> Any:
         """Return the former or blank object with these values changed."""
+        if not self._attributes.keys().isdisjoint(values):
+            values = {self._attributes.get(name, name): value for name, value in values.items()}
         if old is not None:
             return structs.replace(old, meta=meta, **values)
         return structs.replace(self._blank, id=object_id, meta=meta, **values)

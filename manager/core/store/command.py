@@ -18,7 +18,7 @@ from manager.core.objects.meta import StoredObject
 from manager.core.store.additions import schema_needed
 from manager.core.store.codec import CODECS, FieldWriter
 from manager.core.store.errors import NeedsNewerManagers, NewerSchema, UnreadableState
-from manager.core.store.migrate import SCHEMA, migrate_fields, needs_steps
+from manager.core.store.migrate import SCHEMA, migrate_fields, needs_migration
 from manager.core.store.tables import Table
 
 
@@ -37,7 +37,7 @@ class ObjectChange(Struct, frozen=True, array_like=True, gc=False):
     kind: str
     id: str
     own: dict[str, Raw]
-    places: dict[str, int]
+    shared_positions: dict[str, int]
 
 
 Difference: TypeAlias = tuple[Table[Any], StoredObject | None, StoredObject | None]
@@ -122,7 +122,7 @@ class CommandWriter:
         change, size_bytes = self._encode_change(table, old, new)
         self._changes.append(change)
         self._own_bytes += (
-            size_bytes + 24 * len(change.places) + len(change.id) + _CHANGE_OVERHEAD_BYTES
+            size_bytes + 24 * len(change.shared_positions) + len(change.id) + _CHANGE_OVERHEAD_BYTES
         )
         return change
 
@@ -136,9 +136,9 @@ class CommandWriter:
         values = CODECS[table.kind].changes(old, new)
         if self._schema < SCHEMA and schema_needed(table, values) > self._schema:
             raise NeedsNewerManagers(table.kind)
-        own, places, size_bytes = self._writer.write(table, values)
+        own, shared_positions, size_bytes = self._writer.write(table, values)
         action = Action.CREATE if old is None else Action.UPDATE
-        return ObjectChange(action, table.kind, new.id, own, places), size_bytes
+        return ObjectChange(action, table.kind, new.id, own, shared_positions), size_bytes
 
     def encode(self, schema: int) -> bytes:
         """Return the command. A `schema` above that of its content raises the state's schema."""
@@ -156,7 +156,7 @@ def decode_command(data: bytes) -> Command:
         decoded = _BODY.decode(body)
     except msgspec.MsgspecError as error:
         raise UnreadableState(f"no command: {error}") from error
-    if not needs_steps(schema):
+    if not needs_migration(schema):
         return Command(schema, decoded.sequence, decoded.time_ns, decoded.shared, decoded.changes)
     return _migrate(decoded, schema)
 
@@ -177,7 +177,9 @@ def _migrate(command: _Body, schema: int) -> Command:
     for change in command.changes:
         own = {
             **change.own,
-            **{name: command.shared[position] for name, position in change.places.items()},
+            **{
+                name: command.shared[position] for name, position in change.shared_positions.items()
+            },
         }
         changes.append(
             ObjectChange(

@@ -21,43 +21,43 @@ V = TypeVar("V")
 class _MapDraft(Generic[V]):
     """A persistent map that is edited in place until a reader needs all of it."""
 
-    __slots__ = ("_map", "_open")
+    __slots__ = ("_map", "_mutation")
 
     def __init__(self, base: Map[str, V]) -> None:
         self._map = base
-        self._open: MapMutation[str, V] | None = None
+        self._mutation: MapMutation[str, V] | None = None
 
     def get(self, key: str) -> V | None:
-        return self._map.get(key) if self._open is None else self._open.get(key)
+        return self._map.get(key) if self._mutation is None else self._mutation.get(key)
 
     def put(self, key: str, value: V) -> None:
-        if self._open is None:
-            self._open = self._map.mutate()
-        self._open[key] = value
+        if self._mutation is None:
+            self._mutation = self._map.mutate()
+        self._mutation[key] = value
 
     def drop(self, key: str) -> None:
-        if self._open is None:
-            self._open = self._map.mutate()
-        del self._open[key]
+        if self._mutation is None:
+            self._mutation = self._map.mutate()
+        del self._mutation[key]
 
     def freeze(self) -> Map[str, V]:
-        if self._open is not None:
-            self._map = self._open.finish()
-            self._open = None
+        if self._mutation is not None:
+            self._map = self._mutation.finish()
+            self._mutation = None
         return self._map
 
 
 class _IndexDraft:
     """Sets of ids by key. Larger sets stay editable until a reader needs them."""
 
-    __slots__ = ("_open", "_sets")
+    __slots__ = ("_mutation", "_sets")
 
     def __init__(self, base: Map[str, Ids]) -> None:
         self._sets = _MapDraft(base)
-        self._open: dict[str, MapMutation[str, None]] = {}
+        self._mutation: dict[str, MapMutation[str, None]] = {}
 
     def add(self, key: str, object_id: str) -> None:
-        mutation = self._open.get(key)
+        mutation = self._mutation.get(key)
         if mutation is not None:
             mutation[object_id] = None
             return
@@ -70,7 +70,7 @@ class _IndexDraft:
             self._start_mutation(key, ids)[object_id] = None
 
     def discard(self, key: str, object_id: str) -> None:
-        mutation = self._open.get(key)
+        mutation = self._mutation.get(key)
         if mutation is None:
             ids = self._sets.get(key)
             assert ids is not None
@@ -88,22 +88,22 @@ class _IndexDraft:
                 self.add(key, object_id)
 
     def ids(self, key: str) -> Collection[str]:
-        if key in self._open:
+        if key in self._mutation:
             self._finish_mutation(key)
         return ids_of(self._sets.get(key))
 
     def freeze(self) -> Map[str, Ids]:
-        for key in list(self._open):
+        for key in list(self._mutation):
             self._finish_mutation(key)
         return self._sets.freeze()
 
     def _start_mutation(self, key: str, ids: Ids) -> MapMutation[str, None]:
         base: Map[str, None] = Map(dict.fromkeys(ids)) if isinstance(ids, tuple) else ids
-        mutation = self._open[key] = base.mutate()
+        mutation = self._mutation[key] = base.mutate()
         return mutation
 
     def _finish_mutation(self, key: str) -> None:
-        ids = self._open.pop(key).finish()
+        ids = self._mutation.pop(key).finish()
         self._store(key, ids if len(ids) > MAX_TUPLE_IDS else tuple(sorted(ids)))
 
     def _store(self, key: str, ids: Ids) -> None:
@@ -155,14 +155,14 @@ class TableDraft(Generic[T]):
                 for key in index.keys(item):
                     self._indexes[name].add(key, item.id)
         else:
-            self._move(old, item)
+            self._reindex(old, item)
         return old
 
-    def swap(self, item: T) -> None:
+    def replace_equal(self, item: T) -> None:
         """Replace an object by an equal one, which has the same keys."""
         self._objects.put(item.id, item)
 
-    def _move(self, old: T, item: T) -> None:
+    def _reindex(self, old: T, item: T) -> None:
         table = self.table
         before, after = table.indexed_values(old), table.indexed_values(item)
         if before == after:

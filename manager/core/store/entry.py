@@ -121,5 +121,5 @@ class EntryBuilder:
         codec, meta = CODECS[table.kind], new.meta
         if old is not None:
             meta = Meta(meta.version_index, old.meta.created_ns, meta.updated_ns)
-        values = self._reader.read(codec, wire.own, wire.places, self._writer.shared)
-        self._draft.table(table).swap(codec.build(old, new.id, meta, values))
+        values = self._reader.read(codec, wire.own, wire.shared_positions, self._writer.shared)
+        self._draft.table(table).replace_equal(codec.build(old, new.id, meta, values))

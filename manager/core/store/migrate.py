@@ -27,7 +27,7 @@ STEPS: Final[Mapping[int, Step]] = {}
 """Steps by the schema that they convert from."""
 
 
-def needs_steps(schema: int, steps: Mapping[int, Step] = STEPS) -> bool:
+def needs_migration(schema: int, steps: Mapping[int, Step] = STEPS) -> bool:
     """Return whether content of this schema needs any step."""
     return any(number >= schema for number in steps)
 

@@ -19,7 +19,7 @@ from manager.core.store.codec import CODECS, FieldCodec, FieldReader, FieldWrite
 from manager.core.store.command import decode_envelope
 from manager.core.store.draft import StoreDraft
 from manager.core.store.errors import UnreadableState
-from manager.core.store.migrate import migrate_fields, needs_steps
+from manager.core.store.migrate import migrate_fields, needs_migration
 from manager.core.store.state import StoreState, TableState, empty_state, ids_of
 from manager.core.store.tables import TABLES
 
@@ -30,14 +30,14 @@ _LENGTH_BYTES: Final = 4
 
 
 class Row(Struct, frozen=True, array_like=True, gc=False):
-    """One object: its metadata, own fields, and `places`, the positions of shared fields."""
+    """One object: its metadata, its own fields, and the positions of its shared fields."""
 
     id: str
     version_index: int
     created_ns: int
     updated_ns: int
     own: dict[str, Raw]
-    places: dict[str, int]
+    shared_positions: dict[str, int]
 
 
 class SnapshotHeader(Struct, frozen=True, tag="head", kw_only=True):
@@ -136,10 +136,12 @@ class _ChunkWriter:
     def add(self, item: StoredObject) -> bool:
         """Add an object; return whether the chunk is full."""
         values = self._codec.changes(None, item)
-        own, places, _ = self._writer.write(self._codec.table, values)
+        own, shared_positions, _ = self._writer.write(self._codec.table, values)
         meta = item.meta
         self.rows.append(
-            Row(item.id, meta.version_index, meta.created_ns, meta.updated_ns, own, places)
+            Row(
+                item.id, meta.version_index, meta.created_ns, meta.updated_ns, own, shared_positions
+            )
         )
         self._bytes += sum(len(bytes(raw)) for raw in own.values())
         size_bytes = self._bytes + self._writer.size_bytes
@@ -191,8 +193,8 @@ class _SnapshotLoader:
         codec = codec_of(chunk.kind)
         table = self._draft.table(TABLES[chunk.kind])
         for row in chunk.rows:
-            own, places = self._fields(row, chunk, schema)
-            values = self._reader.read(codec, own, places, chunk.shared)
+            own, shared_positions = self._fields(row, chunk, schema)
+            values = self._reader.read(codec, own, shared_positions, chunk.shared)
             meta = Meta(row.version_index, row.created_ns, row.updated_ns)
             if table.put(codec.build(None, row.id, meta, values)) is not None:
                 raise UnreadableState(f"{chunk.kind} {row.id} occurs twice")
@@ -202,9 +204,12 @@ class _SnapshotLoader:
     def _fields(
         row: Row, chunk: RowChunk, schema: int
     ) -> tuple[Mapping[str, Raw], Mapping[str, int]]:
-        if not needs_steps(schema):
-            return row.own, row.places
-        own = {**row.own, **{name: chunk.shared[index] for name, index in row.places.items()}}
+        if not needs_migration(schema):
+            return row.own, row.shared_positions
+        own = {
+            **row.own,
+            **{name: chunk.shared[index] for name, index in row.shared_positions.items()},
+        }
         return migrate_fields(schema, chunk.kind, own), {}
 
 

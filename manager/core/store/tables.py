@@ -86,18 +86,18 @@ class Table(Generic[T]):
     indexes_by_field: tuple[tuple[str, ...], ...] = field(init=False)
 
     def __post_init__(self) -> None:
-        """Derive the list of fields and two getters: for these fields, and for the indexed ones.
+        """Derive the stored field names, and getters for all fields and for the indexed fields.
 
         Each getter has an extra last attribute, so that it always returns a tuple. The names of the
         indexes are in the same order as the indexed values.
         """
-        fields = tuple(f.name for f in structs.fields(self.type) if f.name not in {"id", "meta"})
+        fields = [f for f in structs.fields(self.type) if f.name not in {"id", "meta"}]
         indexes = {"bucket": _BUCKET, **self.indexes}
         indexed = sorted({name for index in indexes.values() for name in index.fields})
         by_field = [tuple(n for n, i in indexes.items() if name in i.fields) for name in indexed]
-        object.__setattr__(self, "fields", fields)
+        object.__setattr__(self, "fields", tuple(f.encode_name for f in fields))
         object.__setattr__(self, "indexes", indexes)
-        object.__setattr__(self, "values", attrgetter(*fields, "id"))
+        object.__setattr__(self, "values", attrgetter(*(f.name for f in fields), "id"))
         object.__setattr__(self, "indexed_values", attrgetter(*indexed, "id"))
         object.__setattr__(self, "indexes_by_field", (*by_field, ()))
 

@@ -47,7 +47,7 @@ class _Journal:
         self.pending_version = pending_version
         self.originals: dict[tuple[str, str], tuple[Table[Any], StoredObject | None]] = {}
 
-    def note(self, table: Table[T], old: T | None, object_id: str) -> None:
+    def record(self, table: Table[T], old: T | None, object_id: str) -> None:
         self.originals.setdefault((table.kind, object_id), (table, old))
 
 
@@ -87,7 +87,7 @@ class EditableRows(Rows[T]):
         """Remove and return an object. Errors: the kind's NotFound."""
         self.need(object_id)
         old = self._draft.drop(object_id)
-        self._journal.note(self._table, old, object_id)
+        self._journal.record(self._table, old, object_id)
         return old
 
     def _write(self, old: T | None, item: T) -> T:
@@ -96,7 +96,7 @@ class EditableRows(Rows[T]):
         meta = Meta(journal.pending_version, created_ns, journal.now_ns)
         stored = structs.replace(item, meta=meta)
         self._draft.put(stored)
-        journal.note(self._table, old, item.id)
+        journal.record(self._table, old, item.id)
         return stored
 
     def _check_name(self, item: T) -> None:

@@ -42,7 +42,7 @@ class WatchFilter(Generic[T]):
     where: Callable[[T], bool] | None = None
 
     @property
-    def is_whole(self) -> bool:
+    def accepts_all(self) -> bool:
         """Whether the filter accepts all events of its table."""
         return (
             self.actions == ANY_ACTION and self.id is None and not self.keys and self.where is None
@@ -79,11 +79,13 @@ class Mailbox:
     """
 
     def __init__(
-        self, matches: Sequence[WatchFilter[Any]], wake: Callable[[], None], limit: int
+        self, filters: Sequence[WatchFilter[Any]], wake: Callable[[], None], limit: int
     ) -> None:
-        self.matches = tuple(matches)
-        self._whole_kinds = frozenset(match.table.kind for match in matches if match.is_whole)
-        self._is_whole = all(match.is_whole for match in matches)
+        self.filters = tuple(filters)
+        self._unfiltered_kinds = frozenset(
+            watch_filter.table.kind for watch_filter in filters if watch_filter.accepts_all
+        )
+        self._accepts_all = all(watch_filter.accepts_all for watch_filter in filters)
         self._wake = wake
         self._limit = limit
         self._pending: deque[list[StoreEvent]] = deque()
@@ -119,23 +121,23 @@ class Mailbox:
         while self._pending:
             events = self._pending.popleft()
             self._count -= len(events)
-            if self._is_whole:
+            if self._accepts_all:
                 return events
             if matching := [event for event in events if self._accepts(event)]:
                 return matching
         return []
 
     def _accepts(self, event: StoreEvent) -> bool:
-        if event.kind in self._whole_kinds:
+        if event.kind in self._unfiltered_kinds:
             return True
-        return any(match.accepts(event) for match in self.matches)
+        return any(watch_filter.accepts(event) for watch_filter in self.filters)
 
 
 class Watchers:
-    """All mailboxes and the latest events. `start` is the version where the history begins."""
+    """All mailboxes, and a history of recent events that begins after `start_version`."""
 
-    def __init__(self, start: int, history_events: int = HISTORY_EVENTS) -> None:
-        self._oldest_version = start
+    def __init__(self, start_version: int, history_events: int = HISTORY_EVENTS) -> None:
+        self._oldest_version = start_version
         self._history: deque[tuple[int, Sequence[StoreEvent]]] = deque()
         self._history_events = history_events
         self._history_size = 0
@@ -145,7 +147,7 @@ class Watchers:
 
     def add(
         self,
-        matches: Sequence[WatchFilter[Any]],
+        filters: Sequence[WatchFilter[Any]],
         wake: Callable[[], None],
         *,
         since: int | None = None,
@@ -155,11 +157,11 @@ class Watchers:
 
         Errors:  LaggedBehind if the history begins later.
         """
-        assert matches, "a watcher needs at least one filter"
-        mailbox = Mailbox(matches, wake, limit)
+        assert filters, "a watcher needs at least one filter"
+        mailbox = Mailbox(filters, wake, limit)
         if since is not None:
             self._replay(mailbox, since)
-        routes = [match.route() for match in matches]
+        routes = [watch_filter.route() for watch_filter in filters]
         if None in routes:
             self._by_kind.setdefault(_kinds(mailbox), {})[mailbox] = None
         else:
@@ -176,8 +178,8 @@ class Watchers:
             if not self._by_kind[kinds]:
                 del self._by_kind[kinds]
             return
-        for match in mailbox.matches:
-            route = match.route()
+        for watch_filter in mailbox.filters:
+            route = watch_filter.route()
             if route is not None and mailbox in self._by_key.get(route, {}):
                 del self._by_key[route][mailbox]
                 if not self._by_key[route]:
@@ -260,7 +262,7 @@ class Watchers:
 
 
 def _kinds(mailbox: Mailbox) -> frozenset[str]:
-    return frozenset(match.table.kind for match in mailbox.matches)
+    return frozenset(watch_filter.table.kind for watch_filter in mailbox.filters)
 
 
 def _keys(table: Table[Any], name: str, event: StoreEvent) -> Sequence[str]:

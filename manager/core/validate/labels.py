@@ -39,8 +39,8 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
     """
     warnings = check_labels(spec.Labels, LabelScope.SERVICE, [old.Labels for old in stored])
     # A label that is on the service too has its effect there.
-    harmless = [spec.Labels, *map(_container_labels, stored)]
-    warnings += check_labels(_container_labels(spec), LabelScope.CONTAINER, harmless)
+    exempt = [spec.Labels, *map(_container_labels, stored)]
+    warnings += check_labels(_container_labels(spec), LabelScope.CONTAINER, exempt)
     check_ingress_labels(spec)
     validate_labels(spec.Labels, *(old.Labels for old in stored))
     policy_of(spec)

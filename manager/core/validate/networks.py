@@ -24,7 +24,7 @@ _MIN_MTU, _MAX_MTU = 68, 65535
 
 _IPV4 = 4
 # A subnet needs an address besides the gateway, the network and the broadcast address.
-_TOO_SMALL = 2
+_RESERVED_ADDRESSES = 2
 
 Subnet = IPv4Network | IPv6Network
 
@@ -129,7 +129,7 @@ def _check_usable(config: ClusterIPAMConfig) -> None:
     subnet = _parse_subnet(config.Subnet)
     if subnet is None:
         return
-    if subnet.is_multicast or subnet.is_loopback or subnet.num_addresses <= _TOO_SMALL:
+    if subnet.is_multicast or subnet.is_loopback or subnet.num_addresses <= _RESERVED_ADDRESSES:
         raise InvalidSpec(f"ipam configuration: no available addresses in {config.Subnet}")
     reserved = {str(subnet[0]), str(subnet[-1])} if subnet.version == _IPV4 else {str(subnet[0])}
     if config.Gateway and str(ip_address(config.Gateway)) in reserved:

@@ -11,11 +11,13 @@ def check_references(container: ContainerSpec) -> None:
     """Reject broken references to secrets and configs. Errors: InvalidSpec."""
     secrets = _Targets("secret")
     for secret in container.Secrets:
-        secrets.add(secret.SecretID, secret.SecretName, secret.File, is_other=False)
+        secrets.add(secret.SecretID, secret.SecretName, secret.File, is_runtime_target=False)
     configs = _Targets("config")
     for config in container.Configs:
-        other = config.Runtime is not None
-        configs.add(config.ConfigID, config.ConfigName, config.File, is_other=other)
+        is_runtime_target = config.Runtime is not None
+        configs.add(
+            config.ConfigID, config.ConfigName, config.File, is_runtime_target=is_runtime_target
+        )
 
 
 class _Targets:
@@ -25,13 +27,15 @@ class _Targets:
         self._noun = noun
         self._owners: dict[str, str] = {}
 
-    def add(self, ref_id: str, name: str, file: FileTarget | None, *, is_other: bool) -> None:
-        """Record a reference; `is_other` marks a target that need not be a file."""
+    def add(
+        self, ref_id: str, name: str, file: FileTarget | None, *, is_runtime_target: bool
+    ) -> None:
+        """Record a reference; `is_runtime_target` marks a target that need not be a file."""
         noun = self._noun
         if not ref_id or not name:
             raise InvalidSpec(f"malformed {noun} reference")
         if file is None:
-            if not is_other:
+            if not is_runtime_target:
                 raise InvalidSpec(f"malformed {noun} reference, no target provided")
             return
         if not file.Name:

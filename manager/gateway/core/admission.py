@@ -12,7 +12,7 @@ from manager.core.allocator.vips import attachments_of, is_on_ingress
 from manager.core.ingress_labels import health_ports
 from manager.core.objects.service import Service
 from manager.core.rollout.changes import active_rollout, stable_service
-from manager.core.specs_in_use import needed_specs
+from manager.core.specs_in_use import specs_in_use
 from manager.core.store.transaction import Transaction
 from manager.gateway.core import split
 from manager.gateway.core.certificate_label import parse_certificate_label
@@ -116,7 +116,7 @@ def _iter_other_specs(tx: Transaction, service_id: str) -> Iterator[tuple[Servic
     """Yield the specs of other services, also those that a failed update would bring back."""
     for other in tx.services:
         if other.id != service_id and not other.is_removed:
-            for spec in needed_specs(tx, other):
+            for spec in specs_in_use(tx, other):
                 yield other, spec
 
 

@@ -8,7 +8,7 @@ from api.errors import InvalidArgument
 from api.types.services import ServiceSpec
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
-from manager.core.specs_in_use import needed_specs
+from manager.core.specs_in_use import specs_in_use
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_label import CERTIFICATE, certificate_source
 from manager.gateway.core.certificate_secrets import (
@@ -69,7 +69,7 @@ def _iter_uses(
     tx: Transaction, services: Iterable[Service], secret: Secret
 ) -> Iterator[tuple[Service, SecretCertificate]]:
     for service in services:
-        for spec in needed_specs(tx, service):
+        for spec in specs_in_use(tx, service):
             source = certificate_source(spec.Labels)
             if source is not None and may_name(source, secret):
                 yield service, load_certificate(tx, spec, source)

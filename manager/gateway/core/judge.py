@@ -41,7 +41,7 @@ class RequestJudge:
         before, self.rollout = self.rollout, rollout
         if labels != self._labels:
             self._relabel(labels)
-        is_resumed = rollout.watched_ns != before.watched_ns
+        is_resumed = rollout.attempt_started_ns != before.attempt_started_ns
         if self._failures():
             if not is_resumed:
                 return  # the metrics of the failure stay for inspection

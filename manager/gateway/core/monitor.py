@@ -139,7 +139,7 @@ def _request_side(
 
 
 def _connection_sides(tally: ConnectionTally) -> list[RolloutSide]:
-    shares = _measure_shares(tally.step_old, tally.step_new)
+    shares = _measure_shares(tally.step_stable, tally.step_canary)
     return [
         RolloutSide(
             Side=side.value,
@@ -149,8 +149,8 @@ def _connection_sides(tally: ConnectionTally) -> list[RolloutSide]:
             Errors=count.failed,
         )
         for side, target_share, measured, count in (
-            (Side.STABLE, _PERCENT - tally.share, shares[0], tally.old),
-            (Side.CANARY, tally.share, shares[1], tally.new),
+            (Side.STABLE, _PERCENT - tally.share, shares[0], tally.stable),
+            (Side.CANARY, tally.share, shares[1], tally.canary),
         )
     ]
 

@@ -61,12 +61,12 @@ class GatewayNetworks:
         self._everywhere: Counter[str] = Counter()
         self._near_clients: Counter[str] = Counter()
         for service in view.services:
-            self.note_service(view, service)
+            self.record_service(view, service)
 
-    def note_service(self, view: View, service: Service, *, is_gone: bool = False) -> bool:
+    def record_service(self, view: View, service: Service, *, is_deleted: bool = False) -> bool:
         """Record a changed service; return whether its required networks have changed."""
         before = self._required.pop(service.id, _RequiredNetworks())
-        after = _RequiredNetworks() if is_gone else self._compute_required(view, service)
+        after = _RequiredNetworks() if is_deleted else self._compute_required(view, service)
         if after != _RequiredNetworks():
             self._required[service.id] = after
         if after == before:

@@ -62,4 +62,4 @@ class GatewayReports:
         judge = self.judge_of(view, rollout)
         if judge is None:
             return Verdict()
-        return judge.end_step() if has_step_elapsed(rollout, now_ns) else Verdict(is_early=True)
+        return judge.end_step() if has_step_elapsed(rollout, now_ns) else Verdict(is_pending=True)

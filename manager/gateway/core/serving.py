@@ -6,7 +6,7 @@ from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.view import is_up
-from manager.core.rollout.traffic import weights_of
+from manager.core.rollout.traffic import compute_target_weights
 from manager.core.store.query import View
 
 
@@ -17,5 +17,5 @@ def serving_tasks(view: View, service: Service) -> list[Task]:
         for task in view.tasks.by(service=service.id)
         if is_target(task) and is_up(view.nodes.get(task.node_id))
     ]
-    weights = weights_of(view, service, targets)
+    weights = compute_target_weights(view, service, targets)
     return [task for task in targets if weights[task.id]]

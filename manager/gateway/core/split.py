@@ -47,7 +47,7 @@ def parse_audience(labels: Mapping[str, str]) -> Audience:
 
 def period_of(rollout: Rollout) -> str:
     """Return the name under which nodes count requests: a new one for each share and attempt."""
-    return f"{rollout.canary}-{rollout.share}-{rollout.watched_ns:x}"
+    return f"{rollout.canary}-{rollout.share}-{rollout.attempt_started_ns:x}"
 
 
 def is_period_of(rollout: Rollout, period: str) -> bool:

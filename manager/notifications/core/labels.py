@@ -10,7 +10,7 @@ from enum import StrEnum
 from typing import Final
 
 from api.cluster_errors import InvalidSpec
-from manager.core.credentials import HttpCredentials, is_address, parse_credentials
+from manager.core.credentials import HttpCredentials, is_http_url, parse_credentials
 from manager.core.label_values import unquote
 from manager.core.objects.service import Service
 from manager.core.store.query import View
@@ -51,7 +51,7 @@ def receiver_labels(view: View | Transaction, service: Service) -> Mapping[str, 
 def check_notify_labels(labels: Mapping[str, str]) -> None:
     """Reject invalid labels of a service or the swarm. Errors: InvalidSpec, naming the label."""
     address, secret, format_name = (label_value(labels, name) for name in LABELS)
-    if address and not _is_off(labels) and (len(address) > _MAX_LENGTH or not is_address(address)):
+    if address and not _is_off(labels) and (len(address) > _MAX_LENGTH or not is_http_url(address)):
         # The text may contain a password.
         raise InvalidSpec(f"label {ADDRESS}: write an address such as https://host/path, or off")
     if "," in secret:
@@ -67,10 +67,10 @@ def parse_receiver_secret(data: bytes, labels: Mapping[str, str]) -> HttpCredent
 
     Errors:  ValueError.
     """
-    credentials = parse_credentials(data, may_have_address=True)
-    if credentials.address and label_value(labels, ADDRESS) and not _is_off(labels):
+    credentials = parse_credentials(data, may_have_url=True)
+    if credentials.url and label_value(labels, ADDRESS) and not _is_off(labels):
         raise ValueError(f"it has an address, and so has the label {ADDRESS}: keep only one")
-    if not credentials.address and not label_value(labels, ADDRESS):
+    if not credentials.url and not label_value(labels, ADDRESS):
         raise ValueError(f"it has no address: add one, or set the label {ADDRESS}")
     return credentials
 

@@ -7,11 +7,11 @@ from random import Random
 
 from manager.core.raft.errors import ChangeRefused, ProposalDropped
 from manager.core.raft.messages import (
-    ChangeKind,
     ConfChange,
+    ConfChangeKind,
     ConfChangeSingle,
+    ConfChangeTransition,
     ConfState,
-    Transition,
 )
 from manager.core.raft.status import RaftRole
 from tests.sim.schedule.member import Member
@@ -77,7 +77,7 @@ class Clients:
         steps = tuple(self._random_change_step(conf) for _ in range(count))
         if len({step.id for step in steps}) < count:
             return
-        transition = self._random.choice([Transition.AUTO, Transition.IMPLICIT])
+        transition = self._random.choice([ConfChangeTransition.AUTO, ConfChangeTransition.IMPLICIT])
         key = self._next_key()
         try:
             member.raft.propose_conf_change(ConfChange(steps, transition), key)
@@ -87,12 +87,12 @@ class Clients:
     def _random_change_step(self, conf: ConfState) -> ConfChangeSingle:
         voters, learners = conf.voters, conf.learners
         if len(voters) > 1 and self._happens(0.4):
-            return ConfChangeSingle(ChangeKind.REMOVE, self._random.choice(voters))
+            return ConfChangeSingle(ConfChangeKind.REMOVE, self._random.choice(voters))
         if learners and self._happens(0.6):
-            return ConfChangeSingle(ChangeKind.ADD_VOTER, self._random.choice(learners))
+            return ConfChangeSingle(ConfChangeKind.ADD_VOTER, self._random.choice(learners))
         if len(voters) > 2 and self._happens(0.2):
-            return ConfChangeSingle(ChangeKind.ADD_LEARNER, self._random.choice(voters))
-        kind = ChangeKind.ADD_LEARNER if self._happens(0.5) else ChangeKind.ADD_VOTER
+            return ConfChangeSingle(ConfChangeKind.ADD_LEARNER, self._random.choice(voters))
+        kind = ConfChangeKind.ADD_LEARNER if self._happens(0.5) else ConfChangeKind.ADD_VOTER
         return ConfChangeSingle(kind, self._new_member())
 
     def _next_key(self) -> bytes:

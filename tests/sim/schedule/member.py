@@ -20,7 +20,7 @@ from manager.core.raft.messages import (
     Message,
     MessageKind,
     Snapshot,
-    decode_change,
+    decode_conf_change,
 )
 from manager.core.raft.raft import Raft
 from manager.core.raft.ready import Ready
@@ -289,8 +289,8 @@ class Member:
             if entry.index <= self.machine.state.index:
                 continue  # a snapshot that covers it arrived meanwhile
             self.machine.apply(entry)
-            if entry.kind is EntryKind.CHANGE:
-                self.machine.conf = raft.apply_conf_change(decode_change(entry.data))
+            if entry.kind is EntryKind.CONF_CHANGE:
+                self.machine.conf = raft.apply_conf_change(decode_conf_change(entry.data))
                 self._oracle.check_conf_change(entry.index, self.machine.conf)
             if entry.key in self.own_keys:
                 self._oracle.acknowledged.add(entry.key)

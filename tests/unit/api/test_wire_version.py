@@ -10,7 +10,7 @@ from api.types.tasks import TaskSpec, TaskState
 from api.wire_version import required_version, supported_version, version_plugins
 from manager.cluster.nodes import render
 from manager.core.dispatcher.assign import NodeAssignments
-from manager.core.orchestrator.enforcer import UNREADABLE, enforce
+from manager.core.orchestrator.enforcer import AGENT_TOO_OLD, enforce
 from manager.core.store.draft import StoreDraft
 from manager.core.store.query import View
 from manager.core.store.state import empty_state
@@ -66,7 +66,7 @@ def test_downgraded_node_loses_unsupported_tasks() -> None:
         )
     ]
 
-    assert [("new.1", UNREADABLE)] == [
+    assert [("new.1", AGENT_TOO_OLD)] == [
         (eviction.task_id, eviction.reason) for eviction in enforce(OLD, running, lambda _: None)
     ]
 

@@ -38,7 +38,7 @@ from manager.core.objects.network import Network
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.changes import change_service
 from manager.core.rollout.machine import RolloutCommand
-from manager.core.rollout.traffic import weights_of
+from manager.core.rollout.traffic import compute_target_weights
 from manager.core.store.transaction import Transaction
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec
@@ -183,7 +183,7 @@ async def test_rotation_during_a_canary_reaches_both_sides_and_survives_the_abor
 
         await rotate(cluster, b"two")
         running = cluster.running(service_id)
-        weights = weights_of(cluster.store.view(), cluster.service(service_id), running)
+        weights = compute_target_weights(cluster.store.view(), cluster.service(service_id), running)
         await wait_for_tasks(cluster, service_id, {("a", b"two"): 2, ("b", b"two"): 1})
 
         assert {task.spec.ContainerSpec.Image for task in running if weights[task.id]} == {"a"}

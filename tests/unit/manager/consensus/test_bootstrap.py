@@ -11,7 +11,7 @@ from manager.consensus.bootstrap import (
     force_new_cluster,
 )
 from manager.consensus.roster import decode_members
-from manager.core.raft.messages import EntryKind, HardState, decode_change
+from manager.core.raft.messages import EntryKind, HardState, decode_conf_change
 from tests.fakes.raft_exchange import member_address, raft_network
 from tests.fakes.raft_log import FakeLog
 
@@ -22,8 +22,8 @@ async def test_first_member_is_the_only_voter() -> None:
     await bootstrap_cluster(log, log.stored(), member_address(7))
 
     (entry,) = log.entries
-    assert EntryKind.CHANGE is entry.kind
-    assert {7: member_address(7)} == decode_members(decode_change(entry.data).context)
+    assert EntryKind.CONF_CHANGE is entry.kind
+    assert {7: member_address(7)} == decode_members(decode_conf_change(entry.data).context)
     assert 1 == log.hard_state.commit
 
 

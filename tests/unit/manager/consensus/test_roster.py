@@ -10,22 +10,22 @@ from manager.consensus.roster import (
     encode_members,
     encode_roster,
 )
-from manager.core.raft.messages import ChangeKind, ConfChange, ConfChangeSingle
+from manager.core.raft.messages import ConfChange, ConfChangeKind, ConfChangeSingle
 
 LARGE_ID = 2**63 + 5
 OLD_ADDRESS, NEW_ADDRESS = MemberAddress("n1", "a:1"), MemberAddress("n1", "b:1")
 
 
-def change(kind: ChangeKind, raft_id: int, member: MemberAddress | None = None) -> ConfChange:
+def change(kind: ConfChangeKind, raft_id: int, member: MemberAddress | None = None) -> ConfChange:
     context = encode_members({raft_id: member}) if member else b""
     return ConfChange((ConfChangeSingle(kind, raft_id),), context=context)
 
 
 def test_member_is_added_promoted_moved_and_removed() -> None:
-    added = Roster().after(change(ChangeKind.ADD_LEARNER, LARGE_ID, OLD_ADDRESS))
-    promoted = added.after(change(ChangeKind.ADD_VOTER, LARGE_ID))
-    moved = promoted.after(change(ChangeKind.UPDATE, LARGE_ID, NEW_ADDRESS))
-    removed = moved.after(change(ChangeKind.REMOVE, LARGE_ID))
+    added = Roster().after(change(ConfChangeKind.ADD_LEARNER, LARGE_ID, OLD_ADDRESS))
+    promoted = added.after(change(ConfChangeKind.ADD_VOTER, LARGE_ID))
+    moved = promoted.after(change(ConfChangeKind.UPDATE, LARGE_ID, NEW_ADDRESS))
+    removed = moved.after(change(ConfChangeKind.REMOVE, LARGE_ID))
 
     assert {LARGE_ID: OLD_ADDRESS} == added.members == promoted.members
     assert "b:1" == moved.address(LARGE_ID)

@@ -38,7 +38,7 @@ def test_certificates_can_be_mixed_with_headers_and_openssl_notes() -> None:
 
     credentials = parse_credentials(data)
 
-    assert (credentials.headers, credentials.authorities) == (BEARER, 2 * PEM.decode())
+    assert (credentials.headers, credentials.ca_certificates) == (BEARER, 2 * PEM.decode())
     assert "s3cret" not in repr(credentials)
 
 

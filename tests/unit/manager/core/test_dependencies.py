@@ -13,7 +13,7 @@ from manager.core.dependencies import (
     Dependency,
     check_dependencies,
     dependencies_of,
-    has_new_spelling,
+    uses_new_syntax,
 )
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec
@@ -96,7 +96,7 @@ def test_alternative_label_spellings_are_accepted(text: str, is_new: bool) -> No
         Dependency("db", Condition.HEALTHY),
         Dependency("migrate", Condition.COMPLETE),
     ]
-    assert has_new_spelling(service_spec) == is_new
+    assert uses_new_syntax(service_spec) == is_new
 
 
 async def test_search_for_cycles_visits_each_service_once() -> None:

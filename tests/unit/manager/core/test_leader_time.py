@@ -10,24 +10,24 @@ NOON = 1_700_000_000 * S
 
 def test_time_continues_from_last_timestamp_when_local_clock_is_behind() -> None:
     time = LeaderTime()
-    time.note(NOON + 300 * S)
+    time.observe(NOON + 300 * S)
 
-    assert NOON + 300 * S == time.at(NOON)
-    assert NOON + 309 * S < time.at(NOON + 10 * S) < NOON + 310 * S
+    assert NOON + 300 * S == time.now_ns(NOON)
+    assert NOON + 309 * S < time.now_ns(NOON + 10 * S) < NOON + 310 * S
 
 
 def test_time_does_not_go_backwards_with_the_clock() -> None:
     time = LeaderTime()
-    time.at(NOON)
+    time.now_ns(NOON)
 
-    assert NOON == time.at(NOON - 300 * S)
-    assert NOON + 9 * S < time.at(NOON - 290 * S)
+    assert NOON == time.now_ns(NOON - 300 * S)
+    assert NOON + 9 * S < time.now_ns(NOON - 290 * S)
 
 
 def test_time_converges_to_the_local_clock() -> None:
     time = LeaderTime()
-    time.note(NOON + 60 * S)
-    times = [time.at(NOON + second * S) for second in range(1200)]
+    time.observe(NOON + 60 * S)
+    times = [time.now_ns(NOON + second * S) for second in range(1200)]
 
     assert times == sorted(times)
     assert NOON + 1199 * S == times[-1]
@@ -35,7 +35,7 @@ def test_time_converges_to_the_local_clock() -> None:
 
 def test_timestamp_far_in_the_future_is_ignored() -> None:
     time = LeaderTime()
-    time.note(NOON + 10**8 * S)
+    time.observe(NOON + 10**8 * S)
 
-    assert NOON == time.at(NOON)
-    assert NOON + S == time.at(NOON + S)
+    assert NOON == time.now_ns(NOON)
+    assert NOON + S == time.now_ns(NOON + S)

@@ -74,8 +74,8 @@ def test_worn_keys_rotate_early() -> None:
     """The rotation still waits until all nodes can have the next key."""
     with_keys = rotate_keys(Cluster(id="c"), 5, secrets(1), is_needed=True)
 
-    assert due_ns(with_keys, is_needed=True, is_worn=True) == 5 + 60 * 10**9
-    assert due_ns(Cluster(id="c"), is_needed=False, is_worn=True) == NEVER_NS
+    assert due_ns(with_keys, is_needed=True, is_overused=True) == 5 + 60 * 10**9
+    assert due_ns(Cluster(id="c"), is_needed=False, is_overused=True) == NEVER_NS
 
 
 def test_key_clock_is_never_reused_after_keys_were_removed() -> None:

@@ -22,7 +22,7 @@ from manager.core.rollout.machine import (
     apply_command,
     desired_canaries,
 )
-from manager.core.rollout.policy import FULL, policy_of, validate_labels
+from manager.core.rollout.policy import FULL_SET, policy_of, validate_labels
 from manager.core.rollout.weights import side_weights
 
 S = RolloutState
@@ -95,7 +95,7 @@ def test_canary_count_follows_the_share_and_is_at_least_one() -> None:
     steps = [replace(STARTED, step=number) for number in range(3)]
 
     assert [1, 2, 4] == [desired_canaries(rollout, 4) for rollout in steps]
-    assert 4 == desired_canaries(replace(STARTED, canaries=FULL), 4)
+    assert 4 == desired_canaries(replace(STARTED, canaries=FULL_SET), 4)
 
 
 def test_rollout_aborts_when_canaries_miss_the_deadline() -> None:

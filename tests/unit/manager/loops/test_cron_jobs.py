@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
-from manager.core.cron_schedule import CronSchedule, due_ns, has_new_spelling, schedule_of
+from manager.core.cron_schedule import CronSchedule, due_ns, schedule_of, uses_new_syntax
 from manager.core.objects.service import JobRun
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec
@@ -122,14 +122,14 @@ def test_invalid_schedule_is_refused(service_spec: ServiceSpec, message: str) ->
             {"at": "0 3 * * *", "timezone": "'us/eastern'"},
             CronSchedule(cron="0 3 * * *", zone="US/Eastern"),
         ),
-        ({"at": "0 3 * * *", "missed": "Skip"}, CronSchedule(cron="0 3 * * *", runs_missed=False)),
+        ({"at": "0 3 * * *", "missed": "Skip"}, CronSchedule(cron="0 3 * * *", catches_up=False)),
     ],
 )
 def test_new_spelling_is_understood_and_needs_new_managers(
     labels: dict[str, str], expected: CronSchedule
 ) -> None:
     assert schedule_of(cron_spec(**labels)) == expected
-    assert has_new_spelling(cron_spec(**labels))
+    assert uses_new_syntax(cron_spec(**labels))
 
 
 def test_spelling_of_release_0_2_needs_no_new_managers() -> None:
@@ -137,7 +137,7 @@ def test_spelling_of_release_0_2_needs_no_new_managers() -> None:
         at=" 0  3 L * mon-fri", timezone="Europe/Berlin", missed="skip", overlap="wait"
     )
 
-    assert not has_new_spelling(service_spec)
+    assert not uses_new_syntax(service_spec)
 
 
 def test_time_zones_do_not_depend_on_the_host() -> None:

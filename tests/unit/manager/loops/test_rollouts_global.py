@@ -19,7 +19,7 @@ from manager.cluster.tasks.filters import TaskFilters
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout import reasons
 from manager.core.rollout.machine import RolloutCommand
-from manager.core.rollout.traffic import weights_of
+from manager.core.rollout.traffic import compute_target_weights
 from tests.fakes.service_cluster import ServiceCluster, SimulatedAgent, service_cluster
 from tests.fakes.small_cluster import worker_node
 from tests.stateful.specs import toggle_reference
@@ -53,7 +53,7 @@ def layout(cluster: ServiceCluster, service_id: str) -> str:
 def traffic(cluster: ServiceCluster, service_id: str) -> int:
     """Return the percentage of the weights that the new image has."""
     tasks = cluster.running(service_id)
-    weights = weights_of(cluster.store.view(), cluster.service(service_id), tasks)
+    weights = compute_target_weights(cluster.store.view(), cluster.service(service_id), tasks)
     new = sum(weights[task.id] for task in tasks if task.spec.ContainerSpec.Image == "new")
     return round(100 * new / sum(weights.values()))
 

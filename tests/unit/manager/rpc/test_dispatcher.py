@@ -143,9 +143,12 @@ async def test_heartbeat_reports_connection_counts_and_returns_the_counted_servi
 
         assert ["s1"] == [*response.counted_services]
         assert {("w1", "t", 80): Count(9, 2, 1)} == sessions.connections.counts_for({"t"})
-        assert not sessions.connections.silent
+        assert not sessions.connections.nodes_without_counts
         await dispatcher.Heartbeat(HeartbeatRequest(session_id=session), context())
-        assert ({}, {"w1"}) == (sessions.connections.counts_for({"t"}), sessions.connections.silent)
+        assert ({}, {"w1"}) == (
+            sessions.connections.counts_for({"t"}),
+            sessions.connections.nodes_without_counts,
+        )
 
 
 async def test_follower_redirects_agents_to_the_leader() -> None:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from manager.core.ca.unlock_rate import FIRST_TRY, TooManyTries, UnlockRate
+from manager.core.ca.unlock_rate import NO_FAILURES, TooManyTries, UnlockRate
 
 
 def after_failures(times: int, now_s: float = 0.0) -> UnlockRate:
     """Return the state after this many wrong keys."""
-    rate = FIRST_TRY
+    rate = NO_FAILURES
     for _ in range(times):
         rate = rate.after_failure(now_s)
     return rate

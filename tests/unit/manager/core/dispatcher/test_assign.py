@@ -61,7 +61,7 @@ def test_job_slots_are_shown_from_0() -> None:
     """The CLI's progress display expects this, and never finishes with slots from 1."""
     job = replace(task(1), slot=3, job_iteration=0)
 
-    slots = [slotted.shown_slot for slotted in (job, replace(job, job_iteration=None), task(2))]
+    slots = [slotted.api_slot for slotted in (job, replace(job, job_iteration=None), task(2))]
 
     assert [2, 3, 0] == slots
 

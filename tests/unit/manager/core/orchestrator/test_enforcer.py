@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from api.types.tasks import Placement
 from manager.core.objects.service import Service
-from manager.core.orchestrator.enforcer import UNFIT, enforce
+from manager.core.orchestrator.enforcer import CONSTRAINTS_NOT_MET, enforce
 from tests.unit.manager.core.orchestrator.world import World, replicas, spec
 from tests.unit.manager.core.scheduler.samples import reserve
 
@@ -30,7 +30,7 @@ def test_tasks_are_rejected_when_node_fails_constraints_or_reservations() -> Non
     unfit = enforce(world.nodes["a"], tasks, service_getter(world))
 
     assert [tasks[1].id] == [action.task_id for action in smaller]
-    assert {UNFIT} == {action.reason for action in unfit}
+    assert {CONSTRAINTS_NOT_MET} == {action.reason for action in unfit}
     assert 2 == len(unfit)
 
 

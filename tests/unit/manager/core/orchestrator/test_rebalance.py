@@ -7,7 +7,7 @@ from collections import Counter
 from api.types.services import ReplicatedService, ServiceMode
 from api.types.tasks import Placement, PlacementPreference, SpreadOver, TaskState
 from manager.core.orchestrator.move import MOVE_TIMEOUT_NS
-from manager.core.orchestrator.rebalance import AVOID_NS
+from manager.core.orchestrator.rebalance import FAILED_NODE_COOLDOWN_NS
 from manager.core.orchestrator.reconcile import reconcile
 from tests.unit.manager.core.orchestrator.world import World, replicas, spec
 from tests.unit.manager.core.scheduler.samples import node
@@ -74,7 +74,7 @@ def test_failed_move_keeps_the_old_task_and_avoids_the_node() -> None:
     world = unbalanced_world()
     world.fails = lambda task: task.node_id == "c"
 
-    world.settle_for(AVOID_NS // 2)
+    world.settle_for(FAILED_NODE_COOLDOWN_NS // 2)
 
     assert {"a": 3, "b": 3} == tasks_per_node(world)
     assert 1 == sum(task.node_id == "c" for task in world.tasks.values())

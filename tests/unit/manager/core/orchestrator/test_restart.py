@@ -87,7 +87,7 @@ def test_backoff_resets_after_a_task_has_run_for_a_while() -> None:
     world.orchestrate()
     newest = max(world.tasks.values(), key=lambda task: int(task.id.removeprefix("t")))
 
-    assert 1 == newest.quick_ends
+    assert 1 == newest.consecutive_early_exits
     assert world.now_ns == newest.start_ns
 
 

@@ -4,7 +4,12 @@ from __future__ import annotations
 
 from manager.core.raft.bootstrap import first_entries
 from manager.core.raft.memory_log import MemoryLog
-from manager.core.raft.messages import ChangeKind, ConfChange, ConfChangeSingle, decode_change
+from manager.core.raft.messages import (
+    ConfChange,
+    ConfChangeKind,
+    ConfChangeSingle,
+    decode_conf_change,
+)
 from manager.core.raft.status import RaftRole
 from tests.fakes.raft_members import RaftGroup, SingleMember
 
@@ -18,11 +23,11 @@ def test_first_voters_learn_the_configuration_by_applying_their_entries() -> Non
     role_before = lone.status().soft_state.role
     ready = lone.raft.ready()
     for entry in ready.committed:
-        lone.raft.apply_conf_change(decode_change(entry.data))
+        lone.raft.apply_conf_change(decode_conf_change(entry.data))
     lone.raft.advance()
     lone.raft.campaign()
 
-    assert [b"a", b"b"] == [decode_change(entry.data).context for entry in entries]
+    assert [b"a", b"b"] == [decode_conf_change(entry.data).context for entry in entries]
     assert (1, 2) == lone.status().conf.voters
     assert (RaftRole.FOLLOWER, RaftRole.CANDIDATE) == (role_before, lone.status().soft_state.role)
     assert 2 == lone.status().hard_state.term
@@ -37,7 +42,7 @@ def test_member_that_joins_later_gets_the_first_entries() -> None:
     cluster.elect(1)
     cluster.add(2)
 
-    cluster[1].propose_conf_change(ConfChange((ConfChangeSingle(ChangeKind.ADD_VOTER, 2),)))
+    cluster[1].propose_conf_change(ConfChange((ConfChangeSingle(ConfChangeKind.ADD_VOTER, 2),)))
     cluster.settle()
 
     assert (1, 2) == cluster[2].status().conf.voters

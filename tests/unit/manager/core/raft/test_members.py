@@ -7,21 +7,21 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from manager.core.raft.errors import ChangeRefused
-from manager.core.raft.members import Configuration, change, from_conf_state
+from manager.core.raft.members import Configuration, apply_change, from_conf_state
 from manager.core.raft.messages import (
-    ChangeKind,
     ConfChange,
+    ConfChangeKind,
     ConfChangeSingle,
+    ConfChangeTransition,
     ConfState,
-    Transition,
-    decode_change,
-    encode_change,
+    decode_conf_change,
+    encode_conf_change,
 )
 
 _STEPS = st.lists(
-    st.builds(ConfChangeSingle, st.sampled_from(ChangeKind), st.integers(0, 5)), max_size=4
+    st.builds(ConfChangeSingle, st.sampled_from(ConfChangeKind), st.integers(0, 5)), max_size=4
 ).map(tuple)
-_CHANGES = st.builds(ConfChange, _STEPS, st.sampled_from(Transition))
+_CHANGES = st.builds(ConfChange, _STEPS, st.sampled_from(ConfChangeTransition))
 _SINGLE_VOTER = Configuration(voters=frozenset({1}))
 
 
@@ -37,7 +37,7 @@ def test_quorums_before_and_after_a_change_overlap(changes: list[ConfChange]) ->
     members = _SINGLE_VOTER
     for conf_change in changes:
         try:
-            after = change(members, conf_change)
+            after = apply_change(members, conf_change)
         except ChangeRefused:
             continue
         voters = sorted(members.all_voters() | after.all_voters())
@@ -70,11 +70,11 @@ def test_demoted_voter_votes_until_the_joint_configuration_ends() -> None:
     """Its vote is part of the outgoing majority."""
     before = Configuration(voters=frozenset({1, 2, 3}))
     demote = ConfChange(
-        (ConfChangeSingle(ChangeKind.ADD_LEARNER, 3),), transition=Transition.EXPLICIT
+        (ConfChangeSingle(ConfChangeKind.ADD_LEARNER, 3),), transition=ConfChangeTransition.EXPLICIT
     )
 
-    joint = change(before, demote)
-    after = change(joint, ConfChange())
+    joint = apply_change(before, demote)
+    after = apply_change(joint, ConfChange())
 
     assert (frozenset({3}), frozenset()) == (joint.learners_next, joint.learners)
     assert Configuration(voters=frozenset({1, 2}), learners=frozenset({3})) == after
@@ -83,19 +83,19 @@ def test_demoted_voter_votes_until_the_joint_configuration_ends() -> None:
 @pytest.mark.parametrize(
     ("transition", "count", "is_joint", "is_automatic"),
     [
-        (Transition.AUTO, 1, False, True),
-        (Transition.AUTO, 2, True, True),
-        (Transition.IMPLICIT, 1, True, True),
-        (Transition.EXPLICIT, 1, True, False),
+        (ConfChangeTransition.AUTO, 1, False, True),
+        (ConfChangeTransition.AUTO, 2, True, True),
+        (ConfChangeTransition.IMPLICIT, 1, True, True),
+        (ConfChangeTransition.EXPLICIT, 1, True, False),
     ],
 )
 def test_transition_selects_simple_or_joint_consensus(
-    transition: Transition, count: int, is_joint: bool, is_automatic: bool
+    transition: ConfChangeTransition, count: int, is_joint: bool, is_automatic: bool
 ) -> None:
     """A change with several steps always needs a joint configuration."""
-    steps = tuple(ConfChangeSingle(ChangeKind.ADD_VOTER, id_) for id_ in range(2, 2 + count))
+    steps = tuple(ConfChangeSingle(ConfChangeKind.ADD_VOTER, id_) for id_ in range(2, 2 + count))
 
-    after = change(_SINGLE_VOTER, ConfChange(steps, transition))
+    after = apply_change(_SINGLE_VOTER, ConfChange(steps, transition))
 
     assert is_joint == after.is_joint()
     assert (is_joint and is_automatic) == after.auto_leave
@@ -103,10 +103,10 @@ def test_transition_selects_simple_or_joint_consensus(
 
 @given(_CHANGES)
 def test_conf_change_round_trips_through_encoding(conf_change: ConfChange) -> None:
-    assert conf_change == decode_change(encode_change(conf_change))
+    assert conf_change == decode_conf_change(encode_conf_change(conf_change))
 
 
 def test_leave_joint_change_encodes_as_empty_data() -> None:
     """So the size limits never reject it."""
-    assert b"" == encode_change(ConfChange())
-    assert decode_change(b"").is_leave()
+    assert b"" == encode_conf_change(ConfChange())
+    assert decode_conf_change(b"").is_leave()

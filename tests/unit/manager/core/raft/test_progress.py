@@ -10,7 +10,10 @@ from manager.core.raft.status import ProgressKind
 
 def _progress(match: int = 0, next_index: int = 5, window: int = 2) -> Progress:
     progress = Progress(
-        next_index=next_index, inflights=Inflights(window, 0), is_learner=False, is_active=True
+        next_index=next_index,
+        inflights=Inflights(window, 0),
+        is_learner=False,
+        is_recently_active=True,
     )
     progress.match = match
     return progress
@@ -20,7 +23,7 @@ def test_probing_sends_one_append_at_a_time() -> None:
     """More would be wasted while the member's log is unknown."""
     progress = _progress()
 
-    progress.note_append(3, 30)
+    progress.record_sent_entries(3, 30)
 
     assert progress.is_paused()
     assert progress.next == 5
@@ -30,9 +33,9 @@ def test_replicate_pipelines_appends_until_the_window_is_full() -> None:
     progress = _progress(match=4)
     progress.become_replicate()
 
-    progress.note_append(2, 20)
+    progress.record_sent_entries(2, 20)
     is_paused_by_one = progress.is_paused()
-    progress.note_append(1, 10)
+    progress.record_sent_entries(1, 10)
 
     assert not is_paused_by_one
     assert progress.is_paused()
@@ -84,7 +87,7 @@ def test_probe_backs_off_to_the_hint(
     """`next` stays between `match` and the rejected index; stale replies change nothing."""
     progress = _progress(match=1)
 
-    assert is_current == progress.back_off(rejected, hint)
+    assert is_current == progress.maybe_decrement_to(rejected, hint)
     assert next_index == progress.next
 
 
@@ -93,8 +96,8 @@ def test_stale_rejection_is_ignored_while_replicating() -> None:
     progress = _progress(match=6)
     progress.become_replicate()
 
-    assert not progress.back_off(5, 3)
-    assert progress.back_off(7, 3)
+    assert not progress.maybe_decrement_to(5, 3)
+    assert progress.maybe_decrement_to(7, 3)
     assert 7 == progress.next
 
 
@@ -102,26 +105,26 @@ def test_commit_index_is_sent_once() -> None:
     """It is repeated only if the append that carried it may have been rejected."""
     progress = _progress(match=4)
     progress.become_replicate()
-    progress.note_append(3, 30)
+    progress.record_sent_entries(3, 30)
 
-    is_new_before = progress.may_learn_commit(6)
-    progress.note_commit(6)
-    is_new_after = progress.may_learn_commit(6)
-    progress.back_off(7, 4)
+    is_new_before = progress.can_bump_commit(6)
+    progress.record_sent_commit(6)
+    is_new_after = progress.can_bump_commit(6)
+    progress.maybe_decrement_to(7, 4)
 
     assert (True, False) == (is_new_before, is_new_after)
-    assert not progress.may_learn_commit(6)
-    progress.update(6)
-    assert progress.may_learn_commit(6)
+    assert not progress.can_bump_commit(6)
+    progress.maybe_update(6)
+    assert progress.can_bump_commit(6)
 
 
 def test_commit_index_beyond_sent_entries_is_not_sent() -> None:
     """A member commits only entries that it has."""
     progress = _progress(match=4)
     progress.become_replicate()
-    progress.note_commit(4)
+    progress.record_sent_commit(4)
 
-    assert not progress.may_learn_commit(9)
+    assert not progress.can_bump_commit(9)
 
 
 def test_probing_resumes_after_the_snapshot_only_if_it_was_sent() -> None:
@@ -142,10 +145,10 @@ def test_commit_index_is_resent_when_probing_restarts() -> None:
     """The append that carried it may have been lost with the earlier ones."""
     progress = _progress(match=4)
     progress.become_replicate()
-    progress.note_append(3, 30)
-    progress.note_commit(7)
+    progress.record_sent_entries(3, 30)
+    progress.record_sent_commit(7)
 
     progress.become_probe()
-    progress.update(7)
+    progress.maybe_update(7)
 
-    assert progress.may_learn_commit(7)
+    assert progress.can_bump_commit(7)

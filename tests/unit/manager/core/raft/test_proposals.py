@@ -23,7 +23,7 @@ def test_entry_with_the_same_id_commits_the_proposal_once() -> None:
 
 def test_other_term_at_the_same_index_fails_the_proposal() -> None:
     """Only one entry is ever committed at an index."""
-    assert [("2/5", ProposalOutcome.CERTAINLY_NOT)] == _tracker_with((2, 5)).on_committed(
+    assert [("2/5", ProposalOutcome.NOT_COMMITTED)] == _tracker_with((2, 5)).on_committed(
         Entry(term=3, index=5)
     )
 
@@ -35,8 +35,8 @@ def test_newer_term_at_an_earlier_index_fails_the_proposal() -> None:
     settled = proposals.on_committed(Entry(term=3, index=4))
 
     assert [
-        ("2/5", ProposalOutcome.CERTAINLY_NOT),
-        ("2/6", ProposalOutcome.CERTAINLY_NOT),
+        ("2/5", ProposalOutcome.NOT_COMMITTED),
+        ("2/6", ProposalOutcome.NOT_COMMITTED),
     ] == settled
     assert 1 == len(proposals)
 
@@ -54,7 +54,7 @@ def test_two_proposals_may_have_waited_for_one_index() -> None:
 
     settled = proposals.on_committed(Entry(term=4, index=5))
 
-    assert [("2/5", ProposalOutcome.CERTAINLY_NOT), ("4/5", ProposalOutcome.COMMITTED)] == settled
+    assert [("2/5", ProposalOutcome.NOT_COMMITTED), ("4/5", ProposalOutcome.COMMITTED)] == settled
 
 
 def test_snapshot_makes_covered_proposals_unknown() -> None:
@@ -65,8 +65,8 @@ def test_snapshot_makes_covered_proposals_unknown() -> None:
 
     assert {
         "2/4": ProposalOutcome.UNKNOWN,
-        "2/5": ProposalOutcome.CERTAINLY_NOT,
-        "2/7": ProposalOutcome.CERTAINLY_NOT,
+        "2/5": ProposalOutcome.NOT_COMMITTED,
+        "2/7": ProposalOutcome.NOT_COMMITTED,
     } == settled
     assert 2 == len(proposals)
 

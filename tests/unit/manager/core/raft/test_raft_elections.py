@@ -7,8 +7,8 @@ import pytest
 from manager.core.raft.candidate import TRANSFER
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import (
-    ChangeKind,
     ConfChange,
+    ConfChangeKind,
     ConfChangeSingle,
     ConfState,
     Entry,
@@ -17,7 +17,7 @@ from manager.core.raft.messages import (
     MessageKind,
     Snapshot,
     SnapshotMeta,
-    encode_change,
+    encode_conf_change,
 )
 from manager.core.raft.status import RaftRole
 from tests.fakes.raft_members import RaftGroup, SingleMember, append, initial_log, message
@@ -228,8 +228,8 @@ def test_learner_votes_but_does_not_campaign() -> None:
 
 def test_no_campaign_before_a_committed_change_is_applied() -> None:
     """It would count votes by an outdated configuration."""
-    change = ConfChange((ConfChangeSingle(ChangeKind.REMOVE, 3),))
-    entry = Entry(term=1, index=2, kind=EntryKind.CHANGE, data=encode_change(change))
+    change = ConfChange((ConfChangeSingle(ConfChangeKind.REMOVE, 3),))
+    entry = Entry(term=1, index=2, kind=EntryKind.CONF_CHANGE, data=encode_conf_change(change))
     meta = SnapshotMeta(index=1, term=1, conf=ConfState(voters=(1, 2, 3)))
     log = MemoryLog(HardState(term=1, commit=2), Snapshot(meta=meta), [entry])
     lone = SingleMember(log)

@@ -6,8 +6,8 @@ import pytest
 
 from manager.core.raft.errors import ProposalDropped
 from manager.core.raft.messages import (
-    ChangeKind,
     ConfChange,
+    ConfChangeKind,
     ConfChangeSingle,
     MessageKind,
 )
@@ -79,7 +79,7 @@ def test_transfer_to_self_learner_or_non_member_is_ignored(to: int) -> None:
     cluster[1].transfer_leader(to)
     cluster.settle()
 
-    assert 0 == cluster[1].status().transferee
+    assert 0 == cluster[1].status().lead_transferee
     assert [1] == cluster.leaders()
 
 
@@ -95,19 +95,19 @@ def test_transfer_to_another_replaces_the_first() -> None:
 
     sent = [message.to for message in cluster.sent if message.kind is MessageKind.TIMEOUT_NOW]
     assert [3, 2] == sent
-    assert 2 == cluster[1].status().transferee
+    assert 2 == cluster[1].status().lead_transferee
 
 
 def test_transfer_to_a_removed_member_is_aborted() -> None:
     cluster = RaftGroup()
     cluster.elect(1)
     cluster.isolate(3)
-    cluster[1].propose_conf_change(ConfChange((ConfChangeSingle(ChangeKind.REMOVE, 3),)))
+    cluster[1].propose_conf_change(ConfChange((ConfChangeSingle(ConfChangeKind.REMOVE, 3),)))
     cluster[1].transfer_leader(3)
 
     cluster.settle()
 
-    assert 0 == cluster[1].status().transferee
+    assert 0 == cluster[1].status().lead_transferee
 
 
 def test_transfer_without_a_leader_is_dropped() -> None:

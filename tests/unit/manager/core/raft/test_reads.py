@@ -181,7 +181,7 @@ def test_removed_leader_does_not_serve_reads_for_a_single_voter() -> None:
     lone.become_leader()
     lone.step(message(MessageKind.APPEND_REPLY, term=2, index=2))
     members = lone.raft._state.tracker.members
-    lone.raft._state.switch_members(type(members)(voters=frozenset({2})))
+    lone.raft._state.switch_to_config(type(members)(voters=frozenset({2})))
 
     lone.raft.read_index(b"r")
 

@@ -7,8 +7,8 @@ import pytest
 from manager.core.raft.errors import SnapshotUnavailable
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import (
-    ChangeKind,
     ConfChange,
+    ConfChangeKind,
     ConfChangeSingle,
     ConfState,
     HardState,
@@ -67,7 +67,7 @@ def test_inactive_member_gets_no_snapshot() -> None:
     cluster.settle()
 
     assert MessageKind.SNAPSHOT not in {outgoing.kind for outgoing in cluster.sent}
-    assert not cluster[1].status().peers[3].is_active
+    assert not cluster[1].status().peers[3].is_recently_active
 
 
 def test_unavailable_snapshot_is_retried(
@@ -226,7 +226,7 @@ def test_snapshot_from_before_a_member_was_added_is_not_sent_there() -> None:
     cluster.elect(1)
     cluster.add(4)
     cluster.creates_snapshots = False
-    change = ConfChange((ConfChangeSingle(ChangeKind.ADD_LEARNER, 4),))
+    change = ConfChange((ConfChangeSingle(ConfChangeKind.ADD_LEARNER, 4),))
     cluster[1].propose_conf_change(change)
     cluster.tick(1, 3)
     kinds_before = {outgoing.kind for outgoing in cluster.sent}

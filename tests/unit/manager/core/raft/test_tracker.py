@@ -6,25 +6,27 @@ import pytest
 
 from manager.core.raft.errors import ChangeRefused, ProposalDropped
 from manager.core.raft.messages import (
-    ChangeKind,
     ConfChange,
+    ConfChangeKind,
     ConfChangeSingle,
+    ConfChangeTransition,
     Entry,
     EntryKind,
     MessageKind,
-    Transition,
-    encode_change,
+    encode_conf_change,
 )
 from manager.core.raft.status import RaftRole
 from tests.fakes.raft_members import RaftGroup, SingleMember, message
 
 
-def _change(*steps: tuple[ChangeKind, int], transition: Transition = Transition.AUTO) -> ConfChange:
+def _change(
+    *steps: tuple[ConfChangeKind, int], transition: ConfChangeTransition = ConfChangeTransition.AUTO
+) -> ConfChange:
     return ConfChange(tuple(ConfChangeSingle(*step) for step in steps), transition)
 
 
-_ADD_4 = _change((ChangeKind.ADD_LEARNER, 4))
-_REMOVE_3 = _change((ChangeKind.REMOVE, 3))
+_ADD_4 = _change((ConfChangeKind.ADD_LEARNER, 4))
+_REMOVE_3 = _change((ConfChangeKind.REMOVE, 3))
 
 
 def test_new_member_joins_as_learner_and_becomes_voter() -> None:
@@ -36,7 +38,7 @@ def test_new_member_joins_as_learner_and_becomes_voter() -> None:
     cluster[1].propose_conf_change(_ADD_4)
     cluster.settle()
     as_learner = cluster[4].status()
-    cluster[1].propose_conf_change(_change((ChangeKind.ADD_VOTER, 4)))
+    cluster[1].propose_conf_change(_change((ConfChangeKind.ADD_VOTER, 4)))
     cluster.settle()
 
     assert (4,) == as_learner.conf.learners
@@ -75,14 +77,14 @@ def test_second_change_in_one_message_becomes_an_empty_entry() -> None:
     cluster = RaftGroup()
     cluster.elect(1)
     entries = tuple(
-        Entry(kind=EntryKind.CHANGE, data=encode_change(change), key=bytes([position]))
+        Entry(kind=EntryKind.CONF_CHANGE, data=encode_conf_change(change), key=bytes([position]))
         for position, change in enumerate((_ADD_4, _REMOVE_3))
     )
 
     cluster[1].step(message(MessageKind.PROPOSE, term=0, entries=entries))
     cluster.settle()
 
-    assert [(EntryKind.CHANGE, b"\0"), (EntryKind.NORMAL, b"\1")] == [
+    assert [(EntryKind.CONF_CHANGE, b"\0"), (EntryKind.NORMAL, b"\1")] == [
         (entry.kind, entry.key) for entry in cluster.applied[2][-2:]
     ]
     assert (1, 2, 3) == cluster[1].status().conf.voters
@@ -93,11 +95,11 @@ def test_second_change_in_one_message_becomes_an_empty_entry() -> None:
     [
         b"\xc1 garbage",
         b"",
-        encode_change(
+        encode_conf_change(
             _change(
-                (ChangeKind.REMOVE, 1),
-                (ChangeKind.REMOVE, 2),
-                (ChangeKind.REMOVE, 3),
+                (ConfChangeKind.REMOVE, 1),
+                (ConfChangeKind.REMOVE, 2),
+                (ConfChangeKind.REMOVE, 3),
             )
         ),
     ],
@@ -107,7 +109,7 @@ def test_invalid_forwarded_change_becomes_an_empty_entry(data: bytes) -> None:
     """The remote proposer learns by the key that it was rejected."""
     cluster = RaftGroup()
     cluster.elect(1)
-    entry = Entry(kind=EntryKind.CHANGE, data=data, key=b"k")
+    entry = Entry(kind=EntryKind.CONF_CHANGE, data=data, key=b"k")
 
     cluster[1].step(message(MessageKind.PROPOSE, term=0, entries=(entry,)))
     cluster.settle()
@@ -124,7 +126,9 @@ def test_leader_rejects_an_invalid_change_before_appending_it() -> None:
     with pytest.raises(ChangeRefused):
         cluster[1].propose_conf_change(ConfChange())
     with pytest.raises(ChangeRefused):
-        cluster[1].propose_conf_change(_change(*((ChangeKind.REMOVE, id_) for id_ in (1, 2, 3))))
+        cluster[1].propose_conf_change(
+            _change(*((ConfChangeKind.REMOVE, id_) for id_ in (1, 2, 3)))
+        )
 
     assert before == cluster[1].status().last_index
 
@@ -137,9 +141,9 @@ def test_joint_configuration_is_left_automatically() -> None:
 
     cluster[1].propose_conf_change(
         _change(
-            (ChangeKind.ADD_VOTER, 4),
-            (ChangeKind.ADD_VOTER, 5),
-            (ChangeKind.REMOVE, 3),
+            (ConfChangeKind.ADD_VOTER, 4),
+            (ConfChangeKind.ADD_VOTER, 5),
+            (ConfChangeKind.REMOVE, 3),
         )
     )
     cluster.settle()
@@ -154,7 +158,11 @@ def test_explicit_joint_configuration_needs_both_majorities_until_it_is_left() -
     cluster.elect(1)
     cluster.add(4)
     cluster[1].propose_conf_change(
-        _change((ChangeKind.ADD_VOTER, 4), (ChangeKind.REMOVE, 2), transition=Transition.EXPLICIT)
+        _change(
+            (ConfChangeKind.ADD_VOTER, 4),
+            (ConfChangeKind.REMOVE, 2),
+            transition=ConfChangeTransition.EXPLICIT,
+        )
     )
     cluster.settle()
     cluster.isolate(2, 3)
@@ -179,11 +187,15 @@ def test_new_leader_leaves_the_joint_configuration_that_the_old_one_entered() ->
     cluster.elect(1)
     cluster.add(4)
     cluster[1].propose_conf_change(
-        _change((ChangeKind.ADD_VOTER, 4), (ChangeKind.REMOVE, 3), transition=Transition.IMPLICIT)
+        _change(
+            (ConfChangeKind.ADD_VOTER, 4),
+            (ConfChangeKind.REMOVE, 3),
+            transition=ConfChangeTransition.IMPLICIT,
+        )
     )
-    leave = encode_change(ConfChange())
+    leave = encode_conf_change(ConfChange())
     cluster.is_lost = lambda sent: any(
-        entry.kind is EntryKind.CHANGE and entry.data == leave for entry in sent.entries
+        entry.kind is EntryKind.CONF_CHANGE and entry.data == leave for entry in sent.entries
     )
     cluster.settle()
     is_joint = bool(cluster[2].status().conf.voters_outgoing)
@@ -207,7 +219,7 @@ def test_removed_leader_steps_down_and_proposes_nothing() -> None:
     cluster = RaftGroup()
     cluster.elect(1)
 
-    cluster[1].propose_conf_change(_change((ChangeKind.REMOVE, 1)))
+    cluster[1].propose_conf_change(_change((ConfChangeKind.REMOVE, 1)))
     cluster.settle()
 
     assert RaftRole.FOLLOWER is cluster[1].status().soft_state.role
@@ -222,7 +234,7 @@ def test_removed_leader_that_stays_takes_no_proposals() -> None:
     """If it does not step down, it only replicates its log."""
     cluster = RaftGroup(steps_down_on_removal=False)
     cluster.elect(1)
-    cluster[1].propose_conf_change(_change((ChangeKind.REMOVE, 1)))
+    cluster[1].propose_conf_change(_change((ConfChangeKind.REMOVE, 1)))
     cluster.settle()
 
     with pytest.raises(ProposalDropped, match="no longer a member"):
@@ -234,7 +246,7 @@ def test_removing_a_member_commits_entries_with_the_smaller_quorum() -> None:
     cluster = RaftGroup(voters=2)
     cluster.elect(1)
     cluster.is_lost = lambda sent: sent.sender == 2 and sent.index > 3
-    cluster[1].propose_conf_change(_change((ChangeKind.REMOVE, 2)))
+    cluster[1].propose_conf_change(_change((ConfChangeKind.REMOVE, 2)))
     cluster[1].propose(b"a")
 
     cluster.settle()
@@ -248,7 +260,7 @@ def test_new_member_counts_as_active_at_first() -> None:
     cluster.elect(1)
     cluster.tick(1, 9)
 
-    cluster[1].propose_conf_change(_change((ChangeKind.ADD_VOTER, 2)))
+    cluster[1].propose_conf_change(_change((ConfChangeKind.ADD_VOTER, 2)))
     cluster.settle()
     cluster.tick(1, 1)
 
@@ -269,7 +281,9 @@ def test_update_change_keeps_the_configuration() -> None:
     """It only carries a context, such as an address."""
     lone = SingleMember()
 
-    conf = lone.raft.apply_conf_change(_change((ChangeKind.UPDATE, 2), (ChangeKind.UPDATE, 0)))
+    conf = lone.raft.apply_conf_change(
+        _change((ConfChangeKind.UPDATE, 2), (ConfChangeKind.UPDATE, 0))
+    )
 
     assert (1, 2, 3) == conf.voters
 
@@ -279,12 +293,16 @@ def test_joint_configuration_is_left_once_and_not_before_the_log_is_applied() ->
     cluster = RaftGroup(max_apply_bytes=1)
     cluster.elect(1)
     cluster.add(4)
-    leave = encode_change(ConfChange())
+    leave = encode_conf_change(ConfChange())
     cluster.is_lost = lambda sent: any(
-        entry.kind is EntryKind.CHANGE and entry.data == leave for entry in sent.entries
+        entry.kind is EntryKind.CONF_CHANGE and entry.data == leave for entry in sent.entries
     )
     cluster[1].propose_conf_change(
-        _change((ChangeKind.ADD_VOTER, 4), (ChangeKind.REMOVE, 3), transition=Transition.IMPLICIT)
+        _change(
+            (ConfChangeKind.ADD_VOTER, 4),
+            (ConfChangeKind.REMOVE, 3),
+            transition=ConfChangeTransition.IMPLICIT,
+        )
     )
     cluster.settle()
     cluster.heal()

@@ -26,12 +26,12 @@ def _unstable(*terms: int) -> Unstable:
 def test_entries_are_handed_out_for_writing_once() -> None:
     """Each entry is written once, and stays readable here until the write is done."""
     unstable = _unstable(1, 1)
-    unstable.accept()
+    unstable.accept_in_progress()
     unstable.append(_entries(7, 1))
 
     assert [(1, 7)] == _ids(unstable.next_entries())
     assert unstable.has_next_entries()
-    unstable.accept()
+    unstable.accept_in_progress()
     assert not unstable.has_next_entries()
     assert 7 == unstable.last_index()
 
@@ -43,7 +43,7 @@ def test_entries_are_handed_out_for_writing_once() -> None:
 def test_replaced_entries_are_written_again(first: int, retained: list[tuple[int, int]]) -> None:
     """A write in progress is stale from the first replaced entry on."""
     unstable = _unstable(1, 1, 1)
-    unstable.accept()
+    unstable.accept_in_progress()
 
     unstable.append(_entries(first, 2, 2))
 
@@ -60,7 +60,7 @@ def test_stable_to_ignores_a_replaced_or_unknown_entry(
 ) -> None:
     """A write may complete after its entries were replaced."""
     unstable = _unstable(1, 1, 1)
-    unstable.accept()
+    unstable.accept_in_progress()
 
     unstable.stable_to(EntryId(*stable))
 
@@ -87,7 +87,7 @@ def test_snapshot_replaces_all_entries() -> None:
     unstable.restore(snapshot)
 
     assert snapshot == unstable.next_snapshot()
-    unstable.accept()
+    unstable.accept_in_progress()
     assert unstable.next_snapshot() is None
     assert (9, 3, None) == (unstable.last_index(), unstable.term(9), unstable.term(8))
     unstable.snapshot_stable_to(8)

@@ -11,9 +11,13 @@ from manager.core.rollout.connections import ConnectionReports, ConnectionStats,
 from manager.core.rollout.machine import Verdict
 from tests.unit.manager.core.test_rollout import SECOND, policy
 
-PASSED, EARLY = Verdict(), Verdict(is_early=True)
-SIDES = TaskSides(new=frozenset({"new"}), young=frozenset(), old=frozenset({"old"}))
-YOUNG = TaskSides(new=frozenset(), young=frozenset({"new"}), old=frozenset({"old"}))
+PASSED, EARLY = Verdict(), Verdict(is_pending=True)
+SIDES = TaskSides(
+    canary=frozenset({"canary"}), warming_up=frozenset(), stable=frozenset({"stable"})
+)
+YOUNG = TaskSides(
+    canary=frozenset(), warming_up=frozenset({"canary"}), stable=frozenset({"stable"})
+)
 
 
 class ConnectionHarness:
@@ -54,10 +58,10 @@ def test_invalid_limit_is_rejected(text: str) -> None:
 
 def test_refused_connections_fail_the_rollout_with_counts() -> None:
     harness = ConnectionHarness()
-    assert harness.judge(old=Count(90), new=Count()) == PASSED
-    assert harness.judge(old=Count(180), new=Count(10, 8, 2)) == PASSED
+    assert harness.judge(stable=Count(90), canary=Count()) == PASSED
+    assert harness.judge(stable=Count(180), canary=Count(10, 8, 2)) == PASSED
 
-    failed = harness.judge(old=Count(270), new=Count(20, 17, 3)).failure
+    failed = harness.judge(stable=Count(270), canary=Count(20, 17, 3)).failure
 
     assert failed == (
         "20 of 20 connections to the new tasks failed (17 refused, 3 unanswered; port 80): "
@@ -68,17 +72,17 @@ def test_refused_connections_fail_the_rollout_with_counts() -> None:
 def test_failures_of_young_tasks_are_ignored() -> None:
     """A task may run for seconds before it opens its port."""
     harness = ConnectionHarness()
-    harness.judge(YOUNG, new=Count())
-    harness.judge(YOUNG, new=Count(50, 50))
+    harness.judge(YOUNG, canary=Count())
+    harness.judge(YOUNG, canary=Count(50, 50))
 
-    assert [harness.judge(new=Count(50 + 30 * n, 50)) for n in range(1, 9)] == [PASSED] * 8
+    assert [harness.judge(canary=Count(50 + 30 * n, 50)) for n in range(1, 9)] == [PASSED] * 8
 
 
 def test_failures_before_the_state_started_are_ignored() -> None:
     harness = ConnectionHarness()
 
-    assert harness.judge(new=Count(100, 100)) == PASSED
-    assert harness.judge(new=Count(130, 100)) == PASSED
+    assert harness.judge(canary=Count(100, 100)) == PASSED
+    assert harness.judge(canary=Count(130, 100)) == PASSED
 
 
 def test_ports_that_the_old_tasks_refuse_too_do_not_count() -> None:
@@ -86,14 +90,14 @@ def test_ports_that_the_old_tasks_refuse_too_do_not_count() -> None:
     harness = ConnectionHarness()
     harness.judge()
 
-    assert harness.judge(old=Count(50, 50), new=Count(50, 50)) == PASSED
+    assert harness.judge(stable=Count(50, 50), canary=Count(50, 50)) == PASSED
 
 
 def test_short_failure_burst_is_weighed_against_the_previous_window() -> None:
     harness = ConnectionHarness()
-    verdicts = [harness.judge(new=Count(1000 * n)) for n in range(1, 10)]
+    verdicts = [harness.judge(canary=Count(1000 * n)) for n in range(1, 10)]
 
-    verdicts.append(harness.judge(new=Count(10_000, 100)))
+    verdicts.append(harness.judge(canary=Count(10_000, 100)))
 
     assert verdicts == [PASSED] * 10
 
@@ -101,33 +105,33 @@ def test_short_failure_burst_is_weighed_against_the_previous_window() -> None:
 def test_long_healthy_period_does_not_hide_new_failures() -> None:
     harness = ConnectionHarness()
     for n in range(1, 100):
-        assert harness.judge(new=Count(1000 * n)) == PASSED
+        assert harness.judge(canary=Count(1000 * n)) == PASSED
 
-    assert harness.judge(new=Count(100_000, 500)).failure
+    assert harness.judge(canary=Count(100_000, 500)).failure
 
 
 def test_counter_reset_on_a_node_is_handled() -> None:
     harness = ConnectionHarness()
-    harness.judge(new=Count(1000))
+    harness.judge(canary=Count(1000))
 
-    assert harness.judge(new=Count(30, 30)).failure
+    assert harness.judge(canary=Count(30, 30)).failure
 
 
 def test_first_report_of_a_node_is_the_baseline() -> None:
     """A new leader does not know the earlier counts."""
     harness = ConnectionHarness()
-    harness.judge(new=Count())
+    harness.judge(canary=Count())
 
-    assert harness.judge(node="n2", new=Count(500, 500)) == PASSED
-    assert harness.judge(node="n2", new=Count(530, 500)) == PASSED
-    assert harness.judge(node="n2", new=Count(560, 530)).failure
+    assert harness.judge(node="n2", canary=Count(500, 500)) == PASSED
+    assert harness.judge(node="n2", canary=Count(530, 500)) == PASSED
+    assert harness.judge(node="n2", canary=Count(560, 530)).failure
 
 
 def test_required_check_becomes_inconclusive_without_enough_connections() -> None:
     harness = ConnectionHarness(is_required=True)
     harness.reports.record("of an older release", None)
 
-    verdicts = [harness.judge(new=Count(n)) for n in range(8)]
+    verdicts = [harness.judge(canary=Count(n)) for n in range(8)]
 
     message = "only 7 connections to the new tasks were counted, not 20 (nodes that count none: 1)"
     assert verdicts == [
@@ -140,6 +144,6 @@ def test_required_check_becomes_inconclusive_without_enough_connections() -> Non
 def test_required_check_passes_after_a_window_with_enough_connections() -> None:
     harness = ConnectionHarness(is_required=True)
 
-    verdicts = [harness.judge(new=Count(20 * n)) for n in range(5)]
+    verdicts = [harness.judge(canary=Count(20 * n)) for n in range(5)]
 
     assert verdicts == [EARLY, EARLY, PASSED, PASSED, PASSED]

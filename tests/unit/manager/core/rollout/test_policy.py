@@ -13,8 +13,8 @@ from api.types.services import ServiceSpec
 from manager.core.rollout.policy import (
     PREFIX,
     RolloutPolicy,
-    has_new_spelling,
     policy_of,
+    uses_new_syntax,
     validate_labels,
 )
 
@@ -29,7 +29,7 @@ def parse_policy(labels: dict[str, str], *, is_stored: bool = False) -> RolloutP
 
 def is_new(labels: dict[str, str]) -> bool:
     prefixed = {PREFIX + key: text for key, text in (BASE | labels).items()}
-    return has_new_spelling(ServiceSpec(Name="web", Labels=prefixed))
+    return uses_new_syntax(ServiceSpec(Name="web", Labels=prefixed))
 
 
 @pytest.mark.parametrize(
@@ -114,4 +114,7 @@ def test_service_behind_the_gateway_does_not_wait_for_connections() -> None:
         for more in ({}, {"skep.http.port": "80"})
     ]
 
-    assert [(limit.least, limit.is_required) for limit in limits] == [(50, True), (50, False)]
+    assert [(limit.min_connections, limit.is_required) for limit in limits] == [
+        (50, True),
+        (50, False),
+    ]

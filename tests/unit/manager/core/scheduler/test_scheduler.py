@@ -446,7 +446,7 @@ def test_forget_makes_the_task_pending_again() -> None:
     scheduler = new_scheduler([node("a")], [task])
     decide(scheduler)
 
-    scheduler.forget(task)
+    scheduler.undo_decision(task)
 
     assert {"web.1": "a"} == assigned_nodes(decide(scheduler))
 

@@ -51,8 +51,19 @@ def test_update_carries_only_changed_fields() -> None:
 
     (change,) = decode_command(data).changes
     assert {"desired_state"} == set(change.own)
-    assert not change.places
+    assert not change.shared_positions
     assert len(data) < 100
+
+
+def test_renamed_field_is_written_and_read_under_its_stored_name() -> None:
+    crashing = replace(task("t1", WEB), consecutive_early_exits=4)
+    data = encode_entry(empty_state(), lambda tx: tx.tasks.create(crashing))
+
+    (change,) = decode_command(data).changes
+    state = apply(empty_state(), decode_command(data), 1, FieldReader()).state
+
+    assert "quick_ends" in change.own
+    assert state.tables["task"].objects["t1"].consecutive_early_exits == 4
 
 
 def test_equal_specs_are_written_once_and_kept_once() -> None:

@@ -267,7 +267,7 @@ def test_an_error_count_that_rises_and_falls_is_not_added_up() -> None:
     assert canary.judge.tally.total.canary == RequestCount(190, 1)
 
 
-@pytest.mark.parametrize("fields", [{"watched_ns": 7}, {"canary": 4}, {"canary": 22}])
+@pytest.mark.parametrize("fields", [{"attempt_started_ns": 7}, {"canary": 4}, {"canary": 22}])
 @pytest.mark.parametrize("has_new_leader", [False, True])
 def test_a_failure_does_not_count_after_a_resume_or_retry(
     fields: dict[str, int], has_new_leader: bool
