@@ -140,7 +140,7 @@ class Settings:
         return frozenset(family for family, is_enabled in enabled.items() if is_enabled)
 
 
-def containers_root(settings: Settings) -> tuple[int, int]:
+def container_root_ids(settings: Settings) -> tuple[int, int]:
     """Return the host ids of the containers' root user, who owns the containers' files."""
     return settings.id_maps.root if settings.id_maps else (0, 0)
 

@@ -17,7 +17,7 @@ from engine.system.totals import sum_build_cache, sum_containers, sum_images, su
 from engine.volumes.usage import usage as volume_usage
 from process.times import to_api_time
 
-_HEALTH_SINCE = (1, 52)
+_HEALTH_IN_LIST_SINCE = (1, 52)
 
 
 def usage_providers(
@@ -30,7 +30,7 @@ def usage_providers(
         return sum_images(rows, *layer_sizes(env.images))
 
     async def containers(version: Version) -> Usage:
-        health = version >= _HEALTH_SINCE
+        health = version >= _HEALTH_IN_LIST_SINCE
         rows = await list_containers(env, include_stopped=True, size=True, health=health)
         return sum_containers(rows)
 

@@ -86,7 +86,7 @@ from engine.routes import (
 from engine.routes import (
     exec as execs,
 )
-from engine.settings import LiveSettings, containers_root
+from engine.settings import LiveSettings, container_root_ids
 from engine.system.env import ObjectCounts, SystemEnv
 from engine.usages import usage_providers
 from engine.volumes.env import VolumesEnv
@@ -230,7 +230,7 @@ def _create_images_env(
         snapshotter=snapshotter,
         events=events,
         clock=clock,
-        uses=image_uses(containers),
+        container_image_refs=image_uses(containers),
         registry=registry,
         transfers=transfers,
         uploads=uploads,
@@ -246,7 +246,7 @@ def _create_volumes_env(
     clock: Clock,
 ) -> VolumesEnv:
     current = settings.current
-    disk = LocalVolumeDisk(current.data_root / "volumes", containers_root(current))
+    disk = LocalVolumeDisk(current.data_root / "volumes", container_root_ids(current))
     resources.push_async_callback(disk.close)
     pins = BoundPaths(current.exec_root / "mounts")
     return VolumesEnv(VolumeStore(records), disk, events, clock, pins)
@@ -332,7 +332,7 @@ def _create_containers_env(
 ) -> ContainersEnv:
     settings = images.settings
     current = settings.current
-    owner = containers_root(current)
+    owner = container_root_ids(current)
     rootfs = RootfsFiles(owner)
     rename_lock = threading.Lock()
     logs = DiskLogFiles(rename_lock)

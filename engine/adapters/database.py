@@ -133,7 +133,7 @@ class DatabaseRecords:
             if synchronous != self._synchronous:
                 self._connection.exec_driver_sql(f"PRAGMA synchronous = {synchronous}")
                 self._synchronous = synchronous
-            for statement, rows in _batches(changes):
+            for statement, rows in _group_statements(changes):
                 self._connection.exec_driver_sql(statement, rows)
 
     def _close(self) -> None:
@@ -194,7 +194,7 @@ def _set_pragmas(connection: Any, _record: Any) -> None:
     cursor.close()
 
 
-def _batches(changes: Sequence[RecordChange]) -> list[tuple[str, list[tuple[Any, ...]]]]:
+def _group_statements(changes: Sequence[RecordChange]) -> list[tuple[str, list[tuple[Any, ...]]]]:
     batches: list[tuple[str, list[tuple[Any, ...]]]] = []
     for change in changes:
         row: tuple[Any, ...]

@@ -10,7 +10,7 @@ import contextlib
 import os
 from pathlib import Path
 
-_BYTES = 1 << 20
+_RESERVE_BYTES = 1 << 20
 _MIN_FREE_FACTOR = 8
 
 
@@ -28,13 +28,13 @@ class DiskReserve:
         with contextlib.suppress(OSError):
             disk = os.statvfs(self._path.parent)
             if (
-                disk.f_bavail * disk.f_frsize < _BYTES * _MIN_FREE_FACTOR
+                disk.f_bavail * disk.f_frsize < _RESERVE_BYTES * _MIN_FREE_FACTOR
                 and not self._path.exists()
             ):
                 return
             descriptor = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
             try:
-                os.posix_fallocate(descriptor, 0, _BYTES)
+                os.posix_fallocate(descriptor, 0, _RESERVE_BYTES)
             finally:
                 os.close(descriptor)
             self._is_allocated = True

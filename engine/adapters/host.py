@@ -34,7 +34,7 @@ _PLATFORMS = {
     "riscv64": "riscv64",
 }
 _CGROUP = Path("/sys/fs/cgroup")
-_INITS = ("docker-init", "tini", "catatonit")
+_INIT_BINARIES = ("docker-init", "tini", "catatonit")
 # Names as in Docker: ext2, ext3 and ext4 have a common one.
 _FILESYSTEMS = {"ext2": "extfs", "ext3": "extfs", "ext4": "extfs"}
 
@@ -85,7 +85,7 @@ class LinuxHost:
     async def _gather(self) -> HostInfo:
         settings = self._settings.current
         runtime = settings.runtimes.get(settings.default_runtime)
-        init_path = settings.init_path or next(filter(None, map(shutil.which, _INITS)), "")
+        init_path = settings.init_path or next(filter(None, map(shutil.which, _INIT_BINARIES)), "")
         runtime_version, monitor_version, init_version, info = await asyncio.gather(
             _query_version(runtime.path if runtime else ""),
             _query_version(settings.monitor_path),
@@ -106,11 +106,11 @@ def _has_failed(task: asyncio.Task[HostInfo]) -> bool:
 
 
 def _read_host_info(data_root: Path) -> HostInfo:
-    release = _os_release()
+    release = _read_os_release()
     system = os.uname()
     unified = (_CGROUP / "cgroup.controllers").exists()
     return HostInfo(
-        engine_id=_engine_id(data_root / "engine-id"),
+        engine_id=_load_or_create_engine_id(data_root / "engine-id"),
         kernel=system.release,
         operating_system=release.get("PRETTY_NAME", "Linux"),
         os_version=release.get("VERSION_ID", ""),
@@ -118,15 +118,15 @@ def _read_host_info(data_root: Path) -> HostInfo:
         platform=_PLATFORMS.get(system.machine, system.machine),
         cpus=len(os.sched_getaffinity(0)),
         memory_bytes=os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"),
-        backing_filesystem=_filesystem(data_root),
+        backing_filesystem=_detect_filesystem(data_root),
         cgroup_version=2 if unified else 1,
-        limits=_limits_v2() if unified else _limits_v1(),
+        limits=_detect_limits_v2() if unified else _detect_limits_v1(),
         python=platform.python_version(),
         revision=revision(),
     )
 
 
-def _limits_v2() -> SupportedLimits:
+def _detect_limits_v2() -> SupportedLimits:
     controllers = set(_read(_CGROUP / "cgroup.controllers").split())
     # The root cgroup has no memory.swap.max; its children have one if swap is accounted.
     has_swap = any(_CGROUP.glob("*/memory.swap.max"))
@@ -141,7 +141,7 @@ def _limits_v2() -> SupportedLimits:
     )
 
 
-def _limits_v1() -> SupportedLimits:
+def _detect_limits_v1() -> SupportedLimits:
     memory = _CGROUP / "memory"
     return SupportedLimits(
         memory=(memory / "memory.limit_in_bytes").exists(),
@@ -154,7 +154,7 @@ def _limits_v1() -> SupportedLimits:
     )
 
 
-def _engine_id(path: Path) -> str:
+def _load_or_create_engine_id(path: Path) -> str:
     """Return this engine's identity, generated at the first start and stored in the data root."""
     stored = _read(path)
     if stored:
@@ -168,14 +168,14 @@ def _engine_id(path: Path) -> str:
     return new_id
 
 
-def _os_release() -> dict[str, str]:
+def _read_os_release() -> dict[str, str]:
     try:
         return platform.freedesktop_os_release()
     except OSError:
         return {}
 
 
-def _filesystem(path: Path) -> str:
+def _detect_filesystem(path: Path) -> str:
     """Return the type of the file system under the path: the mount with the longest prefix."""
     best, kind = "", "<unknown>"
     resolved = f"{path.resolve()}/"

@@ -31,7 +31,9 @@ _CAPABILITY_NAMES = (
     "SYS_TTY_CONFIG MKNOD LEASE AUDIT_WRITE AUDIT_CONTROL SETFCAP MAC_OVERRIDE MAC_ADMIN SYSLOG "
     "WAKE_ALARM BLOCK_SUSPEND AUDIT_READ PERFMON BPF CHECKPOINT_RESTORE"
 )
-_SKIPPED = frozenset({"pts", "shm", "fd", "mqueue", ".lxc", ".lxd-mounts", ".udev", "console"})
+_SKIPPED_DEV_ENTRIES = frozenset(
+    {"pts", "shm", "fd", "mqueue", ".lxc", ".lxd-mounts", ".udev", "console"}
+)
 _V2_NAMES = {"io": "blkio"}
 _DEVICE_ERROR = "error gathering device information while adding custom device"
 
@@ -66,7 +68,7 @@ class LinuxKernel:
 
     async def propagation(self, path: str) -> tuple[str, str]:
         """Return the mount point above a path, and its propagation: shared, slave or private."""
-        return await asyncio.to_thread(_propagation, path)
+        return await asyncio.to_thread(_read_propagation, path)
 
     @cached_property
     def _features(self) -> KernelFeatures:
@@ -76,10 +78,10 @@ class LinuxKernel:
 def read_features() -> KernelFeatures:
     """Read the kernel's features, limited to those that this process may use."""
     unified = (_CGROUP / "cgroup.controllers").exists()
-    capabilities = _capabilities()
+    capabilities = _read_capabilities()
     return KernelFeatures(
         cgroup_version=2 if unified else 1,
-        controllers=_controllers(unified=unified),
+        controllers=_read_controllers(unified=unified),
         capabilities=capabilities,
         cpus=len(os.sched_getaffinity(0)),
         memory_bytes=os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"),
@@ -89,7 +91,7 @@ def read_features() -> KernelFeatures:
         has_swappiness=not unified and (_CGROUP / "memory/memory.swappiness").exists(),
         has_oom_kill_disable=not unified and (_CGROUP / "memory/memory.oom_control").exists(),
         has_blkio_weight=_has_blkio_weight(unified=unified),
-        has_seccomp="Seccomp" in _status(),
+        has_seccomp="Seccomp" in _read_process_status(),
         has_x32=linux.has_x32_abi(),
         has_apparmor=_read("/sys/module/apparmor/parameters/enabled").startswith("Y"),
         has_cgroup_namespace=Path("/proc/self/ns/cgroup").exists(),
@@ -104,14 +106,16 @@ def read_features() -> KernelFeatures:
     )
 
 
-def _capabilities() -> frozenset[str]:
-    bounding = int(_status().get("CapBnd", "0"), 16) & int(_status().get("CapEff", "0"), 16)
+def _read_capabilities() -> frozenset[str]:
+    bounding = int(_read_process_status().get("CapBnd", "0"), 16) & int(
+        _read_process_status().get("CapEff", "0"), 16
+    )
     names = (f"CAP_{name}" for name in _CAPABILITY_NAMES.split())
     available = {name for number, name in enumerate(names) if bounding >> number & 1}
     return frozenset(available & set(ALL))
 
 
-def _controllers(*, unified: bool) -> frozenset[str]:
+def _read_controllers(*, unified: bool) -> frozenset[str]:
     if unified:
         names = _read(_CGROUP / "cgroup.controllers").split()
         # In version 2, devices and the freezer are not controllers, and are always available.
@@ -154,7 +158,7 @@ def _read_cpuset(path: str) -> frozenset[int]:
     return parse_cpuset(_read(path).strip()) or frozenset({0})
 
 
-def _status() -> dict[str, str]:
+def _read_process_status() -> dict[str, str]:
     lines = _read("/proc/self/status").splitlines()
     return {line.partition(":")[0]: line.partition(":")[2].strip() for line in lines}
 
@@ -198,7 +202,7 @@ def _walk_devices(directory: str) -> list[Device]:
     except OSError:
         return devices
     for entry in entries:
-        if entry.name in _SKIPPED:
+        if entry.name in _SKIPPED_DEV_ENTRIES:
             continue
         try:
             info = entry.stat(follow_symlinks=False)
@@ -229,7 +233,7 @@ def _with_path(device: Device, path: str) -> Device:
     )
 
 
-def _propagation(path: str) -> tuple[str, str]:
+def _read_propagation(path: str) -> tuple[str, str]:
     path = os.path.realpath(path)
     mount_point, mode = "/", "private"
     for line in _read("/proc/self/mountinfo").splitlines():

@@ -17,9 +17,9 @@ _MAX_THREAD_ENTRIES = 500
 _TIMEOUT_S = 3600.0
 
 
-def is_big(source: int, limit: int = _MAX_THREAD_ENTRIES) -> bool:
+def is_large_tree(source: int, limit: int = _MAX_THREAD_ENTRIES) -> bool:
     """Return whether an open directory has more entries than this; counting stops at the limit."""
-    return _count(source, limit) > limit
+    return _count_entries(source, limit) > limit
 
 
 def copy_in_process(source: int, target: int) -> None:
@@ -42,7 +42,7 @@ def copy_in_process(source: int, target: int) -> None:
         raise OSError(f"the copying process ended with {result.returncode}")
 
 
-def _count(directory: int, limit: int) -> int:
+def _count_entries(directory: int, limit: int) -> int:
     count = 0
     with os.scandir(directory) as entries:
         for entry in entries:
@@ -50,7 +50,7 @@ def _count(directory: int, limit: int) -> int:
             if stat.S_ISDIR(entry.stat(follow_symlinks=False).st_mode):
                 below = os.open(entry.name, _DIRECTORY, dir_fd=directory)
                 try:
-                    count += _count(below, limit - count)
+                    count += _count_entries(below, limit - count)
                 finally:
                     os.close(below)
             if count > limit:

@@ -29,7 +29,7 @@ def migrate(connection: Connection, steps: Sequence[Step] = STEPS) -> int:
 
     Errors:  Internal if a newer Skep wrote the database; nothing is changed then.
     """
-    version = _version(connection)
+    version = _read_or_init_version(connection)
     if version > len(steps):
         msg = (
             f"the engine's database has version {version}, this Skep knows up to {len(steps)}: "
@@ -43,7 +43,7 @@ def migrate(connection: Connection, steps: Sequence[Step] = STEPS) -> int:
     return len(steps)
 
 
-def _version(connection: Connection) -> int:
+def _read_or_init_version(connection: Connection) -> int:
     if not inspect(connection).has_table(SCHEMA.name):
         METADATA.create_all(connection, tables=[SCHEMA])
     stored: int | None = connection.execute(select(SCHEMA.c.version)).scalar_one_or_none()

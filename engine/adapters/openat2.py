@@ -25,7 +25,7 @@ def open_beneath(root: int, path: str, flags: int) -> int:
     return _open(root, path, flags, linux.RESOLVE_BENEATH)
 
 
-def open_directly(root: int, path: str, flags: int) -> int:
+def open_no_symlinks(root: int, path: str, flags: int) -> int:
     """Open an existing path below the directory `root` that has no link in it.
 
     Errors:  OSError, ELOOP for a link; ValueError on a NUL in the path.

@@ -42,14 +42,14 @@ class Trash:
 
 def _delete_logged(path: Path) -> None:
     try:
-        delete_tree(path)
+        delete_tree_or_raise(path)
     except FileNotFoundError:
         return
     except OSError as error:
         log.warning("trash.kept", path=str(path), reason=str(error))
 
 
-def delete_tree(top: Path) -> None:
+def delete_tree_or_raise(top: Path) -> None:
     """Delete a tree of any depth; it must not change meanwhile. Symbolic links are not followed.
 
     Directories are moved up next to `top` before they are emptied, so that neither path length

@@ -24,8 +24,8 @@ _BLOCK = 512  # unit of st_blocks, on every file system
 # Each level needs three descriptors; real images are far less deep.
 _MAX_DEPTH = 128
 # Belongs to the overlay mount, not to the content.
-_FOREIGN_ATTRIBUTES = ("trusted.overlay.", "user.overlay.")
-_NO_ATTRIBUTES = {errno.ENOTSUP, errno.EPERM, errno.ENODATA}
+_OVERLAY_XATTR_PREFIXES = ("trusted.overlay.", "user.overlay.")
+_XATTR_UNSUPPORTED_ERRNOS = {errno.ENOTSUP, errno.EPERM, errno.ENODATA}
 
 
 class _FirstLink(NamedTuple):
@@ -171,28 +171,28 @@ def copy_metadata(source: int, target: int, info: os.stat_result) -> None:
     In this order: a change of owner drops file capabilities (an attribute) and set-user-id.
     """
     os.fchown(target, info.st_uid, info.st_gid)
-    for name in _attributes(source):
-        if not name.startswith(_FOREIGN_ATTRIBUTES):
-            _set_attribute(target, name, os.getxattr(source, name))
+    for name in _list_xattrs(source):
+        if not name.startswith(_OVERLAY_XATTR_PREFIXES):
+            _set_xattr(target, name, os.getxattr(source, name))
     os.fchmod(target, stat.S_IMODE(info.st_mode))
     os.utime(target, ns=(info.st_atime_ns, info.st_mtime_ns))
 
 
-def _attributes(source: int) -> list[str]:
+def _list_xattrs(source: int) -> list[str]:
     try:
         return os.listxattr(source)
     except OSError as error:
-        if error.errno in _NO_ATTRIBUTES:
+        if error.errno in _XATTR_UNSUPPORTED_ERRNOS:
             return []
         raise
 
 
-def _set_attribute(target: int, name: str, value: bytes) -> None:
+def _set_xattr(target: int, name: str, value: bytes) -> None:
     """Set an attribute, if the target's file system supports it."""
     try:
         os.setxattr(target, name, value)
     except OSError as error:
-        if error.errno not in _NO_ATTRIBUTES:
+        if error.errno not in _XATTR_UNSUPPORTED_ERRNOS:
             raise
 
 

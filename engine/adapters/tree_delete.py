@@ -11,7 +11,7 @@ from pathlib import Path
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
-def delete_tree(path: Path) -> OSError | None:
+def delete_tree_best_effort(path: Path) -> OSError | None:
     """Delete a file or tree, if it exists. Return the first error, after trying all other entries.
 
     Recursion and open descriptors do not grow with the depth, which a container may have chosen.

@@ -14,18 +14,18 @@ from secrets import token_hex
 import structlog
 
 from api.errors import Internal
-from engine.adapters.large_tree_copy import copy_in_process, is_big
+from engine.adapters.large_tree_copy import copy_in_process, is_large_tree
 from engine.adapters.openat2 import open_in_root
 from engine.adapters.syncfs import sync_filesystems
 from engine.adapters.tree_copy import copy_tree
-from engine.adapters.tree_delete import delete_tree
-from engine.adapters.volume_mount import is_mounted, mount_plan, unmount_all
+from engine.adapters.tree_delete import delete_tree_best_effort
+from engine.adapters.volume_mount import is_mounted, mount_device, unmount_all
 from engine.core.volume import (
     MountPlan,
+    find_server,
     plan_mount,
-    server_of,
+    redact_passwords,
     with_server_address,
-    without_secrets,
 )
 from process.atomic_files import fsync_paths
 from process.tasks import finish_in_thread
@@ -59,7 +59,7 @@ class LocalVolumeDisk:
     async def has_files(self, name: str) -> bool:
         """Return whether there are files; an interrupted creation leaves only directories."""
         with _translate_errors(f"create {name}"):
-            return await asyncio.to_thread(_holds_files, self._root / name)
+            return await asyncio.to_thread(_contains_files, self._root / name)
 
     async def create(self, name: str) -> None:
         """Create the directories, if missing. Errors: Internal."""
@@ -83,13 +83,13 @@ class LocalVolumeDisk:
         plan = await _with_address(plan)
         target = self.mountpoint(name)
         try:
-            await finish_in_thread(_mount_once, plan, target)
+            await finish_in_thread(_mount_if_needed, plan, target)
         except OSError as error:
             msg = (
                 f"error while mounting volume '{target}': "
                 f"failed to mount local volume: mount {plan.device}:{target}"
                 f"{f', flags: {plan.flags:#x}' if plan.flags else ''}"
-                f"{f', data: {without_secrets(plan.data)}' if plan.data else ''}: {_reason(error)}"
+                f"{f', data: {redact_passwords(plan.data)}' if plan.data else ''}: {_reason(error)}"
             )
             raise Internal(msg) from error
 
@@ -107,7 +107,7 @@ class LocalVolumeDisk:
 
     async def usage(self, name: str) -> int:
         """Return the size of a volume's files; hard links count once."""
-        return await asyncio.to_thread(_usage, self.mountpoint(name))
+        return await asyncio.to_thread(_measure_usage, self.mountpoint(name))
 
     async def sweep(self) -> None:
         """Delete the remains of interrupted removals and copies."""
@@ -180,7 +180,7 @@ class LocalVolumeDisk:
             raise
 
 
-def _holds_files(volume_dir: Path) -> bool:
+def _contains_files(volume_dir: Path) -> bool:
     try:
         names = os.listdir(volume_dir)
         return names not in ([], ["_data"]) or bool(names and os.listdir(volume_dir / "_data"))
@@ -191,7 +191,7 @@ def _holds_files(volume_dir: Path) -> bool:
 
 
 def _copy(source: int, target: int) -> None:
-    if is_big(source):
+    if is_large_tree(source):
         copy_in_process(source, target)
     else:
         copy_tree(source, target)
@@ -210,14 +210,14 @@ def _open_directory(path: Path, inside: int | None) -> Iterator[int]:
         os.close(opened)
 
 
-def _mount_once(plan: MountPlan, target: Path) -> None:
+def _mount_if_needed(plan: MountPlan, target: Path) -> None:
     if not is_mounted(target):
-        mount_plan(plan, target)
+        mount_device(plan, target)
 
 
 async def _with_address(plan: MountPlan) -> MountPlan:
     """Resolve the server's name of a network file system, at each mount."""
-    server = server_of(plan)
+    server = find_server(plan)
     return with_server_address(plan, await _resolve(server)) if server else plan
 
 
@@ -235,12 +235,12 @@ async def _resolve(host: str) -> str:
 
 def _delete(path: Path) -> None:
     """Delete a tree; log failures, and leave the rest in the trash for the next start."""
-    failure = delete_tree(path)
+    failure = delete_tree_best_effort(path)
     if failure is not None:
         log.warning("volume.not_deleted", path=str(path), reason=str(failure))
 
 
-def _usage(path: Path) -> int:
+def _measure_usage(path: Path) -> int:
     total = 0
     seen: set[tuple[int, int]] = set()
     for _top, _directories, files, opened in os.fwalk(path, follow_symlinks=False):

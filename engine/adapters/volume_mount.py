@@ -13,7 +13,7 @@ _PROPAGATION = linux.MS_PRIVATE | linux.MS_SLAVE | linux.MS_SHARED
 _PAGE_BYTES = 4096
 
 
-def mount_plan(plan: MountPlan, target: Path) -> None:
+def mount_device(plan: MountPlan, target: Path) -> None:
     """Mount; a read-only bind needs a second call, since the kernel ignores `ro` in the first.
 
     Errors:  OSError; nothing stays mounted then.

@@ -16,7 +16,7 @@ from pathlib import Path
 import structlog
 
 from api.errors import Internal, SkepError
-from engine.adapters.images.disk_usage import usage_of
+from engine.adapters.images.disk_usage import measure_usage
 from engine.adapters.trash import Trash
 from engine.core.runtime.id_maps import IdMaps
 from process.linux import MS_NODEV, MS_NOEXEC, MS_NOSUID, mount
@@ -102,7 +102,7 @@ class StepMounts:
 
     async def cache_dir_usage(self, name: str) -> int:
         """Return the total size of the files in a cache directory, in bytes."""
-        return await asyncio.to_thread(usage_of, self.cache_dir(name))
+        return await asyncio.to_thread(measure_usage, self.cache_dir(name))
 
     async def remove_cache_dir(self, name: str) -> None:
         """Delete a cache directory, if it exists."""

@@ -18,7 +18,7 @@ from engine.containers.record import ContainerRecord
 from engine.containers.unpause import unpause
 from engine.core.containers.container_state import Status
 from engine.core.containers.merge import merge
-from engine.images.commit import CommitSpec, commit_image, commit_reference
+from engine.images.commit import CommitSpec, commit_image, parse_commit_reference
 from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
@@ -54,7 +54,7 @@ async def commit(env: ContainersEnv, ref: str, request: CommitRequest) -> str:
         parent_id=record.image_id,
         config=request.apply_changes(config),
         command=" ".join(record.config.Cmd or []),
-        reference=commit_reference(request.repository, request.tag),
+        reference=parse_commit_reference(request.repository, request.tag),
         author=request.author,
         comment=request.comment,
     )

@@ -6,22 +6,22 @@ from collections.abc import Callable, Sequence
 
 from engine.containers.record import ContainerRecord
 from engine.containers.store import ContainerStore
-from engine.images.env import ImageUse
+from engine.images.env import ContainerImageRef
 
 
-def image_uses(store: ContainerStore) -> Callable[[], Sequence[ImageUse]]:
+def image_uses(store: ContainerStore) -> Callable[[], Sequence[ContainerImageRef]]:
     """Return a function that lists which containers use which images.
 
     The function caches its result until a container changes.
     """
-    cached: tuple[ImageUse, ...] = ()
+    cached: tuple[ContainerImageRef, ...] = ()
     cached_generation = -1
 
-    def uses() -> tuple[ImageUse, ...]:
+    def uses() -> tuple[ContainerImageRef, ...]:
         nonlocal cached, cached_generation
         if cached_generation != store.generation:
             cached = tuple(
-                ImageUse(record.id, image_id, record.state.is_running)
+                ContainerImageRef(record.id, image_id, record.state.is_running)
                 for record in store.all()
                 for image_id in _image_ids(record)
             )

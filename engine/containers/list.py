@@ -183,7 +183,7 @@ def _ancestor_image_ids(env: ContainersEnv, record: ContainerRecord) -> set[str]
 def _display_image(env: ContainersEnv, record: ContainerRecord) -> str:
     """Return the image reference given at create, or the image id if the tag has moved."""
     name = _full_name(record.image_ref)
-    index = env.images.store.indexes.of(name)
+    index = env.images.store.indexes.get(name)
     is_current = (
         env.images.store.target(name) == record.image_id
         or record.image_id in (index.images if index else ())

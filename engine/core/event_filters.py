@@ -9,8 +9,8 @@ from api.types.events import EventMessage
 EventFilters = Mapping[str, Collection[str]]
 
 # Actions with a command after a colon; a filter by the action alone matches them too.
-_WITH_DETAIL = frozenset({"health_status", "exec_create", "exec_start"})
-_BY_NAME = (
+_ACTIONS_WITH_DETAIL = frozenset({"health_status", "exec_create", "exec_start"})
+_OBJECT_FILTER_KEYS = (
     "daemon",
     "container",
     "plugin",
@@ -37,7 +37,7 @@ def compile_filters(filters: EventFilters) -> Callable[[EventMessage], bool]:
         predicate = _PREDICATES.get(key)
         if predicate is not None:
             predicates.append(_bind(predicate, values))
-        elif key in _BY_NAME:
+        elif key in _OBJECT_FILTER_KEYS:
             predicates.append(_bind_name(key, values))
     return lambda message: all(predicate(message) for predicate in predicates)
 
@@ -62,7 +62,9 @@ def _matches_name(message: EventMessage, values: Collection[str]) -> bool:
 def _matches_event(message: EventMessage, values: Collection[str]) -> bool:
     if message.Action in values:
         return True
-    return any(message.Action.startswith(f"{value}:") for value in values if value in _WITH_DETAIL)
+    return any(
+        message.Action.startswith(f"{value}:") for value in values if value in _ACTIONS_WITH_DETAIL
+    )
 
 
 def _matches_type(message: EventMessage, values: Collection[str]) -> bool:

@@ -127,7 +127,7 @@ def plan_mount(options: Mapping[str, str]) -> MountPlan | None:
     return MountPlan(options.get("type", ""), options["device"], flags, ",".join(data))
 
 
-def server_of(plan: MountPlan) -> str:
+def find_server(plan: MountPlan) -> str:
     """Return the server of a network file system, by name or address; "" for other file systems.
 
     The option `addr` names it, or else the device does: `server:/export`, `//server/share`.
@@ -154,7 +154,7 @@ def with_server_address(plan: MountPlan, address: str) -> MountPlan:
     return replace(plan, data=",".join([*others, f"{keys[0]}={address}"]))
 
 
-def without_secrets(data: str) -> str:
+def redact_passwords(data: str) -> str:
     """Return mount options with masked passwords, for messages."""
     return _SECRET_OPTION.sub(r"\1\2=********", data)
 

@@ -13,7 +13,7 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-_HISTORY = 2048
+_MAX_HISTORY_EVENTS = 2048
 _SUBSCRIBER_BACKLOG = 4096
 _SECOND_NS = 1_000_000_000
 
@@ -58,7 +58,11 @@ class EventBus:
     """All events of this engine, in order of time. For use from the event loop only."""
 
     def __init__(
-        self, clock: Clock, *, history: int = _HISTORY, backlog: int = _SUBSCRIBER_BACKLOG
+        self,
+        clock: Clock,
+        *,
+        history: int = _MAX_HISTORY_EVENTS,
+        backlog: int = _SUBSCRIBER_BACKLOG,
     ) -> None:
         self._clock = clock
         self._history: deque[EventMessage] = deque(maxlen=history)

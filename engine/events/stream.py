@@ -16,7 +16,7 @@ from process.clock import Clock
 
 _ENCODER = msgspec.json.Encoder()
 _SECOND_NS = 1_000_000_000
-_LEGACY = frozenset({"container", "image"})
+_TYPES_WITH_LEGACY_FIELDS = frozenset({"container", "image"})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,7 +114,7 @@ def _encode(messages: Iterable[EventMessage], query: EventQuery) -> bytes:
 
 
 def _with_legacy_fields(message: EventMessage) -> EventMessage:
-    if message.Type not in _LEGACY:
+    if message.Type not in _TYPES_WITH_LEGACY_FIELDS:
         return message
     repeated: dict[str, str] = {"status": message.Action, "id": message.Actor.ID}
     image = message.Actor.Attributes.get("image")

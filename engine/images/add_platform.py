@@ -50,7 +50,7 @@ async def _other_platform_entries(
     env: ImagesEnv, platform: OciPlatform, name: str, holds: ExitStack
 ) -> list[IndexEntry]:
     """Return a name's index entries for other platforms, including attestations."""
-    index, image = env.store.indexes.of(name), env.store.find(env.store.target(name) or "")
+    index, image = env.store.indexes.get(name), env.store.find(env.store.target(name) or "")
     if index is not None:
         holds.enter_context(env.store.holding(index.blobs))
         entries = index.entries

@@ -14,7 +14,7 @@ from api.go_json import Clean, go_cleaner
 from api.references import InvalidReference, parse_normalized
 from api.types.images import LoadManifestItem
 from engine.core.images.digest import blob_member
-from engine.core.images.image_names import check_new
+from engine.core.images.image_names import check_not_ambiguous
 from engine.core.images.index_document import REFERENCE_TYPE
 from engine.core.images.manifest import (
     MAX_MANIFEST_BYTES,
@@ -123,7 +123,7 @@ def _plan_docker(staging: StagedArchive) -> list[PlannedImage]:
             reference = parse_normalized(text)
             if not reference.tag or reference.digest:
                 raise InvalidReference(f'invalid tag "{text}"')
-            references.append(str(check_new(reference)))
+            references.append(str(check_not_ambiguous(reference)))
         planned.append(PlannedImage(item.Config, item.Layers, references))
     return planned
 
@@ -243,7 +243,7 @@ def _annotated_references(descriptor: Descriptor) -> list[str]:
         name = descriptor.annotations.get("org.opencontainers.image.ref.name", "")
         if ":" not in name and "/" not in name:
             return []
-    return [str(check_new(parse_normalized(name)).with_default_tag())]
+    return [str(check_not_ambiguous(parse_normalized(name)).with_default_tag())]
 
 
 def _verify_member(staging: StagedArchive, descriptor: Descriptor) -> str:

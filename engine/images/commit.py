@@ -18,7 +18,7 @@ from engine.core.images.image_config import (
     encode_config,
     read_config,
 )
-from engine.core.images.image_names import new_name
+from engine.core.images.image_names import parse_new_tag
 from engine.core.images.manifest import MAX_LAYERS
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
@@ -44,9 +44,9 @@ class CommitSpec:
     comment: str = ""
 
 
-def commit_reference(repository: str, tag: str) -> str:
+def parse_commit_reference(repository: str, tag: str) -> str:
     """Return the full reference of a new image, "" for none. Errors: InvalidArgument."""
-    return str(new_name(repository, tag)) if repository else ""
+    return str(parse_new_tag(repository, tag)) if repository else ""
 
 
 async def commit_image(
@@ -71,7 +71,7 @@ async def commit_image(
                 env,
                 config_digest,
                 "",
-                [*_layers_of(env, parent), *added],
+                [*_get_layers(env, parent), *added],
                 [*parent.layer_digests, *(layer.diff_id for layer in added)],
                 [spec.reference] if spec.reference else [],
                 parent.id,
@@ -93,7 +93,7 @@ async def _unpack(env: ImagesEnv, parent: ImageRecord, top: str | None, digest: 
     return await unpack_layer(env, top, LayerBlob(digest, digest))
 
 
-def _layers_of(env: ImagesEnv, image: ImageRecord) -> list[Layer]:
+def _get_layers(env: ImagesEnv, image: ImageRecord) -> list[Layer]:
     layers = []
     for diff_id, chain in zip(image.diff_ids, image.chain_ids, strict=True):
         record = env.store.layer(chain)

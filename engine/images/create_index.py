@@ -13,7 +13,7 @@ from engine.core.images.index_document import as_attestation, describe, encode_i
 from engine.core.images.manifest import OCI_INDEX, OCI_MANIFEST, Descriptor, Manifest, OciPlatform
 from engine.core.images.push_plan import encode_manifest
 from engine.images.env import ImagesEnv
-from engine.images.manifests import manifest_of
+from engine.images.manifests import get_manifest
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
 from engine.images.register import single_chunk
 
@@ -69,7 +69,7 @@ async def store_image_entry(
     env: ImagesEnv, image: ImageRecord, platform: OciPlatform, holds: ExitStack
 ) -> IndexEntry:
     """Store an image's manifest; return its index entry. Errors: NoSpaceLeft, Internal."""
-    descriptor, document = manifest_of(env, image)
+    descriptor, document = get_manifest(env, image)
     await store_document(env, document, holds)
     blobs = [descriptor.digest, image.config_digest or image.id, *image.layer_digests]
     holds.enter_context(env.store.holding(blobs))
@@ -82,7 +82,7 @@ async def store_attestation(
 ) -> IndexEntry:
     """Store an attestation manifest; return its index entry, which refers to the attested image.
 
-    `image` describes the image's manifest: see `manifest_of`. The blobs that `manifest` lists must
+    `image` describes the image's manifest: see `get_manifest`. The blobs that `manifest` lists must
     be in the store, and held by the caller.
     Errors:  NoSpaceLeft, Internal.
     """

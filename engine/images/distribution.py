@@ -11,7 +11,7 @@ from api.types.registry import AuthConfig
 from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
 from engine.core.images.manifest import Descriptor, ImageIndex, OciPlatform, read_manifest
 from engine.core.images.media_types import is_config
-from engine.core.images.pull_plan import check_type
+from engine.core.images.pull_plan import check_media_type
 from engine.core.images.registry_errors import RegistryUnreachable
 from engine.images.env import ImagesEnv
 
@@ -50,7 +50,7 @@ async def _inspect(
 ) -> DistributionInspect:
     fetched = await env.registry.manifest(reference, auth)
     manifest = read_manifest(fetched.document)
-    check_type(reference.familiar, fetched.media_type, manifest)
+    check_media_type(reference.familiar, fetched.media_type, manifest)
     media_type = fetched.media_type or manifest.mediaType
     descriptor = Descriptor(mediaType=media_type, digest=fetched.digest, size=len(fetched.document))
     if isinstance(manifest, ImageIndex):

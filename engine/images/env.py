@@ -1,4 +1,4 @@
-"""The environment of operations on images."""
+"""The dependencies of image operations."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from process.clock import Clock
 
 
 @dataclass(frozen=True, slots=True)
-class ImageUse:
-    """A container that uses an image."""
+class ContainerImageRef:
+    """The image that a container uses."""
 
     container_id: str
     image_id: str
@@ -28,8 +28,9 @@ class ImageUse:
 class ImagesEnv:
     """The dependencies of image operations.
 
-    `uses` returns the containers' uses of images, as the same object while nothing has changed.
-    `platform` is the host's, in OCI spelling (amd64).
+    `container_image_refs` returns the image of each container. It returns the same object until
+    a container changes, so callers can cache by identity. `transfers` runs downloads, `uploads`
+    runs pushes. `platform` is the host's platform, in OCI spelling (amd64).
     """
 
     settings: LiveSettings
@@ -38,7 +39,7 @@ class ImagesEnv:
     snapshotter: Snapshotter
     events: EventBus
     clock: Clock
-    uses: Callable[[], Sequence[ImageUse]]
+    container_image_refs: Callable[[], Sequence[ContainerImageRef]]
     registry: Registry
     transfers: Transfers
     uploads: Transfers

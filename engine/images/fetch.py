@@ -30,8 +30,12 @@ async def fetch_layer(
     """
     item = short_id(plan.blob.digest)
     if not env.blobs.has(plan.blob.digest) or env.blobs.size(plan.blob.digest) < plan.blob.size:
-        bar = ProgressBar(progress, item, plan.blob.size, "Downloading", last="Verifying Checksum")
-        await env.transfers.share(plan.blob.digest, _download(env, reference, plan.blob, auth), bar)
+        bar = ProgressBar(
+            progress, item, plan.blob.size, "Downloading", final_status="Verifying Checksum"
+        )
+        await env.transfers.share(
+            plan.blob.digest, _create_download(env, reference, plan.blob, auth), bar
+        )
     progress.report_step("Download complete", item)
 
     def report_extracting(count: int) -> None:
@@ -43,7 +47,7 @@ async def fetch_layer(
     return layer
 
 
-def _download(
+def _create_download(
     env: ImagesEnv, reference: Reference, blob: Descriptor, auth: AuthConfig | None
 ) -> Callable[[ReportBytes], Awaitable[None]]:
     """Return the work of one transfer.

@@ -1,11 +1,11 @@
-"""Show the steps that created an image."""
+"""Return the history of an image (`docker history`)."""
 
 from __future__ import annotations
 
 from api.references import parse_normalized
 from api.types.images import ImageHistoryItem
 from engine.core.images.image_config import History, read_config
-from engine.core.images.image_filters import ImageFacts
+from engine.core.images.image_filters import ImageFilterFields
 from engine.core.images.manifest import OciPlatform
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
@@ -20,24 +20,26 @@ def history(
 ) -> list[ImageHistoryItem]:
     """Return the history entries, newest first; only the newest has an id.
 
-    Errors:  NoSuchImage; NotFound when it is for another platform than requested.
+    Errors:  NoSuchImage; NotFound if the image does not match the requested platform.
     """
     image = choose_image(env, ref, *filter(None, [platform]))
     config = read_config(env.blobs.read(image.id))
     sizes = iter([_layer_size(env, chain) for chain in image.chain_ids])
-    rows = [_row(step, next(sizes, 0)) if not step.empty_layer else _row(step, 0)
-            for step in config.history]  # fmt: skip
-    rows += [_row(History(created=config.created), size) for size in sizes]
+    rows = [
+        _to_history_item(step, 0 if step.empty_layer else next(sizes, 0)) for step in config.history
+    ]
+    # Layers that the history does not mention get an entry too.
+    rows += [_to_history_item(History(created=config.created), size) for size in sizes]
     rows.reverse()
     if not rows:
-        rows = [_row(History(created=config.created), 0)]
+        rows = [_to_history_item(History(created=config.created), 0)]
     return [_with_id_and_tags(env, image, rows[0]), *rows[1:]]
 
 
-def _row(step: History, size: int) -> ImageHistoryItem:
+def _to_history_item(step: History, size: int) -> ImageHistoryItem:
     return ImageHistoryItem(
         Comment=step.comment,
-        Created=ImageFacts(step.created, {}).created_ns // _SECOND_NS,
+        Created=ImageFilterFields(step.created, {}).created_ns // _SECOND_NS,
         CreatedBy=step.created_by,
         Id=_MISSING,
         Size=size,

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 from api.errors import InvalidArgument, Unsupported
 from api.types.containers import ContainerConfig
 from engine.core.images.image_config import ConfigRootFS, History, ImageConfigFile, encode_config
-from engine.core.images.image_names import new_name
+from engine.core.images.image_names import parse_new_tag
 from engine.core.images.manifest import OciPlatform
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
@@ -61,7 +61,7 @@ async def import_image(
 
     Errors:  InvalidArgument (tar, name, changes), Internal (disk).
     """
-    reference = _reference(spec)
+    reference = _parse_references(spec)
     config = spec.apply_changes(ContainerConfig())
 
     digest, _ = await env.blobs.ingest_plain(chunks)
@@ -79,8 +79,8 @@ async def import_image(
     return image
 
 
-def _reference(spec: ImportSpec) -> list[str]:
-    return [str(new_name(spec.repository, spec.tag))] if spec.repository else []
+def _parse_references(spec: ImportSpec) -> list[str]:
+    return [str(parse_new_tag(spec.repository, spec.tag))] if spec.repository else []
 
 
 def _build_config(env: ImagesEnv, spec: ImportSpec, config: ContainerConfig, diff_id: str) -> bytes:

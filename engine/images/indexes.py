@@ -16,10 +16,10 @@ class Indexes:
 
     def __init__(self) -> None:
         self._by_name: dict[str, IndexRecord] = {}
-        self._names_of: dict[str, set[str]] = {}
+        self._names_by_image: dict[str, set[str]] = {}
         self.gc_candidates: set[str] = set()
 
-    def of(self, name: str) -> IndexRecord | None:
+    def get(self, name: str) -> IndexRecord | None:
         """Return the index that a full reference names."""
         return self._by_name.get(name)
 
@@ -31,7 +31,7 @@ class Indexes:
         """Return the references whose index lists an image, except direct references to it."""
         return [
             name
-            for name in self._names_of.get(image_id, ())
+            for name in self._names_by_image.get(image_id, ())
             if self._by_name[name].image != image_id
         ]
 
@@ -39,7 +39,10 @@ class Indexes:
         """Return the images that are listed by indexes of these references and by no others."""
         removed = set(names)
         images = (
-            image for name in removed if name in self._by_name for image in self._images(name)
+            image
+            for name in removed
+            if name in self._by_name
+            for image in self._non_native_images(name)
         )
         return [
             image_id
@@ -55,17 +58,17 @@ class Indexes:
         """Point a reference to an index, or to none."""
         before = self._by_name.pop(name, None)
         for image_id in before.images if before else ():
-            names = self._names_of[image_id]
+            names = self._names_by_image[image_id]
             names.discard(name)
             if not names:
-                del self._names_of[image_id]
+                del self._names_by_image[image_id]
         self.gc_candidates.update(before.blobs if before else ())
         if index is not None:
             self._by_name[name] = index
             for image_id in index.images:
-                self._names_of.setdefault(image_id, set()).add(name)
+                self._names_by_image.setdefault(image_id, set()).add(name)
 
-    def _images(self, name: str) -> list[str]:
+    def _non_native_images(self, name: str) -> list[str]:
         """Return the images that an index lists besides the one that its reference names."""
         index = self._by_name[name]
         return [image for image in index.images if image != index.image]

@@ -15,10 +15,10 @@ from engine.images.record import ImageRecord
 from engine.images.select_platform import choose_image
 from process.times import to_api_time
 
-_SPEC_CONFIG_SINCE = (1, 50)
-_BUILDER_BEFORE = (1, 52)
-_VIRTUAL_BEFORE = (1, 44)
-_CONTAINER_BEFORE = (1, 45)
+_OCI_CONFIG_SINCE = (1, 50)
+_LEGACY_BUILDER_FIELDS_REMOVED_IN = (1, 52)
+_VIRTUAL_SIZE_REMOVED_IN = (1, 44)
+_CONTAINER_FIELDS_REMOVED_IN = (1, 45)
 
 
 def inspect(
@@ -37,55 +37,60 @@ def inspect(
     """
     image = choose_image(env, ref, *filter(None, [platform]))
     names = [parse_normalized(reference) for reference in env.store.references(image.id)]
-    is_old = version < _CONTAINER_BEFORE
+    is_old = version < _CONTAINER_FIELDS_REMOVED_IN
     return ImageInspect(
         Id=image.id,
         RepoTags=[name.familiar for name in names if name.tag and not name.digest],
         RepoDigests=[name.familiar for name in names if name.digest],
         Comment=image.comment,
-        Created=image.created or (to_api_time(0) if version < _VIRTUAL_BEFORE else UNSET),
+        Created=image.created or (to_api_time(0) if version < _VIRTUAL_SIZE_REMOVED_IN else UNSET),
         Author=image.author,
-        Config=_config(image.config, version),
+        Config=_render_config(image.config, version),
         Architecture=image.architecture,
         Variant=image.variant or UNSET,
         Os=image.os,
         OsVersion=image.os_version or UNSET,
         Size=image.size,
-        GraphDriver=_driver(env, image),
+        GraphDriver=_render_graph_driver(env, image),
         RootFS=RootFS("layers", image.diff_ids or UNSET),
         Metadata=ImageMetadata(to_api_time(image.tagged_ns)),
-        Parent=parent_of(env, image) or ("" if version < _BUILDER_BEFORE else UNSET),
-        DockerVersion="" if version < _BUILDER_BEFORE else UNSET,
-        VirtualSize=image.size if version < _VIRTUAL_BEFORE else UNSET,
+        Parent=find_parent_id(env, image)
+        or ("" if version < _LEGACY_BUILDER_FIELDS_REMOVED_IN else UNSET),
+        DockerVersion="" if version < _LEGACY_BUILDER_FIELDS_REMOVED_IN else UNSET,
+        VirtualSize=image.size if version < _VIRTUAL_SIZE_REMOVED_IN else UNSET,
         Container="" if is_old else UNSET,
         ContainerConfig=ContainerConfig() if is_old else UNSET,
         Manifests=manifest_summaries(env, image, env.store.index_of(ref)) if manifests else UNSET,
     )
 
 
-def parent_of(env: ImagesEnv, image: ImageRecord) -> str:
+def find_parent_id(env: ImagesEnv, image: ImageRecord) -> str:
     """Return the id of the image that a commit was based on, "" once it is deleted."""
     return image.parent if env.store.find(image.parent) else ""
 
 
-def _config(
+def _render_config(
     config: ContainerConfig, version: tuple[int, int]
 ) -> ContainerConfig | ImageConfig | FullImageConfig:
     """Return the configuration with the fields of the OCI image spec and Docker's extension.
 
     Clients before API 1.50 also get container fields; before 1.52 they also get unset fields.
     """
-    if version < _SPEC_CONFIG_SINCE:
+    if version < _OCI_CONFIG_SINCE:
         return replace(config, OnBuild=config.OnBuild or None)
     fields = {
         name: value
         for name in ImageConfig.__struct_fields__
         if (value := getattr(config, name)) is not UNSET and value is not None
     }
-    return FullImageConfig(**fields) if version < _BUILDER_BEFORE else ImageConfig(**fields)
+    return (
+        FullImageConfig(**fields)
+        if version < _LEGACY_BUILDER_FIELDS_REMOVED_IN
+        else ImageConfig(**fields)
+    )
 
 
-def _driver(env: ImagesEnv, image: ImageRecord) -> DriverData:
+def _render_graph_driver(env: ImagesEnv, image: ImageRecord) -> DriverData:
     """Return the paths of the layers: the top one as UpperDir, the others as LowerDir."""
     data = env.snapshotter.driver_data("", image.chain_ids)
     lower = data["LowerDir"].split(":") if image.chain_ids else []

@@ -12,12 +12,12 @@ from collections.abc import Iterable
 from engine.core.images.digest import is_canonical
 from engine.images.env import ImagesEnv
 from engine.images.register import LayerBlob
-from engine.images.upload import layer_compression
+from engine.images.upload import detect_layer_compression
 
 
 def layers_to_decompress(env: ImagesEnv, layers: Iterable[LayerBlob]) -> dict[str, str]:
     """Return the diff ids of an image's compressed layers by digest; none if all are gzip."""
-    kinds = {layer: layer_compression(env, layer.digest) for layer in layers}
+    kinds = {layer: detect_layer_compression(env, layer.digest) for layer in layers}
     if set(kinds.values()) == {"gzip"}:
         return {}
     return {
@@ -30,4 +30,4 @@ def layers_to_decompress(env: ImagesEnv, layers: Iterable[LayerBlob]) -> dict[st
 def has_legacy_compression(env: ImagesEnv, layer: LayerBlob) -> bool:
     """Return whether a layer is bzip2 or xz: `docker load` accepts these, but OCI does not."""
     is_compressed = is_canonical(layer.digest) and layer.digest != layer.diff_id
-    return is_compressed and not layer_compression(env, layer.digest)
+    return is_compressed and not detect_layer_compression(env, layer.digest)

@@ -12,21 +12,21 @@ from msgspec.structs import replace
 from api.references import Reference, parse_normalized
 from api.types.images import ImageSummary
 from engine.core.images.image_filters import (
-    ImageFacts,
+    ImageFilterFields,
     check_keys,
     matches_labels,
     matches_reference,
+    parse_dangling_filter,
     read_until,
-    wants_dangling,
 )
 from engine.images.env import ImagesEnv
-from engine.images.inspect import parent_of
+from engine.images.inspect import find_parent_id
 from engine.images.manifests import manifest_summaries
 from engine.images.record import ImageRecord
 
 COUNTS_CONTAINERS_SINCE = (1, 51)
-_NONE_BEFORE = (1, 43)
-_VIRTUAL_BEFORE = (1, 44)
+_NONE_TAGS_REMOVED_IN = (1, 43)
+_VIRTUAL_SIZE_REMOVED_IN = (1, 44)
 _SECOND_NS = 1_000_000_000
 
 FilterValues = Mapping[str, Collection[str]]
@@ -49,19 +49,19 @@ def list_images(
     Errors:  InvalidArgument (filter), NoSuchImage (before, since).
     """
     check_keys(filters)
-    dangling = wants_dangling(filters)
+    dangling = parse_dangling_filter(filters)
     before = min(_creation_times(env, filters, "before"), default=None)
     since = max(_creation_times(env, filters, "since"), default=None)
     until_ns = read_until(filters, env.clock.now_ns())
-    counts = Counter(use.image_id for use in env.uses())
+    counts = Counter(use.image_id for use in env.container_image_refs())
     shared = _shared_layer_sizes(env) if shared_size else None
     rows: list[tuple[int, ImageSummary]] = []
     for image in env.store.all():
-        facts = ImageFacts(image.created, image.config.Labels or {})
-        created = facts.created_ns
+        fields = ImageFilterFields(image.created, image.config.Labels or {})
+        created = fields.created_ns
         if any(limit is not None and created >= limit for limit in (before, until_ns)):
             continue
-        if (since is not None and created <= since) or not matches_labels(facts, filters):
+        if (since is not None and created <= since) or not matches_labels(fields, filters):
             continue
         references = env.store.references(image.id)
         if not references and env.store.indexes.references_listing(image.id):
@@ -75,15 +75,15 @@ def list_images(
         if (dangling and any(name.tag for name in names)) or (dangling is False and not names):
             continue
         size = -1 if shared is None else sum(shared.get(chain, 0) for chain in image.chain_ids)
-        index = next(filter(None, map(env.store.indexes.of, references)), None)
+        index = next(filter(None, map(env.store.indexes.get, references)), None)
         containers = sum(
             counts[image_id] for image_id in {image.id, *(index.images if index else ())}
         )
-        row = _row(
+        row = _to_summary(
             image, matching_names, created, containers if counts_containers else -1, size, version
         )
         if image.parent:
-            row = replace(row, ParentId=parent_of(env, image))
+            row = replace(row, ParentId=find_parent_id(env, image))
         if manifests:
             row = replace(row, Manifests=manifest_summaries(env, image, index))
         rows.append((created, row))
@@ -94,19 +94,19 @@ def list_images(
 def cached_image_list(env: ImagesEnv, version: tuple[int, int]) -> bytes:
     """Return the list without filters as a line of JSON, cached until something changes."""
     counts = version >= COUNTS_CONTAINERS_SINCE
-    key = ("listing", version < _NONE_BEFORE, version < _VIRTUAL_BEFORE, counts)
-    uses = env.uses()
-    cached_uses, content = env.store.derived.get(key, (None, b""))
+    key = ("listing", version < _NONE_TAGS_REMOVED_IN, version < _VIRTUAL_SIZE_REMOVED_IN, counts)
+    uses = env.container_image_refs()
+    cached_uses, content = env.store.view_cache.get(key, (None, b""))
     if cached_uses is not uses:
         content = (
             msgspec.json.encode(list_images(env, {}, counts_containers=counts, version=version))
             + b"\n"
         )
-        env.store.derived[key] = (uses, content)
+        env.store.view_cache[key] = (uses, content)
     return bytes(content)
 
 
-def _row(
+def _to_summary(
     image: ImageRecord,
     names: list[Reference],
     created_ns: int,
@@ -116,7 +116,7 @@ def _row(
 ) -> ImageSummary:
     tags = [name.familiar for name in names if name.tag and not name.digest]
     digests = [name.familiar for name in names if name.digest]
-    if version < _NONE_BEFORE and not names:
+    if version < _NONE_TAGS_REMOVED_IN and not names:
         tags, digests = ["<none>:<none>"], ["<none>@<none>"]
     return ImageSummary(
         Containers=containers,
@@ -127,13 +127,14 @@ def _row(
         RepoTags=tags,
         SharedSize=shared_size,
         Size=image.size,
-        VirtualSize=image.size if version < _VIRTUAL_BEFORE else UNSET,
+        VirtualSize=image.size if version < _VIRTUAL_SIZE_REMOVED_IN else UNSET,
     )
 
 
 def _creation_times(env: ImagesEnv, filters: FilterValues, key: str) -> list[int]:
     return [
-        ImageFacts(env.store.resolve(ref).created, {}).created_ns for ref in filters.get(key, ())
+        ImageFilterFields(env.store.resolve(ref).created, {}).created_ns
+        for ref in filters.get(key, ())
     ]
 
 

@@ -23,14 +23,14 @@ from engine.core.images.manifest import (
     Manifest,
     read_manifest,
 )
-from engine.core.images.push_plan import compression, encode_manifest
+from engine.core.images.push_plan import detect_compression, encode_manifest
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, IndexRecord
 
 _HEAD_BYTES = 4
 
 
-def manifest_of(env: ImagesEnv, image: ImageRecord) -> tuple[Descriptor, bytes]:
+def get_manifest(env: ImagesEnv, image: ImageRecord) -> tuple[Descriptor, bytes]:
     """Return the manifest that lists the blobs as they are stored here, with its descriptor."""
     return stored_manifest(env, image) or new_manifest(env, image, {})
 
@@ -59,14 +59,17 @@ def new_manifest(
             schemaVersion=2,
             mediaType=OCI_MANIFEST,
             config=_descriptor(env, OCI_CONFIG, image.id),
-            layers=[replaced.get(digest) or _layer(env, digest) for digest in image.layer_digests],
+            layers=[
+                replaced.get(digest) or _layer_descriptor(env, digest)
+                for digest in image.layer_digests
+            ],
         )
     )
     return describe(document, OCI_MANIFEST), document
 
 
-def _layer(env: ImagesEnv, digest: str) -> Descriptor:
-    kind = compression(env.blobs.head(digest, _HEAD_BYTES))
+def _layer_descriptor(env: ImagesEnv, digest: str) -> Descriptor:
+    kind = detect_compression(env.blobs.head(digest, _HEAD_BYTES))
     return _descriptor(env, f"{OCI_LAYER}+{kind}" if kind else OCI_LAYER, digest)
 
 
@@ -79,7 +82,7 @@ def manifest_summaries(
 ) -> list[ImageManifestSummary]:
     """Return a summary for each manifest of an index, or for the image's own."""
     if index is None:
-        descriptor, document = manifest_of(env, image)
+        descriptor, document = get_manifest(env, image)
         blobs = {image.id, *image.layer_digests}
         content = len(document) + sum(env.blobs.size(digest) for digest in blobs)
         return [_image_summary(env, image, descriptor, content)]
@@ -109,7 +112,9 @@ def _image_summary(
 ) -> ImageManifestSummary:
     data = ImageManifestData(
         Platform=descriptor.platform or image.platform,
-        Containers=[use.container_id for use in env.uses() if use.image_id == image.id],
+        Containers=[
+            use.container_id for use in env.container_image_refs() if use.image_id == image.id
+        ],
         Size=UnpackedSize(image.size),
     )
     return ImageManifestSummary(

@@ -43,16 +43,16 @@ NO_PROGRESS = _NullProgress()
 
 @dataclass(frozen=True, slots=True)
 class ProgressBar:
-    """Listens to one layer's transfer, and reports it as `verb` (Downloading, Pushing).
+    """Listens to one layer's transfer, and reports it as `action` (Downloading, Pushing).
 
-    `last` is the step reported after all of `total` bytes, "" for none.
+    `final_status` is the step reported after all of `total` bytes, "" for none.
     """
 
     progress: ProgressOutput
     item: str
     total: int
-    verb: str
-    last: str = ""
+    action: str
+    final_status: str = ""
 
     def on_queued(self) -> None:
         """Report that the transfer waits for a free slot."""
@@ -60,6 +60,6 @@ class ProgressBar:
 
     def on_progress(self, current: int) -> None:
         """Report the bytes transferred so far."""
-        self.progress.report_bytes(self.verb, self.item, current, self.total)
-        if self.last and current == self.total:
-            self.progress.report_step(self.last, self.item)
+        self.progress.report_bytes(self.action, self.item, current, self.total)
+        if self.final_status and current == self.total:
+            self.progress.report_step(self.final_status, self.item)

@@ -7,11 +7,11 @@ from collections.abc import Collection, Mapping
 from api.references import parse_normalized
 from api.types.images import ImageDeleteItem, ImagesPruneReport
 from engine.core.images.image_filters import (
-    ImageFacts,
+    ImageFilterFields,
     check_keys,
     matches_labels,
+    parse_dangling_filter,
     read_until,
-    wants_dangling,
 )
 from engine.images.env import ImagesEnv
 from engine.images.release import release
@@ -27,7 +27,7 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
     """
     check_keys(filters, _FILTERS)
     until_ns = read_until(filters, env.clock.now_ns())
-    prune_all = wants_dangling(filters) is False
+    prune_all = parse_dangling_filter(filters) is False
     used = _used_images(env)
     deleted: list[ImageDeleteItem] = []
     reclaimed = 0
@@ -36,11 +36,11 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
             continue  # deleted with an index, or kept by one
         names = [parse_normalized(reference) for reference in env.store.references(image.id)]
         is_dangling = not any(name.tag for name in names)
-        facts = ImageFacts(image.created, image.config.Labels or {})
+        fields = ImageFilterFields(image.created, image.config.Labels or {})
         if image.id in used or env.store.is_held(image.id) or not (is_dangling or prune_all):
             continue
-        is_too_new = until_ns is not None and facts.created_ns >= until_ns
-        if is_too_new or not matches_labels(facts, filters):
+        is_too_new = until_ns is not None and fields.created_ns >= until_ns
+        if is_too_new or not matches_labels(fields, filters):
             continue
         sizes = {layer.chain_id: layer.size for layer in env.store.layer_records()}
         items = [ImageDeleteItem(Untagged=name.familiar) for name in names]
@@ -54,6 +54,6 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
 
 def _used_images(env: ImagesEnv) -> set[str]:
     """Return the images of containers, and the tagged images of the indexes that list them."""
-    used = {use.image_id for use in env.uses()}
+    used = {use.image_id for use in env.container_image_refs()}
     indexes = env.store.indexes.all().values()
     return used | {index.image for index in indexes if not used.isdisjoint(index.images)}

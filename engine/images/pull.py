@@ -12,13 +12,13 @@ from api.types.registry import AuthConfig
 from engine.core.errors import NoSpaceLeft
 from engine.core.images.digest import algorithm_of, digest_of
 from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
-from engine.core.images.image_names import check_new
+from engine.core.images.image_names import check_not_ambiguous
 from engine.core.images.manifest import Descriptor, ImageIndex, Manifest, OciPlatform, read_manifest
 from engine.core.images.platform import format_platform, matches_platform, parse_platform
 from engine.core.images.pull_plan import (
     LayerPlan,
     check_image,
-    check_type,
+    check_media_type,
     choose_manifest,
     plan_layers,
 )
@@ -48,15 +48,15 @@ class PlatformMismatch(NotFound):
 
 @dataclass(frozen=True, slots=True)
 class _PullRequest:
-    """A requested pull; `platform` "" means the host's.
+    """The options of a pull; see `pull`.
 
-    `keeps_others`: images that the name has for other platforms stay, in an index with the new one.
+    `platform` is the client's string, "" for the host's platform; `requested` is its parsed form.
     """
 
     platform: str
     requested: OciPlatform
     auth: AuthConfig | None
-    keeps_others: bool = False
+    keep_other_platforms: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,17 +77,20 @@ async def pull(
     auth: AuthConfig | None,
     progress: ProgressOutput = NO_PROGRESS,
     *,
-    keeps_others: bool = False,
+    keep_other_platforms: bool = False,
 ) -> list[ImageRecord]:
-    """Pull images, and return them.
+    """Pull images, and return their records.
 
-    `tag` may be a digest; without a tag in either argument all tags are pulled. Nothing is reported
-    before the registry has named the first image. `keeps_others`: images that a name has for other
-    platforms stay, in an index with the pulled one.
-    Errors:  InvalidArgument, NotFound, Internal (registry unreachable or refusing).
+    `tag` may be a digest; if neither argument has a tag, all tags are pulled. No progress is
+    reported until the first manifest is fetched. With `keep_other_platforms`, the tag keeps its
+    local images for other platforms, in an index that also lists the pulled image.
+
+    Errors:  InvalidArgument, NotFound, Internal (the registry is unreachable or returns an error).
     """
-    base_reference = pull_reference(reference, tag)
-    request = _PullRequest(platform, parse_platform(platform, env.platform), auth, keeps_others)
+    base_reference = parse_pull_reference(reference, tag)
+    request = _PullRequest(
+        platform, parse_platform(platform, env.platform), auth, keep_other_platforms
+    )
     if base_reference.tag or base_reference.digest:
         references = [base_reference]
     else:
@@ -101,9 +104,9 @@ async def pull(
     return await _pull_all(env, references, first, request, progress)
 
 
-def pull_reference(reference: str, tag: str) -> Reference:
+def parse_pull_reference(reference: str, tag: str) -> Reference:
     """Return the reference that fromImage and tag form together. Errors: InvalidReference."""
-    base_reference = check_new(parse_normalized(reference.removesuffix(":")))
+    base_reference = check_not_ambiguous(parse_normalized(reference.removesuffix(":")))
     if not tag:
         return base_reference
     return (
@@ -200,7 +203,7 @@ async def _fetch_image(
             )
             matches_manifest = sources == [plan.blob.digest for plan in plans]
             manifest_digest = resolved.digest if matches_manifest else ""
-            if request.keeps_others:
+            if request.keep_other_platforms:
                 async with rollback_on_failure(env):
                     image = await register_image(
                         env, config_digest, manifest_digest, layers, sources, []
@@ -218,7 +221,7 @@ async def _resolve(
 ) -> _ResolvedImage:
     """Resolve a name to the manifest and the configuration for a platform."""
     manifest = read_manifest(fetched.document)
-    check_type(reference.familiar, fetched.media_type, manifest)
+    check_media_type(reference.familiar, fetched.media_type, manifest)
     digest, document = fetched.digest, fetched.document
     if isinstance(manifest, ImageIndex):
         entry = choose_manifest(manifest, request.requested)
@@ -226,7 +229,7 @@ async def _resolve(
             reference.bare().with_digest(entry.digest), request.auth
         )
         manifest = read_manifest(inner.document)
-        check_type(reference.familiar, inner.media_type, manifest)
+        check_media_type(reference.familiar, inner.media_type, manifest)
         if isinstance(manifest, ImageIndex) or len(inner.document) != entry.size:
             raise InvalidArgument(f"{entry.digest} is not what the manifest list promised")
         digest, document = inner.digest, inner.document

@@ -19,7 +19,7 @@ from engine.core.images.manifest import (
     read_manifest,
 )
 from engine.core.images.platform import format_platform
-from engine.core.images.push_plan import build_manifest, encode_manifest, names_of
+from engine.core.images.push_plan import build_manifest, encode_manifest, find_repository_references
 from engine.images.attested_tag import fetch_attested_index
 from engine.images.env import ImagesEnv
 from engine.images.progress import NO_PROGRESS, ProgressOutput
@@ -29,8 +29,8 @@ from engine.images.select_platform import choose_image
 from engine.images.upload import (
     PushedLayer,
     PushTarget,
-    layer_compression,
-    mount_candidates,
+    detect_layer_compression,
+    find_mount_candidates,
     push_blob,
     push_layer,
 )
@@ -81,7 +81,7 @@ async def push(
     platform: OciPlatform | None,
     auth: AuthConfig | None,
     progress: ProgressOutput = NO_PROGRESS,
-    accompany: ManifestHook | None = None,
+    manifest_hook: ManifestHook | None = None,
 ) -> list[PushResult]:
     """Push one tag, or without a tag in either argument all of the repository; return them.
 
@@ -92,7 +92,7 @@ async def push(
         base_reference = base_reference.bare().with_tag(tag)
     if base_reference.digest:
         raise InvalidArgument("cannot push a digest reference")
-    return await _push_all(env, base_reference, platform, auth, progress, accompany)
+    return await _push_all(env, base_reference, platform, auth, progress, manifest_hook)
 
 
 async def _push_all(
@@ -101,10 +101,10 @@ async def _push_all(
     platform: OciPlatform | None,
     auth: AuthConfig | None,
     progress: ProgressOutput,
-    accompany: ManifestHook | None,
+    manifest_hook: ManifestHook | None,
 ) -> list[PushResult]:
     progress.report_message(f"The push refers to repository [{base_reference.name}]")
-    names = names_of(base_reference, env.store.by_reference())
+    names = find_repository_references(base_reference, env.store.by_reference())
     if not names:
         raise NoLocalImage(base_reference)
     pushed = []
@@ -114,9 +114,9 @@ async def _push_all(
         if env.store.target(str(reference)) is None:
             raise NoSuchTag(reference)
         image = _select_image(env, reference, platform)
-        index = None if platform else env.store.indexes.of(str(reference))
+        index = None if platform else env.store.indexes.get(str(reference))
         target = PushTarget(reference, auth)
-        pushed.append(await _push_one(env, target, image, index, progress, accompany))
+        pushed.append(await _push_one(env, target, image, index, progress, manifest_hook))
     return pushed
 
 
@@ -142,19 +142,19 @@ async def _push_one(
     image: ImageRecord,
     index: IndexRecord | None,
     progress: ProgressOutput,
-    accompany: ManifestHook | None,
+    manifest_hook: ManifestHook | None,
 ) -> PushResult:
     with env.store.holding([*image.blobs, *image.chain_ids, *(index.blobs if index else ())]):
         if index is not None:
             document, media_type = await push_index(env, target, index, progress)
-        elif accompany is None and (attested := await fetch_attested_index(env, target, image)):
+        elif manifest_hook is None and (attested := await fetch_attested_index(env, target, image)):
             document, media_type = attested
             for diff_id in image.diff_ids:
                 progress.report_step("Layer already exists", short_id(diff_id))
         else:
             document, media_type = await _push_blobs(env, target, image, progress)
-            if accompany is not None:
-                document, media_type = await accompany(target, document, media_type)
+            if manifest_hook is not None:
+                document, media_type = await manifest_hook(target, document, media_type)
         await env.registry.put_manifest(target.reference, media_type, document, target.auth)
     digest = digest_of(document)
     tag = target.reference.tag
@@ -179,13 +179,13 @@ async def _push_blobs(
     """Push all blobs; return the manifest that lists them, and its media type."""
     for diff_id in reversed(image.diff_ids):
         progress.report_step("Preparing", short_id(diff_id))
-    compressions = [layer_compression(env, digest) for digest in image.layer_digests]
-    original = _original_manifest(env, image)
+    compressions = [detect_layer_compression(env, digest) for digest in image.layer_digests]
+    original = _read_original_manifest(env, image)
     keeps_manifest = original.manifest is not None and all(compressions)
     config = original.manifest.config.digest if original.manifest and keeps_manifest else image.id
     has_config = await env.registry.blob_size(target.reference, config, target.auth) is not None
     layers = [
-        PushedLayer(digest, diff_id, kind, mount_candidates(env, target.reference, digest))
+        PushedLayer(digest, diff_id, kind, find_mount_candidates(env, target.reference, digest))
         for digest, diff_id, kind in zip(
             image.layer_digests, image.diff_ids, compressions, strict=True
         )
@@ -214,7 +214,7 @@ async def _push_blobs(
     return encode_manifest(manifest), manifest.mediaType
 
 
-def _original_manifest(env: ImagesEnv, image: ImageRecord) -> _OriginalManifest:
+def _read_original_manifest(env: ImagesEnv, image: ImageRecord) -> _OriginalManifest:
     if not image.manifest_digest or not env.blobs.has(image.manifest_digest):
         return _OriginalManifest()
     document = env.blobs.read(image.manifest_digest)

@@ -12,8 +12,8 @@ from engine.images.record import IndexEntry, IndexRecord
 from engine.images.upload import (
     PushedLayer,
     PushTarget,
-    layer_compression,
-    mount_candidates,
+    detect_layer_compression,
+    find_mount_candidates,
     push_blob,
     push_layer,
 )
@@ -30,7 +30,7 @@ async def push_index(
     Errors:  the registry's errors.
     """
     layers = {
-        layer.digest: layer for entry in index.entries for layer in _layers(env, target, entry)
+        layer.digest: layer for entry in index.entries for layer in _list_layers(env, target, entry)
     }
     for layer in layers.values():
         progress.report_step("Preparing", short_id(layer.diff_id))
@@ -56,9 +56,11 @@ async def push_index(
     return env.blobs.read(index.descriptor.digest), index.descriptor.mediaType
 
 
-def _layers(env: ImagesEnv, target: PushTarget, entry: IndexEntry) -> Iterator[PushedLayer]:
+def _list_layers(env: ImagesEnv, target: PushTarget, entry: IndexEntry) -> Iterator[PushedLayer]:
     """Yield the layers of an image; an attestation's layers get no progress, so yield none."""
     image = env.store.find(entry.image)
     for digest, diff_id in zip(entry.layers, image.diff_ids if image else (), strict=False):
-        kind = layer_compression(env, digest) or _PLAIN
-        yield PushedLayer(digest, diff_id, kind, mount_candidates(env, target.reference, digest))
+        kind = detect_layer_compression(env, digest) or _PLAIN
+        yield PushedLayer(
+            digest, diff_id, kind, find_mount_candidates(env, target.reference, digest)
+        )

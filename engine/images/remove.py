@@ -14,7 +14,7 @@ from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.record import ImageRecord
 from engine.images.release import release
-from engine.images.select_platform import check_platform, entries_for, is_id
+from engine.images.select_platform import check_platform, is_id, match_entries
 
 
 async def remove(
@@ -40,7 +40,7 @@ async def remove(
         names,
         [
             ContainerUse(use.container_id, use.running)
-            for use in env.uses()
+            for use in env.container_image_refs()
             if use.image_id in removed
         ],
         force=force,
@@ -83,7 +83,7 @@ def _check_platforms(
     Errors:  NotFound, Conflict.
     """
     index = env.store.index_of(ref)
-    selected = {entry.image for entry in entries_for(index, platforms)} if index else set()
+    selected = {entry.image for entry in match_entries(index, platforms)} if index else set()
     if not index or not selected:
         check_platform(image, ref, *platforms)
     elif selected != {*index.images}:
@@ -114,7 +114,7 @@ async def _delete_orphans(env: ImagesEnv, image_ids: Sequence[str]) -> list[Imag
     items: list[ImageDeleteItem] = []
     for image_id in image_ids:
         image = env.store.find(image_id)
-        is_used = any(use.image_id == image_id for use in env.uses())
+        is_used = any(use.image_id == image_id for use in env.container_image_refs())
         if image is not None and not is_used and not env.store.is_held(image_id):
             items += await delete_image(env, image, 0)
     return items

@@ -24,9 +24,9 @@ from engine.images.layer_compression import layers_to_decompress
 from engine.images.manifests import new_manifest, stored_manifest
 from engine.images.record import ImageRecord, IndexRecord
 from engine.images.register import LayerBlob
-from engine.images.select_platform import choose_image, entries_for, is_id
+from engine.images.select_platform import choose_image, is_id, match_entries
 
-_BLOCK = 512
+_TAR_BLOCK_BYTES = 512
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,8 +87,8 @@ def _select_images(
     def add(image: ImageRecord, name: Reference | None) -> None:
         if platforms:
             image = choose_image(env, name.familiar if name else image.id, *platforms)
-        index_record = env.store.indexes.of(str(name)) if name else None
-        index = saved_index(env, index_record, platforms) if index_record else None
+        index_record = env.store.indexes.get(str(name)) if name else None
+        index = select_index(env, index_record, platforms) if index_record else None
         if index and index_record:
             image = _with_index_blobs(image, index_record)
         key = image.id, index.document if index else b""
@@ -112,14 +112,14 @@ def _select_images(
     return list(images.values())
 
 
-def saved_index(
+def select_index(
     env: ImagesEnv, index: IndexRecord, platforms: Sequence[OciPlatform] = ()
 ) -> SavedIndex | None:
     """Return the whole index, or its part for `platforms`; None if that is a single image."""
     document = env.blobs.read(index.descriptor.digest)
     if not platforms:
         return SavedIndex(index.descriptor, document, index.blobs)
-    matches = entries_for(index, platforms)
+    matches = match_entries(index, platforms)
     if len(matches) < 2:
         return None
     images = {entry.descriptor.digest for entry in matches}
@@ -172,9 +172,9 @@ async def write_archive(env: ImagesEnv, saved_images: Sequence[SavedImage]) -> A
         stored = {blob_member(digest): digest for entry in entries for digest in entry.stored}
         plain = {blob_member(form.digest): digest for digest, form in decompressed.items()}
         names = sorted({*files, *stored, *plain})
-        yield _directory("blobs/")
+        yield _directory_header("blobs/")
         for directory in sorted({name.rpartition("/")[0] for name in names} - {""}):
-            yield _directory(f"{directory}/")
+            yield _directory_header(f"{directory}/")
         for name in names:
             if name in files:
                 yield _file_member(name, files[name])
@@ -183,11 +183,11 @@ async def write_archive(env: ImagesEnv, saved_images: Sequence[SavedImage]) -> A
                 size, chunks = env.blobs.size(stored[name]), env.blobs.chunks(stored[name])
             else:
                 size, chunks = decompressed[plain[name]].size, env.blobs.plain_chunks(plain[name])
-            yield _header(name, size)
+            yield _tar_header(name, size)
             async for chunk in chunks:
                 yield chunk
-            yield bytes(-size % _BLOCK)
-        yield bytes(2 * _BLOCK)
+            yield bytes(-size % _TAR_BLOCK_BYTES)
+        yield bytes(2 * _TAR_BLOCK_BYTES)
 
 
 async def _plan_entry(
@@ -262,16 +262,16 @@ def _json(value: object) -> bytes:
 
 
 def _file_member(name: str, content: bytes) -> bytes:
-    return _header(name, len(content)) + content + bytes(-len(content) % _BLOCK)
+    return _tar_header(name, len(content)) + content + bytes(-len(content) % _TAR_BLOCK_BYTES)
 
 
-def _header(name: str, size: int) -> bytes:
+def _tar_header(name: str, size: int) -> bytes:
     entry = tarfile.TarInfo(name)
     entry.size = size
     return entry.tobuf(tarfile.PAX_FORMAT)
 
 
-def _directory(name: str) -> bytes:
+def _directory_header(name: str) -> bytes:
     entry = tarfile.TarInfo(name)
     entry.type = tarfile.DIRTYPE
     entry.mode = 0o755

@@ -29,11 +29,11 @@ def _find_in_index(
     env: ImagesEnv, ref: str, platforms: Sequence[OciPlatform]
 ) -> ImageRecord | None:
     index = env.store.index_of(ref)
-    entries = entries_for(index, platforms) if index else []
+    entries = match_entries(index, platforms) if index else []
     return env.store.find(entries[0].image) if entries else None
 
 
-def entries_for(index: IndexRecord, platforms: Sequence[OciPlatform]) -> list[IndexEntry]:
+def match_entries(index: IndexRecord, platforms: Sequence[OciPlatform]) -> list[IndexEntry]:
     """Return the index entries that best match the platforms, in the platforms' order."""
     images = {entry.descriptor.digest: entry for entry in index.entries if entry.image}
     descriptors = [entry.descriptor for entry in images.values()]

@@ -26,7 +26,7 @@ class ImageStore:
     References are kept in full: `docker.io/library/busybox:latest`,
     `docker.io/library/busybox@sha256:...`; each points to one image, and optionally to an index
     that lists it.
-    `derived` is a cache for readers, emptied at every change.
+    `view_cache` is a cache for readers, emptied at every change.
     """
 
     def __init__(self, records: Records) -> None:
@@ -40,7 +40,7 @@ class ImageStore:
         self._held: Counter[str] = Counter()
         self.indexes = Indexes()
         self._chain_locks: dict[str, asyncio.Lock] = {}
-        self.derived: dict[Hashable, Any] = {}
+        self.view_cache: dict[Hashable, Any] = {}
 
     async def load(self) -> None:
         """Read everything from the records."""
@@ -60,7 +60,7 @@ class ImageStore:
             if image_id in self._images:
                 self._set_reference(name, image_id)
         await self._load_indexes()
-        self.derived.clear()
+        self.view_cache.clear()
 
     async def _load_indexes(self) -> None:
         """Read the indexes; drop any whose name or images an older release has changed."""
@@ -80,7 +80,7 @@ class ImageStore:
         await self._records.apply([RecordChange("index", name, None) for name in references])
         for name in references:
             self.indexes.put(name, None)
-        self.derived.clear()
+        self.view_cache.clear()
 
     def resolve(self, ref: str) -> ImageRecord:
         """Return the image of a reference, id or unique id prefix.
@@ -132,8 +132,8 @@ class ImageStore:
             return None
         reference = parse_normalized(ref)
         if reference.digest:
-            return self.indexes.of(f"{reference.name}@{reference.digest}")
-        return self.indexes.of(str(reference.with_default_tag()))
+            return self.indexes.get(f"{reference.name}@{reference.digest}")
+        return self.indexes.get(str(reference.with_default_tag()))
 
     def _find_by_reference(self, reference: Reference) -> str | None:
         if reference.digest:
@@ -208,7 +208,7 @@ class ImageStore:
         changes.append(RecordChange("image", image.id, msgspec.json.encode(image)))
         changes += [RecordChange("reference", name, image.id.encode()) for name in references]
         document = None if index is None else msgspec.json.encode(index)
-        indexed = [name for name in references if index or self.indexes.of(name)]
+        indexed = [name for name in references if index or self.indexes.get(name)]
         changes += [RecordChange("index", name, document) for name in indexed]
         await self._records.apply(changes)
         self._layers.update({layer.chain_id: layer for layer in layers})
@@ -217,7 +217,7 @@ class ImageStore:
             self._set_reference(name, image.id)
         for name in indexed:
             self.indexes.put(name, index)
-        self.derived.clear()
+        self.view_cache.clear()
 
     async def tag(
         self, reference: str, image: ImageRecord, index: IndexRecord | None = None
@@ -230,7 +230,7 @@ class ImageStore:
         await self._records.apply([*self._reference_deletions(references)])
         for name in references:
             self._remove_reference(name)
-        self.derived.clear()
+        self.view_cache.clear()
 
     async def drop(self, image_id: str, chain_ids: Sequence[str]) -> None:
         """Forget an image, its references and the layers given, if known.
@@ -264,7 +264,7 @@ class ImageStore:
         self._images.pop(image_id, None)
         for chain_id in chain_ids:
             self._layers.pop(chain_id, None)
-        self.derived.clear()
+        self.view_cache.clear()
 
     @contextmanager
     def holding(self, keys: Iterable[str]) -> Iterator[None]:
@@ -333,7 +333,7 @@ class ImageStore:
         """Yield the record changes that delete these references."""
         for name in references:
             yield RecordChange("reference", name, None)
-            if self.indexes.of(name):
+            if self.indexes.get(name):
                 yield RecordChange("index", name, None)
 
     def _set_reference(self, name: str, image_id: str) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from engine.core.images.image_names import new_name
+from engine.core.images.image_names import parse_new_tag
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 
@@ -15,7 +15,7 @@ async def tag(env: ImagesEnv, ref: str, repository: str, tag_name: str) -> None:
     Errors:  NoSuchImage, InvalidArgument.
     """
     image = env.store.resolve(ref)
-    target = new_name(repository, tag_name)
+    target = parse_new_tag(repository, tag_name)
     tagged = replace(image, tagged_ns=env.clock.now_ns())
     await env.store.tag(str(target), tagged, env.store.index_of(ref))
     publish_event(env, "tag", image, target.familiar)

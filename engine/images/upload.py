@@ -9,7 +9,7 @@ from api.ids import short_id
 from api.references import Reference
 from api.types.registry import AuthConfig
 from engine.core.images.digest import is_canonical
-from engine.core.images.push_plan import Blob, compression, mount_sources
+from engine.core.images.push_plan import Blob, detect_compression, mount_sources
 from engine.images.env import ImagesEnv
 from engine.images.progress import ProgressBar, ProgressOutput
 from engine.images.record import CompressedForm
@@ -81,12 +81,12 @@ class GzipBlobSource:
         return self._latest.digest, self._latest.size
 
 
-def layer_compression(env: ImagesEnv, digest: str) -> str:
+def detect_layer_compression(env: ImagesEnv, digest: str) -> str:
     """Return a stored blob's compression: "gzip", "zstd" or ""."""
-    return compression(env.blobs.head(digest, _HEAD_BYTES))
+    return detect_compression(env.blobs.head(digest, _HEAD_BYTES))
 
 
-def mount_candidates(env: ImagesEnv, target: Reference, digest: str) -> list[str]:
+def find_mount_candidates(env: ImagesEnv, target: Reference, digest: str) -> list[str]:
     """Return the repositories of the same registry that should have a layer already.
 
     Only for sha256: for other algorithms registries claim to mount a blob, but then lack it.

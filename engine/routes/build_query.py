@@ -29,7 +29,7 @@ from engine.builder.plan.options import (
 )
 from engine.builder.requests import BuildRequest, CacheEntry, Export
 from engine.core.images.image_filters import read_until
-from engine.core.images.image_names import check_new
+from engine.core.images.image_names import check_not_ambiguous
 from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import parse_platform
 
@@ -155,7 +155,7 @@ def _parse_tag(text: str) -> str:
     reference = parse_normalized(text)
     if reference.digest:
         raise InvalidReference("build tag cannot contain a digest")
-    return str(check_new(reference).with_default_tag())
+    return str(check_not_ambiguous(reference).with_default_tag())
 
 
 def _parse_options(query: Query, native_platform: OciPlatform) -> BuildOptions:

@@ -45,12 +45,12 @@ router = APIRouter()
 
 _WAIT_CONDITION_SINCE = (1, 30)
 _SIGNAL_SINCE = (1, 42)
-_ANNOTATIONS_IN_LIST = (1, 46)
-_HEALTH_IN_LIST = (1, 52)
-_OLD_CONFIG_REMOVED_SINCE = (1, 52)
+_ANNOTATIONS_IN_LIST_SINCE = (1, 46)
+_HEALTH_IN_LIST_SINCE = (1, 52)
+_OLD_CONFIG_REMOVED_IN = (1, 52)
 # The length of "null" or "{}" with some white space.
 _EMPTY_BODY_BYTES = 7
-_OWN_ALIASES_ONLY_SINCE = (1, 45)
+_USER_ALIASES_ONLY_SINCE = (1, 45)
 
 
 @router.get("/containers/json", response_model=None)
@@ -62,9 +62,9 @@ async def list_all(request: Request, query: Query, env: Containers) -> Response:
         limit=query.integer("limit"),
         size=query.boolean("size"),
         filters=query.filters(),
-        health=version_of(request) >= _HEALTH_IN_LIST,
+        health=version_of(request) >= _HEALTH_IN_LIST_SINCE,
     )
-    if version_of(request) < _ANNOTATIONS_IN_LIST:
+    if version_of(request) < _ANNOTATIONS_IN_LIST_SINCE:
         rows = without_annotations(rows)
     return JsonResponse(rows)
 
@@ -104,10 +104,10 @@ async def inspect_container(ref: str, request: Request, query: Query, env: Conta
     """Inspect a container: 404."""
     response = await inspect(env, ref, size=query.boolean("size"))
     version = effective_version(version_of(request), request.headers.get("user-agent", ""))
-    if version < _OLD_CONFIG_REMOVED_SINCE:
+    if version < _OLD_CONFIG_REMOVED_IN:
         response = with_legacy_config(env, response)
     return JsonResponse(
-        response if version >= _OWN_ALIASES_ONLY_SINCE else with_legacy_aliases(response)
+        response if version >= _USER_ALIASES_ONLY_SINCE else with_legacy_aliases(response)
     )
 
 

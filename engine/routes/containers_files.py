@@ -21,21 +21,21 @@ from engine.routes.envs import Containers
 
 router = APIRouter()
 
-_STAT = "X-Docker-Container-Path-Stat"
+_PATH_STAT_HEADER = "X-Docker-Container-Path-Stat"
 _TAR = "application/x-tar"
 
 
 @router.head("/containers/{ref:path}/archive", response_model=None)
 async def stat_path(ref: str, query: Query, env: Containers) -> Response:
     """Describe a path of a container in a header: 404."""
-    return Response(headers={_STAT: await path_stat(env, ref, query.text("path"))})
+    return Response(headers={_PATH_STAT_HEADER: await path_stat(env, ref, query.text("path"))})
 
 
 @router.get("/containers/{ref:path}/archive", response_model=None)
 async def read_path(ref: str, query: Query, env: Containers) -> Response:
     """Send a path of a container as a tar: 404."""
     stat, chunks = await get_archive(env, ref, query.text("path"))
-    return StreamResponse(chunks, _TAR, headers={_STAT: stat})
+    return StreamResponse(chunks, _TAR, headers={_PATH_STAT_HEADER: stat})
 
 
 @router.put("/containers/{ref:path}/archive", response_model=None)

@@ -102,7 +102,7 @@ async def attach_websocket(request: Request, ref: str, query: Query, env: Contai
 @router.post("/containers/{ref:path}/resize")
 async def resize_container(ref: str, query: Form, env: Containers) -> Response:
     """Set the size of a container's terminal: 409 if it does not run."""
-    await resize(env, ref, *terminal_size(query))
+    await resize(env, ref, *parse_terminal_size(query))
     return EmptyResponse(200)
 
 
@@ -113,7 +113,7 @@ async def container_top(ref: str, query: Query, env: Containers) -> Response:
     return JsonResponse(ContainerTopResponse(Titles=table.titles, Processes=table.rows))
 
 
-def terminal_size(query: Arguments) -> tuple[int, int]:
+def parse_terminal_size(query: Arguments) -> tuple[int, int]:
     """Return height and width in characters. Errors: InvalidArgument when one is missing."""
     for name in ("h", "w"):
         if not query.text(name):

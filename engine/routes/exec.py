@@ -18,12 +18,12 @@ from engine.containers.exec_create import exec_create
 from engine.containers.exec_inspect import exec_inspect
 from engine.containers.exec_resize import exec_resize
 from engine.containers.exec_start import exec_start
-from engine.routes.containers_io import terminal_size
+from engine.routes.containers_io import parse_terminal_size
 from engine.routes.envs import Containers
 
 router = APIRouter()
 
-_ADDED = {"ConsoleSize": (1, 42)}
+_FIELDS_ADDED_IN = {"ConsoleSize": (1, 42)}
 
 CreateBody = Annotated[ExecCreateRequest, body(ExecCreateRequest)]
 StartBody = Annotated[ExecStartRequest, body(ExecStartRequest, optional=True)]
@@ -32,14 +32,14 @@ StartBody = Annotated[ExecStartRequest, body(ExecStartRequest, optional=True)]
 @router.post("/containers/{ref:path}/exec")
 async def create_exec(http: Request, ref: str, request: CreateBody, env: Containers) -> Response:
     """Prepare a command: 400 without one, 409 if the container does not run or is paused."""
-    request, _ = without_newer_fields(request, version_of(http), _ADDED)
+    request, _ = without_newer_fields(request, version_of(http), _FIELDS_ADDED_IN)
     return JsonResponse(ExecCreateResponse(Id=await exec_create(env, ref, request)), status=201)
 
 
 @router.post("/exec/{exec_id}/start")
 async def start_exec(http: Request, exec_id: str, request: StartBody, env: Containers) -> Response:
     """Run a command, detached or on this connection: 409 if it was started before."""
-    request, _ = without_newer_fields(request, version_of(http), _ADDED)
+    request, _ = without_newer_fields(request, version_of(http), _FIELDS_ADDED_IN)
     session = await exec_start(env, exec_id, request)
     if session is None:
         return EmptyResponse(200)
@@ -50,7 +50,7 @@ async def start_exec(http: Request, exec_id: str, request: StartBody, env: Conta
 @router.post("/exec/{exec_id}/resize")
 async def resize_exec(exec_id: str, query: Form, env: Containers) -> Response:
     """Set the size of a command's terminal."""
-    await exec_resize(env, exec_id, *terminal_size(query))
+    await exec_resize(env, exec_id, *parse_terminal_size(query))
     return EmptyResponse(200)
 
 

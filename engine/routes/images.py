@@ -47,8 +47,8 @@ from engine.routes.progress import ProgressFeed, stream_progress
 router = APIRouter()
 
 _TAR = "application/x-tar"
-_FILTER_ARGUMENT_BEFORE = (1, 41)
-_SEVERAL_PLATFORMS_SINCE = (1, 52)
+_FILTER_PARAMETER_REMOVED_IN = (1, 41)
+_MULTIPLE_PLATFORMS_SINCE = (1, 52)
 
 
 @router.get("/images/json")
@@ -58,7 +58,7 @@ async def get_images(request: Request, env: Images, query: Query) -> Response:
     query = query.in_version(version, {"shared-size": (1, 42), "manifests": (1, 47)})
     shared = query.boolean("shared-size")
     filters = query.filters()
-    if version < _FILTER_ARGUMENT_BEFORE and query.text("filter"):
+    if version < _FILTER_PARAMETER_REMOVED_IN and query.text("filter"):
         filters = Filters(
             {**filters, "reference": [*filters.get("reference", ()), query.text("filter")]}
         )
@@ -83,15 +83,15 @@ async def create_image(request: Request, env: Images, query: Query) -> Response:
     if query.text("fromImage"):
         auth = parse_credentials(request.headers.get("x-registry-auth", ""))
         name, tag_, platform = map(query.text, ("fromImage", "tag", "platform"))
-        lines = pull_lines(env, name, tag_, platform, auth)
+        lines = stream_pull(env, name, tag_, platform, auth)
         return StreamResponse(await while_connected(request, lines))
     check_source(query.text("fromSrc"))
     return StreamResponse(
-        await import_lines(env, request.stream(), _parse_import_request(env, query))
+        await stream_import(env, request.stream(), _parse_import_request(env, query))
     )
 
 
-async def pull_lines(
+async def stream_pull(
     env: ImagesEnv, name: str, tag: str, platform: str, auth: AuthConfig | None
 ) -> AsyncIterator[bytes]:
     """Pull an image; return its progress lines."""
@@ -102,7 +102,7 @@ async def pull_lines(
     return await stream_progress(env.clock, fetch)
 
 
-async def import_lines(
+async def stream_import(
     env: ImagesEnv, chunks: AsyncIterator[bytes], request: ImportSpec
 ) -> AsyncIterator[bytes]:
     """Import a tar; return one line with the image's id."""
@@ -128,15 +128,15 @@ def _parse_import_request(env: Images, query: Query) -> ImportSpec:
 async def load_images(request: Request, env: Images, query: Query) -> Response:
     """Load the images of an archive."""
     quiet = query.boolean("quiet", default=True)
-    platform = next(iter(_archive_platforms(request, query)), None)
+    platform = next(iter(_parse_archive_platforms(request, query)), None)
     try:
-        return StreamResponse(await load_lines(env, request.stream(), platform, quiet=quiet))
+        return StreamResponse(await stream_load(env, request.stream(), platform, quiet=quiet))
     except SkepError as error:
         # Clients look for this route's errors in the stream.
         return EncodedJsonResponse(error_line(error.message))
 
 
-async def load_lines(
+async def stream_load(
     env: ImagesEnv, chunks: AsyncIterator[bytes], platform: OciPlatform | None, *, quiet: bool
 ) -> AsyncIterator[bytes]:
     """Load an archive; return its progress lines, unless quiet, and the images' names."""
@@ -153,7 +153,9 @@ async def load_lines(
 @router.get("/images/get")
 async def save_images(request: Request, env: Images, query: Query) -> StreamResponse:
     """Save several images as an archive."""
-    return StreamResponse(save(env, query.texts("names"), _archive_platforms(request, query)), _TAR)
+    return StreamResponse(
+        save(env, query.texts("names"), _parse_archive_platforms(request, query)), _TAR
+    )
 
 
 @router.get("/images/search")
@@ -173,14 +175,14 @@ async def prune_images(env: Images, query: Form) -> JsonResponse:
 @router.get("/images/{name:path}/get")
 async def save_image(name: str, request: Request, env: Images, query: Query) -> StreamResponse:
     """Save one image as an archive."""
-    return StreamResponse(save(env, [name], _archive_platforms(request, query)), _TAR)
+    return StreamResponse(save(env, [name], _parse_archive_platforms(request, query)), _TAR)
 
 
 @router.get("/images/{name:path}/json")
 async def get_image(name: str, request: Request, env: Images, query: Query) -> JsonResponse:
     """Inspect an image."""
     query = query.in_version(version_of(request), {"manifests": (1, 48), "platform": (1, 49)})
-    platform, manifests = _platform(query), query.boolean("manifests")
+    platform, manifests = _parse_first_platform(query), query.boolean("manifests")
     if manifests and platform:
         raise InvalidArgument("conflicting options: manifests and platform options cannot both be "
                               "set")  # fmt: skip
@@ -192,7 +194,7 @@ async def get_image(name: str, request: Request, env: Images, query: Query) -> J
 async def get_history(name: str, request: Request, env: Images, query: Query) -> JsonResponse:
     """Show an image's history."""
     query = query.in_version(version_of(request), {"platform": (1, 48)})
-    return JsonResponse(history(env, name, _platform(query)))
+    return JsonResponse(history(env, name, _parse_first_platform(query)))
 
 
 @router.post("/images/{name:path}/tag")
@@ -207,11 +209,11 @@ async def push_image(name: str, request: Request, env: Images, query: Query) -> 
     """Push an image, or every tag of a repository."""
     auth = parse_credentials(request.headers.get("x-registry-auth", ""))
     query = query.in_version(version_of(request), {"platform": (1, 46)})
-    lines = push_lines(env, name, query.text("tag"), _platform(query), auth)
+    lines = stream_push(env, name, query.text("tag"), _parse_first_platform(query), auth)
     return StreamResponse(await lines)
 
 
-async def push_lines(
+async def stream_push(
     env: ImagesEnv, name: str, tag: str, platform: OciPlatform | None, auth: AuthConfig | None
 ) -> AsyncIterator[bytes]:
     """Push an image; return its progress lines."""
@@ -226,21 +228,21 @@ async def push_lines(
 async def remove_image(name: str, request: Request, env: Images, query: Query) -> JsonResponse:
     """Remove an image, or one of its names."""
     query = query.in_version(version_of(request), {"platforms": (1, 50)})
-    platforms = _platforms(query, "platforms")
+    platforms = _parse_platforms(query, "platforms")
     return JsonResponse(await remove(env, name, force=query.boolean("force"), platforms=platforms))
 
 
-def _platform(query: Query) -> OciPlatform | None:
+def _parse_first_platform(query: Query) -> OciPlatform | None:
     """Return the `platform` argument. Errors: InvalidArgument."""
-    platforms = _platforms(query)
+    platforms = _parse_platforms(query)
     return platforms[0] if platforms else None
 
 
-def _archive_platforms(request: Request, query: Query) -> list[OciPlatform]:
+def _parse_archive_platforms(request: Request, query: Query) -> list[OciPlatform]:
     """Return the platforms to save or load. Errors: InvalidArgument."""
     version = version_of(request)
-    platforms = _platforms(query.in_version(version, {"platform": (1, 48)}))
-    if len(platforms) > 1 and version < _SEVERAL_PLATFORMS_SINCE:
+    platforms = _parse_platforms(query.in_version(version, {"platform": (1, 48)}))
+    if len(platforms) > 1 and version < _MULTIPLE_PLATFORMS_SINCE:
         raise InvalidArgument(
             "multiple platform parameters are not supported in this API version; "
             "use API version 1.52 or later"
@@ -248,7 +250,7 @@ def _archive_platforms(request: Request, query: Query) -> list[OciPlatform]:
     return platforms
 
 
-def _platforms(query: Query, name: str = "platform") -> list[OciPlatform]:
+def _parse_platforms(query: Query, name: str = "platform") -> list[OciPlatform]:
     """Return all arguments of one name, parsed as JSON. Errors: InvalidArgument."""
     return [_decode_platform(text) for text in query.texts(name) if text]
 

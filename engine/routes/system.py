@@ -25,9 +25,9 @@ _PING_HEADERS = (
     b"Swarm: %b\r\n"
 )
 _IMAGE_CREATE_SINCE = (1, 46)
-_LEGACY_UNTIL = (1, 52)
-_SEQUENCE = "application/json-seq"
-_STREAM_TYPES = ("application/jsonl", "application/x-ndjson", _SEQUENCE)
+_LEGACY_FORMATS_REMOVED_IN = (1, 52)
+_JSON_SEQ = "application/json-seq"
+_STREAM_TYPES = ("application/jsonl", "application/x-ndjson", _JSON_SEQ)
 
 
 async def ping(request: Request) -> Response:
@@ -59,7 +59,7 @@ async def get_info(request: Request, env: System) -> JsonResponse:
 @router.get("/events")
 async def get_events(request: Request, env: System, query: Query) -> StreamResponse:
     """Stream events as JSON lines."""
-    is_legacy = version_of(request) < _LEGACY_UNTIL
+    is_legacy = version_of(request) < _LEGACY_FORMATS_REMOVED_IN
     accepted = request.headers.get("accept", "")
     default_type = "application/json" if is_legacy else _STREAM_TYPES[0]
     media_type = next(
@@ -70,7 +70,7 @@ async def get_events(request: Request, env: System, query: Query) -> StreamRespo
         until_ns=query.timestamp_ns("until"),
         filters=query.filters(),
         legacy=is_legacy,
-        is_sequence=media_type == _SEQUENCE,
+        is_sequence=media_type == _JSON_SEQ,
         hides_image_create=version_of(request) < _IMAGE_CREATE_SINCE,
     )
     return StreamResponse(EventStream(env.events, env.clock, event_query), media_type)
@@ -81,6 +81,6 @@ async def get_disk_usage(request: Request, env: System, query: Query) -> JsonRes
     """Return the disk usage of objects."""
     kinds = query.texts("type")
     version = version_of(request)
-    if version < _LEGACY_UNTIL:
+    if version < _LEGACY_FORMATS_REMOVED_IN:
         return JsonResponse(await legacy_disk_usage(env, kinds, version))
     return JsonResponse(await disk_usage(env, kinds, version, is_verbose=query.boolean("verbose")))

@@ -15,11 +15,11 @@ from api.http.bodies import JsonResponse
 
 router = APIRouter()
 
-_PLUGINS = (
+_NO_PLUGINS_MESSAGE = (
     "this engine has no plugins: its volume, network and log drivers are built in, "
     "and `docker info` lists them"
 )
-_ATTESTATIONS = "this engine does not show attestations of images"
+_NO_ATTESTATIONS_MESSAGE = "this engine does not show attestations of images"
 
 
 @router.get("/plugins", response_model=None)
@@ -48,9 +48,9 @@ async def find_plugin(name: str) -> Response:
 
 
 for _method, _path, _reason in (
-    ("GET", "/images/{name:path}/attestations", _ATTESTATIONS),
-    ("GET", "/plugins/privileges", _PLUGINS),
-    ("POST", "/plugins/pull", _PLUGINS),
-    ("POST", "/plugins/create", _PLUGINS),
+    ("GET", "/images/{name:path}/attestations", _NO_ATTESTATIONS_MESSAGE),
+    ("GET", "/plugins/privileges", _NO_PLUGINS_MESSAGE),
+    ("POST", "/plugins/pull", _NO_PLUGINS_MESSAGE),
+    ("POST", "/plugins/create", _NO_PLUGINS_MESSAGE),
 ):
     router.add_api_route(_path, _unsupported_route(_reason), methods=[_method], response_model=None)

@@ -22,7 +22,7 @@ from engine.volumes.remove import remove
 
 router = APIRouter()
 
-_ANONYMOUS_SINCE = (1, 42)
+_PRUNE_ANONYMOUS_ONLY_SINCE = (1, 42)
 
 
 class NotAManager(Unavailable):
@@ -62,8 +62,8 @@ async def create_volume(
 @router.post("/volumes/prune")
 async def prune_volumes(request: Request, env: Volumes, query: Form) -> JsonResponse:
     """Remove unused volumes: all of them before API 1.42, only anonymous ones from there on."""
-    is_all = version_of(request) < _ANONYMOUS_SINCE
-    return JsonResponse(await prune(env, query.filters(), is_all=is_all))
+    all_by_default = version_of(request) < _PRUNE_ANONYMOUS_ONLY_SINCE
+    return JsonResponse(await prune(env, query.filters(), all_by_default=all_by_default))
 
 
 @router.get("/volumes/{name:path}")

@@ -11,8 +11,8 @@ from api.errors import InvalidArgument
 from api.types.system import LegacyDataUsage, SystemDataUsage, UsageGroup
 from engine.system.env import SystemEnv, Usage, UsageKind, Version
 
-_BUILDER_SIZE_UNTIL = (1, 42)
-_TYPES_SINCE = (1, 42)
+_BUILDER_SIZE_REMOVED_IN = (1, 42)
+_TYPE_FILTER_SINCE = (1, 42)
 _KINDS: tuple[UsageKind, ...] = ("container", "image", "volume", "build-cache")
 
 
@@ -52,7 +52,7 @@ async def legacy_disk_usage(
 ) -> LegacyDataUsage:
     """Return the objects with their sizes, in the form of API versions before 1.52."""
     return _to_legacy(
-        await _gather_usages(env, kinds if version >= _TYPES_SINCE else (), version), version
+        await _gather_usages(env, kinds if version >= _TYPE_FILTER_SINCE else (), version), version
     )
 
 
@@ -68,7 +68,7 @@ def _to_legacy(by_kind: Mapping[UsageKind, Usage], version: Version) -> LegacyDa
         Containers=items("container"),
         Volumes=items("volume"),
         BuildCache=items("build-cache"),
-        BuilderSize=0 if version < _BUILDER_SIZE_UNTIL else UNSET,
+        BuilderSize=0 if version < _BUILDER_SIZE_REMOVED_IN else UNSET,
     )
 
 

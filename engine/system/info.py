@@ -22,7 +22,7 @@ from api.types.system import (
     SystemInfo,
 )
 from api.versions import DOCKER_RELEASE, Version
-from engine.core.images.registry_endpoints import is_range
+from engine.core.images.registry_endpoints import is_cidr
 from engine.core.logs.log_options import DRIVERS as LOG_DRIVERS
 from engine.core.networks.network_options import DRIVERS as NETWORK_DRIVERS
 from engine.ports.host import HostInfo
@@ -43,7 +43,7 @@ _PLUGINS = PluginsInfo(
 _SECURITY_OPTION_PAIRS_SINCE = (1, 25)
 _RUNTIME_STATUS_SINCE = (1, 44)
 _FIREWALL_SINCE = (1, 49)
-_OLD_FIELDS_REMOVED_SINCE = (1, 50)
+_DEPRECATED_FIELDS_REMOVED_IN = (1, 50)
 
 
 def for_api_version(system_info: SystemInfo, version: Version) -> SystemInfo:
@@ -57,10 +57,14 @@ def for_api_version(system_info: SystemInfo, version: Version) -> SystemInfo:
         system_info = without_runtime_status(system_info)
     if version < _FIREWALL_SINCE:
         system_info = replace(system_info, FirewallBackend=UNSET)
-    return _with_old_fields(system_info) if version < _OLD_FIELDS_REMOVED_SINCE else system_info
+    return (
+        _with_deprecated_fields(system_info)
+        if version < _DEPRECATED_FIELDS_REMOVED_IN
+        else system_info
+    )
 
 
-def _with_old_fields(system_info: SystemInfo) -> SystemInfo:
+def _with_deprecated_fields(system_info: SystemInfo) -> SystemInfo:
     """Add the fields that API 1.50 removed."""
     commits = {
         name: replace(commit, Expected=commit.ID)
@@ -180,7 +184,7 @@ def _registry_config(settings: Settings) -> RegistryServiceConfig:
     indexes = {"docker.io": IndexInfo("docker.io", mirrors, Secure=True, Official=True)}
     networks = list(_LOCAL_REGISTRIES)
     for registry in settings.insecure_registries:
-        if is_range(registry):
+        if is_cidr(registry):
             networks.append(registry)
         else:
             indexes[registry] = IndexInfo(registry, [], Secure=False, Official=False)

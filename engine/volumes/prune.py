@@ -1,4 +1,4 @@
-"""Remove the volumes that no container uses."""
+"""Remove unused volumes (`docker volume prune`)."""
 
 from __future__ import annotations
 
@@ -11,14 +11,18 @@ from engine.volumes.env import VolumesEnv
 from engine.volumes.remove import remove
 
 
-async def prune(env: VolumesEnv, filters: Filters, *, is_all: bool = False) -> VolumesPruneResponse:
-    """Remove unused anonymous volumes; with the filter `all` or `is_all`, all unused ones.
+async def prune(
+    env: VolumesEnv, filters: Filters, *, all_by_default: bool = False
+) -> VolumesPruneResponse:
+    """Remove unused anonymous volumes, and with the filter `all` unused named volumes too.
 
-    API versions before 1.42 set `is_all`. A volume that a container acquires meanwhile is kept.
+    `all_by_default` is the default of that filter, which is true before API 1.42. A volume that a
+    container acquires during the prune is kept.
+
     Errors:  InvalidFilter.
     """
     filters.check(PRUNE_KEYS)
-    includes_named = filters.flag("all") or (is_all and "all" not in filters)
+    includes_named = filters.flag("all") or (all_by_default and "all" not in filters)
     removed: list[str] = []
     freed = 0
     for record in env.store.all():

@@ -530,7 +530,7 @@ class Daemon:
                 snapshotter=_Snapshotter(machine),
                 events=self.events,
                 clock=machine.clock,
-                uses=image_uses(self.store),
+                container_image_refs=image_uses(self.store),
                 platform=OciPlatform(os="linux", architecture="amd64"),
             ),
         )

@@ -28,7 +28,7 @@ from engine.core.images.digest import algorithm_of, hex_of
 from process.tasks import cancel, finish_in_thread
 
 _CHUNK = 1 << 20
-_CATCH_UP_S = 0.05
+_HASH_POLL_INTERVAL_S = 0.05
 _ALGORITHMS = tuple(DIGEST_HEX_LENGTHS)
 
 
@@ -133,7 +133,7 @@ class FileBlobStore:
         temporary = self._incoming / secrets.token_hex(8)
         try:
             with await asyncio.to_thread(temporary.open, "xb+", 0) as file:
-                actual, total = await _hash_growing(file.fileno(), write(file.fileno()))
+                actual, total = await _hash_while_writing(file.fileno(), write(file.fileno()))
             await finish_in_thread(temporary.rename, self.path(actual))
         except OSError as error:
             raise storage_error(error) from error
@@ -262,7 +262,7 @@ def _write_plain(path: Path, read: Callable[[int], bytes]) -> tuple[str, int]:
     return f"sha256:{hasher.hexdigest()}", total
 
 
-async def _hash_growing(file: int, write_task: Awaitable[None]) -> tuple[str, int]:
+async def _hash_while_writing(file: int, write_task: Awaitable[None]) -> tuple[str, int]:
     """Return digest and size of a file, hashed in another thread while it is written."""
     algorithm = algorithm_of(None)
     hasher, total = hashlib.new(algorithm), 0
@@ -276,7 +276,7 @@ async def _hash_growing(file: int, write_task: Awaitable[None]) -> tuple[str, in
 
     writer = asyncio.ensure_future(write_task)
     try:
-        while not (await asyncio.wait([writer], timeout=_CATCH_UP_S))[0]:
+        while not (await asyncio.wait([writer], timeout=_HASH_POLL_INTERVAL_S))[0]:
             total = await finish_in_thread(catch_up, total)
         writer.result()
         total = await finish_in_thread(catch_up, total)

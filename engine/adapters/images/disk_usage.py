@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 
-def usage_of(top: Path) -> int:
+def measure_usage(top: Path) -> int:
     """Return the total size of the files under a directory; hard links count once."""
     seen: set[int] = set()
     total = 0

@@ -46,7 +46,7 @@ class GzipStream:
         with await asyncio.to_thread(self._path.open, "rb", 0) as file:
             pending: deque[asyncio.Task[tuple[bytes, int]]] = deque()
             window, crc, total, consumed, is_eof = b"", 0, 0, 0, False
-            yield await self._account(_HEADER)
+            yield await self._record_output(_HEADER)
             try:
                 while pending or not is_eof:
                     while not is_eof and len(pending) < _MAX_PARALLEL:
@@ -58,14 +58,14 @@ class GzipStream:
                         window = block[-_WINDOW:]
                     chunk, count = await pending.popleft()
                     consumed += count
-                    yield await self._account(chunk)
+                    yield await self._record_output(chunk)
                     self._progress(consumed)
             finally:
                 for task in pending:
                     task.cancel()
-            yield await self._account(struct.pack("<II", crc, total & 0xFFFFFFFF))
+            yield await self._record_output(struct.pack("<II", crc, total & 0xFFFFFFFF))
 
-    async def _account(self, chunk: bytes) -> bytes:
+    async def _record_output(self, chunk: bytes) -> bytes:
         self.size += len(chunk)
         await asyncio.to_thread(self._hasher.update, chunk)
         return chunk

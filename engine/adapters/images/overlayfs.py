@@ -32,7 +32,7 @@ import structlog
 from api.errors import Internal, InvalidArgument, NotFound, SkepError
 from engine.adapters.ext4_topdir import set_topdir_flag
 from engine.adapters.images import docker_layout
-from engine.adapters.images.disk_usage import usage_of
+from engine.adapters.images.disk_usage import measure_usage
 from engine.adapters.images.rootfs_directory import allow_traversal, stage_rootfs
 from engine.adapters.images.unlisted import has_inherited, inherit_attributes
 from engine.adapters.images.unpack_process import UnpackProcesses
@@ -104,7 +104,7 @@ class OverlaySnapshotter:
         progress: Callable[[int], None] | None = None,
     ) -> Layer:
         """Unpack a blob in a process of its own; the layer appears whole or not at all."""
-        staging = staging_in(self._layers)
+        staging = new_staging_path(self._layers)
         try:
             await self._run(_create_staging, staging, self._owner)
             unpacked = await self._processes.unpack(
@@ -133,7 +133,7 @@ class OverlaySnapshotter:
 
     async def prepare(self, container_id: str, chain_ids: Sequence[str]) -> None:
         """Create a rootfs: an empty writable layer over these layers, base first."""
-        links = [self._link(chain) for chain in reversed(chain_ids)]
+        links = [self._get_link(chain) for chain in reversed(chain_ids)]
         await self._prepare(container_id, links, [_DOCKERENV], durable=True)
 
     async def mount(self, container_id: str) -> Path:
@@ -147,13 +147,13 @@ class OverlaySnapshotter:
 
     async def hold(self, container_id: str, chain_ids: Sequence[str]) -> None:
         """Protect additional layers that a container mounts, until its rootfs is removed."""
-        links = [self._link(chain) for chain in chain_ids]
+        links = [self._get_link(chain) for chain in chain_ids]
         self._views[container_id] = links
         await self._run(self._write_views, container_id, links)
 
     async def mount_view(self, chain_ids: Sequence[str], target: Path) -> None:
         """Mount layers, base first, read-only on an empty directory. Errors: NotFound."""
-        links = [self._link(chain_id) for chain_id in reversed(chain_ids)]
+        links = [self._get_link(chain_id) for chain_id in reversed(chain_ids)]
         await self._inherit_attributes(links)
         await self._run(self._mount_view, links, target)
 
@@ -193,7 +193,7 @@ class OverlaySnapshotter:
 
     async def usage(self, container_id: str) -> int:
         """Return the size of the writable layer in bytes."""
-        return await self._run(usage_of, self._roots / container_id / "upper")
+        return await self._run(measure_usage, self._roots / container_id / "upper")
 
     def container_ids(self) -> set[str]:
         """Return the containers that have a writable layer on disk."""
@@ -309,7 +309,7 @@ class OverlaySnapshotter:
     def _create_rootfs(
         self, container_id: str, links: Sequence[str], marker_files: Sequence[str], durable: bool
     ) -> None:
-        staging = staging_in(self._roots)
+        staging = new_staging_path(self._roots)
         try:
             stage_rootfs(staging, links, marker_files, self._owner)
             if _DOCKERENV in marker_files:  # a container's rootfs, not a build step's
@@ -331,13 +331,13 @@ class OverlaySnapshotter:
         links = self._rootfs_links.get(container_id)
         if links is None:
             raise NotFound(f"container {container_id} has no writable tree")
-        lower = ":".join(f"l/{link}" for link in links) or self._empty()
+        lower = ":".join(f"l/{link}" for link in links) or self._ensure_empty_layer()
         base = f"../roots/{container_id}"
         data = f"lowerdir={lower},upperdir={base}/upper,workdir={base}/work{self._options}"
         with self._rename_lock:
             mount("overlay", merged, "overlay", 0, data)
 
-    def _link(self, chain_id: str) -> str:
+    def _get_link(self, chain_id: str) -> str:
         if chain_id not in self._link_by_chain:
             raise NotFound(f"layer {chain_id} does not exist")
         return self._link_by_chain[chain_id]
@@ -347,12 +347,12 @@ class OverlaySnapshotter:
 
     def _mount_view(self, links: Sequence[str], target: Path) -> None:
         # Without a writable directory overlayfs needs at least two lower ones.
-        lower = ":".join([*(f"l/{link}" for link in links), self._empty()])
+        lower = ":".join([*(f"l/{link}" for link in links), self._ensure_empty_layer()])
         if links:
             with self._rename_lock:
                 mount("overlay", target, "overlay", MS_RDONLY, f"lowerdir={lower}{self._options}")
 
-    def _empty(self) -> str:
+    def _ensure_empty_layer(self) -> str:
         empty = self._layers / "empty"
         # Concurrent build steps may both be the first to need it.
         empty.mkdir(mode=0o755, exist_ok=True)
@@ -403,7 +403,7 @@ def _read_links(file: Path) -> list[str]:
     return file.read_text().split() if file.is_file() else []
 
 
-def staging_in(directory: Path) -> Path:
+def new_staging_path(directory: Path) -> Path:
     """Return a new path for an unfinished directory, which `sweep` deletes after a crash."""
     return directory / f"{_STAGING}{secrets.token_hex(8)}"
 

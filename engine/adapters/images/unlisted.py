@@ -20,8 +20,8 @@ from engine.adapters.openat2 import open_in_root
 from engine.adapters.tree_copy import copy_metadata
 
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY
-_ABSENT = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENAMETOOLONG})
-_MODE = 0o755
+_NOT_FOUND_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENAMETOOLONG})
+_IMPLICIT_DIRECTORY_MODE = 0o755
 _CHUNK = 1 << 16
 
 
@@ -88,7 +88,7 @@ def _open_directory(root: int, name: str) -> int | None:
     try:
         return open_in_root(root, name, _DIRECTORY)
     except OSError as error:
-        if error.errno in _ABSENT:
+        if error.errno in _NOT_FOUND_ERRNOS:
             return None
         raise
 
@@ -103,7 +103,7 @@ def _find_unlisted(tree: Path, owner: tuple[int, int]) -> Iterator[bytes]:
     pending = [top]
     while pending:
         for path, info in _subdirectories(pending.pop()):
-            is_plain = stat.S_IMODE(info.st_mode) == _MODE and owner == (
+            is_plain = stat.S_IMODE(info.st_mode) == _IMPLICIT_DIRECTORY_MODE and owner == (
                 info.st_uid,
                 info.st_gid,
             )

@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 
 from api.errors import Internal, InvalidArgument, SkepError, Unsupported
-from engine.adapters.unpacking.source import compression
+from engine.adapters.unpacking.source import detect_compression
 from engine.adapters.worker_launcher import (
     ProcessRunner,
     find_package_path,
@@ -83,7 +83,7 @@ def _unpack(
     result = None
     with blob.open("rb", 0) as file:
         is_canonical = len(blob.name) == _CANONICAL_DIGITS
-        is_plain = is_canonical and compression(os.pread(file.fileno(), 6, 0)) == ""
+        is_plain = is_canonical and detect_compression(os.pread(file.fileno(), 6, 0)) == ""
         command = worker_command("unpack", *arguments, "0" if is_plain else "1")
         with runner.spawn(command, stdin=file) as process:
             assert process.stdout is not None

@@ -24,7 +24,7 @@ from engine.core.images.auth import (
     parse_challenges,
     read_token,
     refresh_form,
-    scopes_of,
+    select_scopes,
     token_query,
 )
 from engine.core.images.registry_endpoints import RegistryEndpoint
@@ -72,10 +72,10 @@ class Authorizer:
         challenges = {
             challenge.scheme: challenge for challenge in reversed(parse_challenges(headers))
         }
-        life_s = float("inf")
+        ttl_s = float("inf")
         if (bearer := challenges.get("bearer")) and bearer.parameters.get("realm"):
             token = await self._fetch_token(endpoint, bearer, scope, auth)
-            header, life_s = f"Bearer {token.value}", token.life_s - _EXPIRY_MARGIN_S
+            header, ttl_s = f"Bearer {token.value}", token.ttl_s - _EXPIRY_MARGIN_S
         elif "basic" in challenges:
             credentials = await auth.provider.login() if isinstance(auth, DelegatedAuth) else auth
             if credentials is None or not credentials.username:
@@ -83,7 +83,7 @@ class Authorizer:
             header = basic_auth_header(credentials)
         else:
             raise NotLoggedIn("unauthorized: authentication required")
-        self._headers.put(_cache_key(endpoint, scope, auth), header, life_s)
+        self._headers.put(_cache_key(endpoint, scope, auth), header, ttl_s)
         return header
 
     async def fetch_identity_token(
@@ -109,7 +109,7 @@ class Authorizer:
         check_realm(realm, endpoint.url, may_be_plain=not endpoint.verify)
         if isinstance(auth, DelegatedAuth):
             service = challenge.parameters.get("service", "")
-            return await auth.provider.token(realm, service, scopes_of(challenge, scope))
+            return await auth.provider.token(realm, service, select_scopes(challenge, scope))
         parts = urlsplit(realm)
         headers: Mapping[str, str] = {}
         form: Mapping[str, str] | None = None

@@ -21,7 +21,7 @@ log = structlog.get_logger(__name__)
 
 ROOTS = (Path("/etc/skep/certs.d"), Path("/etc/docker/certs.d"))
 
-_Stamp = tuple[tuple[str, int], ...]
+_FileMtimes = tuple[tuple[str, int], ...]
 
 
 class UnusableCertificate(Internal):
@@ -33,7 +33,7 @@ class RegistryCertificates:
 
     def __init__(self, roots: Sequence[Path]) -> None:
         self._roots = roots
-        self._contexts: dict[tuple[str, bool], tuple[_Stamp, ssl.SSLContext]] = {}
+        self._contexts: dict[tuple[str, bool], tuple[_FileMtimes, ssl.SSLContext]] = {}
 
     async def context_for(self, host: str, *, verify: bool) -> ssl.SSLContext:
         """Return the context for `host:port`, shared by all hosts without their own files.
@@ -47,14 +47,14 @@ class RegistryCertificates:
         if not files:
             host = ""
         try:
-            stamp = tuple((str(file), file.stat().st_mtime_ns) for file in files)
+            mtimes = tuple((str(file), file.stat().st_mtime_ns) for file in files)
         except OSError as error:
             raise UnusableCertificate(f"{error.filename}: {error.strerror}") from error
         cached = self._contexts.get((host, verify))
-        if cached is not None and cached[0] == stamp:
+        if cached is not None and cached[0] == mtimes:
             return cached[1]
         context = _create_context(files, verify=verify)
-        self._contexts[host, verify] = (stamp, context)
+        self._contexts[host, verify] = (mtimes, context)
         return context
 
     def _files(self, host: str) -> list[Path]:

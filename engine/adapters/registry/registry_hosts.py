@@ -8,7 +8,12 @@ import structlog
 
 from api.references import DEFAULT_DOMAIN
 from engine.adapters.ttl_cache import TtlCache
-from engine.core.images.registry_endpoints import RegistryEndpoint, endpoints, hosts, is_insecure
+from engine.core.images.registry_endpoints import (
+    RegistryEndpoint,
+    is_insecure,
+    list_endpoints,
+    list_hosts,
+)
 from engine.settings import LiveSettings
 
 log = structlog.get_logger(__name__)
@@ -28,7 +33,7 @@ class RegistryHosts:
         self._last_working: dict[str, RegistryEndpoint] = {}
         self._failed: TtlCache[str, bool] = TtlCache(_FAILURE_TTL_S)
 
-    async def of(self, domain: str, *, mirrors: bool = True) -> list[RegistryEndpoint]:
+    async def get_endpoints(self, domain: str, *, mirrors: bool = True) -> list[RegistryEndpoint]:
         """Return the endpoints to try: mirrors, then the last working endpoint or else all."""
         current = self._settings.current
         usable_mirrors = [
@@ -38,19 +43,21 @@ class RegistryHosts:
         ]
         insecure = [
             host
-            for host in hosts(domain, usable_mirrors)
+            for host in list_hosts(domain, usable_mirrors)
             if await self._is_insecure(host, current.insecure_registries)
         ]
-        candidates = endpoints(domain, insecure, usable_mirrors)
+        candidates = list_endpoints(domain, insecure, usable_mirrors)
         last_working = self._last_working.get(domain)
         if last_working in candidates:
             return [endpoint for endpoint in candidates if endpoint.is_mirror] + [last_working]
         return candidates
 
-    async def for_search(self, domain: str) -> list[RegistryEndpoint]:
+    async def get_search_endpoints(self, domain: str) -> list[RegistryEndpoint]:
         """Return the endpoints for a search: Docker Hub has a separate host for it."""
         return (
-            [RegistryEndpoint(_HUB_SEARCH)] if domain == DEFAULT_DOMAIN else await self.of(domain)
+            [RegistryEndpoint(_HUB_SEARCH)]
+            if domain == DEFAULT_DOMAIN
+            else await self.get_endpoints(domain)
         )
 
     def is_last_working(self, domain: str, endpoint: RegistryEndpoint) -> bool:

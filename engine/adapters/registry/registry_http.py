@@ -23,7 +23,7 @@ from engine.core.images.auth import basic_auth_header, registry_domain
 from engine.core.images.digest import algorithm_of, digest_of
 from engine.core.images.link_header import next_query
 from engine.core.images.manifest import MAX_MANIFEST_BYTES, Descriptor
-from engine.core.images.media_types import ACCEPTED_MANIFESTS, bare_type
+from engine.core.images.media_types import ACCEPTED_MANIFESTS, parse_media_type
 from engine.core.images.registry_endpoints import RegistryEndpoint
 from engine.core.images.registry_errors import (
     LoginFailed,
@@ -73,7 +73,7 @@ class HttpRegistry:
             reference, f"manifests/{tag_or_digest}", auth, headers
         ) as response:
             document = await read_limited(response, MAX_MANIFEST_BYTES, "image manifest")
-            media_type = bare_type(response.headers.get("Content-Type", ""))
+            media_type = parse_media_type(response.headers.get("Content-Type", ""))
         digest = digest_of(document, algorithm_of(reference.digest))
         if reference.digest and digest != reference.digest:
             raise InvalidArgument(f"manifest verification failed for digest {reference.digest}")
@@ -141,7 +141,7 @@ class HttpRegistry:
     async def search(self, domain: str, query: str, auth: AuthConfig | None) -> list[SearchResult]:
         """Implement `Registry.search`."""
         failure: RegistryUnreachable | None = None
-        for endpoint in await self._requests.hosts.for_search(domain):
+        for endpoint in await self._requests.hosts.get_search_endpoints(domain):
             url = f"{endpoint.url}/v1/search?{query}"
             headers = {"Authorization": basic_auth_header(auth)} if auth and auth.username else {}
             try:
@@ -166,7 +166,7 @@ class HttpRegistry:
         """Implement `Registry.login`."""
         domain = parse_normalized(f"{registry_domain(auth.serveraddress)}/x").domain
         failure: RegistryUnreachable | None = None
-        for endpoint in await self._requests.hosts.of(domain, mirrors=False):
+        for endpoint in await self._requests.hosts.get_endpoints(domain, mirrors=False):
             url = f"{endpoint.url}/v2/"
             try:
                 return await self._login(endpoint, url, auth)

@@ -84,7 +84,7 @@ class RegistryRequests:
         request = RegistryRequest(
             "GET", path, scope, {HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT}, headers
         )
-        for endpoint in await self.hosts.of(reference.domain):
+        for endpoint in await self.hosts.get_endpoints(reference.domain):
             try:
                 response = await self._read(endpoint, reference, request, auth)
             except RegistryUnreachable as error:
@@ -140,7 +140,7 @@ class RegistryRequests:
     async def _push_endpoint(self, domain: str) -> RegistryEndpoint:
         """Return the registry's first endpoint that responds at all."""
         failure: SkepError | None = None
-        for endpoint in await self.hosts.of(domain, mirrors=False):
+        for endpoint in await self.hosts.get_endpoints(domain, mirrors=False):
             try:
                 if not self.hosts.is_last_working(domain, endpoint):
                     await self._fetch_challenges(endpoint)

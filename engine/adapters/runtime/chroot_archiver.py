@@ -25,7 +25,7 @@ from engine.adapters.trees.extract import extract
 from engine.adapters.trees.pack import Packer
 from engine.adapters.trees.tarwriter import MemoryOutput, SizeLimitExceeded
 from engine.adapters.trees.worker import NAMESPACE_PREFIX, chroot_into, format_error
-from engine.adapters.unpacking.source import StreamSource, compression
+from engine.adapters.unpacking.source import StreamSource, detect_compression
 from engine.adapters.worker_launcher import (
     find_package_path,
     parse_worker_error,
@@ -100,7 +100,11 @@ class ChrootArchiver:
         head = await _read_head(chunks)
         error: str | None
         needs_user_namespace = isinstance(view, RunningRootfs) and view.ids is not None
-        if len(head) <= _MAX_THREAD_BYTES and compression(head) == "" and not needs_user_namespace:
+        if (
+            len(head) <= _MAX_THREAD_BYTES
+            and detect_compression(head) == ""
+            and not needs_user_namespace
+        ):
             opened, error = await self._run_in_rootfs(
                 view, request.path, lambda: _extract_small(request, head, view.ids)
             )

@@ -47,7 +47,7 @@ def extract(
             _check_kind(path, entry)
         if owner is not None:
             entry.uid, entry.gid = owner
-        target.place(path, entry)
+        target.create_entry(path, entry)
     target.finish()
     source.drain()
 

@@ -94,7 +94,7 @@ def _extract(ids: str, root: str, path: str, no_overwrite: str, owner: str, zstd
     head = b""
     while len(head) < 6 and (more := os.read(0, source.CHUNK)):
         head += more
-    source.load_decompressor(source.compression(head), zstd)
+    source.load_decompressor(source.detect_compression(head), zstd)
     resource.setrlimit(resource.RLIMIT_DATA, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
     if ids.startswith(NAMESPACE_PREFIX):
         _become_root_of(int(ids.removeprefix(NAMESPACE_PREFIX)))

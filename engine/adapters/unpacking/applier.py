@@ -71,7 +71,7 @@ class LayerApplier:
                 self._map_owner(entry)
                 self._create_directory(path, entry)
         else:
-            self.place(path, entry)
+            self.create_entry(path, entry)
 
     def finish(self) -> None:
         """Set the directories' times, which the creation of their content has changed.
@@ -93,7 +93,7 @@ class LayerApplier:
             if not any(ancestor in self._opaque for ancestor in _ancestors(path)):
                 yield path
 
-    def place(self, path: bytes, entry: TarEntry) -> None:
+    def create_entry(self, path: bytes, entry: TarEntry) -> None:
         """Create one entry at a clean path, even if its name has a special meaning in layers."""
         self._map_owner(entry)
         try:

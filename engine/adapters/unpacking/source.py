@@ -92,11 +92,11 @@ class StreamSource:
         """Return `count` bytes, or fewer at the end."""
         if len(self._chunk) >= count:
             return self._take(count).tobytes()
-        return b"".join(self._pieces(count))
+        return b"".join(self._take_slices(count))
 
     def skip(self, count: int) -> None:
         """Skip `count` bytes."""
-        if sum(len(piece) for piece in self._pieces(count)) < count:
+        if sum(len(view) for view in self._take_slices(count)) < count:
             raise TarError(_UNEXPECTED_EOF)
 
     def tell(self) -> int:
@@ -106,12 +106,12 @@ class StreamSource:
     def copy_to(self, fd: int, count: int, digest: _Hash | None = None) -> None:
         """Write exactly `count` bytes to a file; `digest` gets them too."""
         remaining = count
-        for piece in self._pieces(count):
-            remaining -= len(piece)
+        for view in self._take_slices(count):
+            remaining -= len(view)
             if digest is not None:
-                digest.update(piece)
-            while piece:
-                piece = piece[os.write(fd, piece) :]  # noqa: PLW2901 the rest of a short write
+                digest.update(view)
+            while view:
+                view = view[os.write(fd, view) :]  # noqa: PLW2901 the rest of a short write
         if remaining:
             raise TarError(_UNEXPECTED_EOF)
 
@@ -121,17 +121,17 @@ class StreamSource:
         while self._fill():
             self._chunk = memoryview(b"")
 
-    def _pieces(self, count: int) -> Iterator[memoryview]:
+    def _take_slices(self, count: int) -> Iterator[memoryview]:
         while count and (self._chunk or self._fill()):
-            piece = self._take(min(count, len(self._chunk)))
-            count -= len(piece)
-            yield piece
+            view = self._take(min(count, len(self._chunk)))
+            count -= len(view)
+            yield view
 
     def _take(self, count: int) -> memoryview:
-        piece = self._chunk[:count]
+        view = self._chunk[:count]
         self._chunk = self._chunk[count:]
         self._position += count
-        return piece
+        return view
 
     def _fill(self) -> bool:
         for chunk in self._chunks:
@@ -143,7 +143,7 @@ class StreamSource:
         return False
 
 
-def compression(head: bytes) -> str:
+def detect_compression(head: bytes) -> str:
     """Return the compression of a stream by its first bytes: gzip, zstd, bzip2, xz or ""."""
     if head.startswith(b"\x1f\x8b\x08"):
         return "gzip"
@@ -174,7 +174,7 @@ def decompressed(read: Callable[[int], bytes], zstd_path: str = "") -> Iterator[
     head = b""
     while len(head) < 6 and (more := read(CHUNK)):
         head += more
-    kind = compression(head)
+    kind = detect_compression(head)
     if kind == "":
         yield head
         while chunk := read(CHUNK):

@@ -25,12 +25,12 @@ if TYPE_CHECKING:
     from engine.adapters.unpacking.source import MappedFileSource, StreamSource
 
 _PROGRESS_BYTES = 8 << 20
-_MEMORY_BYTES = 1 << 30
-_INVALID = frozenset((
+_MAX_MEMORY_BYTES = 1 << 30
+_INVALID_LAYER_ERRNOS = frozenset((
     errno.ENAMETOOLONG, errno.ENOTDIR, errno.ELOOP, errno.EISDIR, errno.EINVAL, errno.EFBIG,
     errno.ENOENT, errno.EEXIST, errno.EMLINK, errno.ENOTEMPTY, errno.EILSEQ, errno.EOVERFLOW,
 ))  # fmt: skip
-_SPACE = frozenset((errno.ENOSPC, errno.EDQUOT))
+_NO_SPACE_ERRNOS = frozenset((errno.ENOSPC, errno.EDQUOT))
 
 
 def send(**fields: object) -> None:
@@ -49,9 +49,9 @@ def main(arguments: list[str]) -> str | None:
     from engine.adapters.unpacking.tar import TarError  # noqa: PLC0415 needs sys.path
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 needs sys.path
 
-    resource.setrlimit(resource.RLIMIT_DATA, (_MEMORY_BYTES, _MEMORY_BYTES))
+    resource.setrlimit(resource.RLIMIT_DATA, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
     head = os.pread(0, 6, 0)
-    kind = sources.compression(head)
+    kind = sources.detect_compression(head)
     digest = None
     if with_hash == "1":
         import hashlib  # noqa: PLC0415 costs 5 ms, and plain layers need none
@@ -121,11 +121,11 @@ def _unpack(
 
 
 def _error_kind(error: OSError) -> str:
-    if error.errno in _SPACE:
+    if error.errno in _NO_SPACE_ERRNOS:
         return "space"
     if error.errno in {errno.EPERM, errno.ENOSYS, errno.ENOTSUP}:
         return "unsupported"
-    return "invalid" if error.errno in _INVALID else "io"
+    return "invalid" if error.errno in _INVALID_LAYER_ERRNOS else "io"
 
 
 def _error_text(error: OSError) -> str:

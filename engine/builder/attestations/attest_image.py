@@ -25,7 +25,7 @@ from engine.core.images.manifest import (
 )
 from engine.core.images.push_plan import encode_manifest
 from engine.images.create_index import store_attestation, store_document
-from engine.images.manifests import manifest_of
+from engine.images.manifests import get_manifest
 from engine.images.record import ImageRecord, IndexEntry
 from engine.images.upload import PushTarget
 from engine.images.upload_document import upload_document
@@ -108,7 +108,7 @@ class Attester:
         Errors:  InvalidArgument, NoSpaceLeft, Internal.
         """
         images = self._env.images
-        image_descriptor, document = manifest_of(images, image)
+        image_descriptor, document = get_manifest(images, image)
         manifest = read_manifest(document)
         assert isinstance(manifest, Manifest)
         attestation, blobs = await self._get_manifest(image_descriptor, manifest)

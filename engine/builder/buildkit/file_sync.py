@@ -16,7 +16,7 @@ from typing import NamedTuple
 from google.protobuf.message import DecodeError
 
 from api.errors import InvalidArgument
-from engine.adapters.trash import delete_tree
+from engine.adapters.trash import delete_tree_or_raise
 from engine.builder.buildkit.file_modes import from_go
 from protos.buildkit.files_pb2 import Packet, Stat
 
@@ -301,7 +301,7 @@ def _remove(path: bytes) -> None:
     try:
         os.unlink(path)
     except IsADirectoryError:
-        delete_tree(Path(os.fsdecode(path)))
+        delete_tree_or_raise(Path(os.fsdecode(path)))
 
 
 def _set_xattrs(file: bytes | int, attributes: Mapping[str, bytes]) -> None:

@@ -11,7 +11,12 @@ from api.errors import Unsupported
 from engine.builder.env import BuildEnv
 from engine.builder.executor.runc import Output
 from engine.containers.env import ContainersEnv
-from engine.core.images.binfmt import HEADER_BYTES, emulated_platforms, platform_of, read_handlers
+from engine.core.images.binfmt import (
+    HEADER_BYTES,
+    detect_platform,
+    emulated_platforms,
+    read_handlers,
+)
 from engine.core.images.manifest import OciPlatform
 from engine.core.images.platform import format_platform, matches_platform
 
@@ -71,7 +76,7 @@ async def check_binary_platform(
     Errors:  UnsupportedBinaryPlatform.
     """
     name, header = await _find_binary(env, root, arguments[0], variables)
-    platform = platform_of(header)
+    platform = detect_platform(header)
     if platform is None or matches_platform(platform, env.images.platform):
         return
     matching = [

@@ -27,10 +27,10 @@ from engine.builder.sources.blob_stores import open_client_store
 from engine.core.images.manifest import Descriptor
 from engine.images.env import ImagesEnv
 from engine.images.layer_compression import layers_to_decompress
-from engine.images.manifests import manifest_of
+from engine.images.manifests import get_manifest
 from engine.images.record import ImageRecord
 from engine.images.release import release
-from engine.images.save import SavedImage, saved_index, write_archive
+from engine.images.save import SavedImage, select_index, write_archive
 from engine.images.upload import StoredBlobSource
 
 _STORE_NAME = "export"  # the name of the client's content store
@@ -65,7 +65,7 @@ async def export_archive(
                 annotations = manifest_annotations(exporter.attributes, built_image.target.platform)
                 records.append(await annotate_image(images, image, annotations, leases))
             for image in records:
-                descriptor, _ = manifest_of(images, image)
+                descriptor, _ = get_manifest(images, image)
                 report(f"exporting manifest {descriptor.digest}")
                 report(f"exporting config {image.id}")
             saved_image = SavedImage(records[0], list(names))
@@ -75,7 +75,7 @@ async def export_archive(
                     env, result, records, names, leases, exporter.attributes, attested=attested
                 )
                 saved_image.image = next(record for record in records if record.id == index.image)
-                saved_image.index, descriptor = saved_index(images, index), index.descriptor
+                saved_image.index, descriptor = select_index(images, index), index.descriptor
                 report(f"exporting manifest list {descriptor.digest}")
             if parse_bool_attribute(exporter.attributes, "tar") is not False:
                 report("sending tarball")
@@ -127,6 +127,6 @@ async def _write_layout(images: ImagesEnv, saved_image: SavedImage, client: Buil
     if saved_image.index:
         media_type, document = saved_image.index.descriptor.mediaType, saved_image.index.document
     else:
-        descriptor, document = manifest_of(images, saved_image.image)
+        descriptor, document = get_manifest(images, saved_image.image)
         media_type = descriptor.mediaType
     await registry.put_manifest(reference, media_type, document, None)

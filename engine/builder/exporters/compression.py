@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 from api.errors import Unsupported
 from engine.builder.env import BuildEnv
-from engine.core.images.push_plan import compression
+from engine.core.images.push_plan import detect_compression
 
 GZIP, PLAIN = "gzip", "uncompressed"
 
@@ -28,7 +28,7 @@ def parse_compression(attributes: Mapping[str, str]) -> str:
 async def convert_blob(env: BuildEnv, digest: str, requested: str, leases: ExitStack) -> list[str]:
     """Convert a blob. Return the digests of the original, any intermediate blob, and the result."""
     images = env.images
-    current = compression(images.blobs.head(digest, _MAGIC_BYTES))
+    current = detect_compression(images.blobs.head(digest, _MAGIC_BYTES))
     digests = [digest]
     if requested and current and current != requested:
         digests.append((await images.blobs.ingest_plain(images.blobs.chunks(digest)))[0])

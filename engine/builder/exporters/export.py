@@ -30,7 +30,7 @@ from engine.builder.progress.journal import ProgressJournal
 from engine.builder.progress.report import StatusLines, report_step, vertex_id
 from engine.builder.requests import STAGE_IDS, BuildResult, Export
 from engine.builder.sources.credentials import get_registry_auth
-from engine.core.images.image_names import new_name
+from engine.core.images.image_names import parse_new_tag
 from engine.core.images.manifest import OCI_MANIFEST, OciPlatform
 from engine.images.push import ManifestHook, push
 from engine.images.upload import PushTarget
@@ -155,7 +155,7 @@ async def _export_to_store(
     for name in names if should_push else ():
         status_lines.start(f"pushing {name}")
         auth = await get_registry_auth(client, name)
-        [pushed] = await push(env.images, str(name), "", None, auth, accompany=manifest_hook)
+        [pushed] = await push(env.images, str(name), "", None, auth, manifest_hook=manifest_hook)
         response["containerimage.digest"] = pushed.digest
     return response | ({STAGE_IDS: ",".join(stage.id for stage in stages)} if stages else {})
 
@@ -201,4 +201,4 @@ def _report_export(
 def _parse_names(exporter: Export) -> list[Reference]:
     """Return the normalized names for the image. Errors: InvalidArgument."""
     texts = exporter.attributes.get("name", "").split(",")
-    return list(dict.fromkeys(new_name(text, "") for text in texts if text))
+    return list(dict.fromkeys(parse_new_tag(text, "") for text in texts if text))

@@ -19,11 +19,11 @@ from engine.core.images.platform import matches_platform
 from engine.images.create_index import IndexSpec, PlatformImage, create_index, store_document
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
-from engine.images.manifests import manifest_of
+from engine.images.manifests import get_manifest
 from engine.images.record import ImageRecord, IndexRecord
 from engine.images.release import release
 from engine.images.tag_index import rollback_on_failure, tag_index
-from engine.images.upload import layer_compression
+from engine.images.upload import detect_layer_compression
 
 
 async def export_index(
@@ -112,7 +112,7 @@ async def annotate_image(
     """Return the image with an annotated manifest, which `leases` keeps in the blob store."""
     if not annotations:
         return image
-    document = annotate_manifest(manifest_of(images, image)[1], annotations)
+    document = annotate_manifest(get_manifest(images, image)[1], annotations)
     return replace(image, manifest_digest=await store_document(images, document, leases))
 
 
@@ -138,5 +138,7 @@ def _find_compressed_blobs(images: ImagesEnv) -> dict[str, str]:
             image = images.store.find(entry.image)
             blobs |= dict(zip(image.diff_ids if image else (), entry.layers, strict=False))
     return {
-        diff_id: digest for diff_id, digest in blobs.items() if layer_compression(images, digest)
+        diff_id: digest
+        for diff_id, digest in blobs.items()
+        if detect_layer_compression(images, digest)
     }

@@ -17,8 +17,8 @@ from engine.adapters.trees.extract import extract
 from engine.adapters.unpacking import tar
 from engine.adapters.unpacking.source import (
     StreamSource,
-    compression,
     decompressed,
+    detect_compression,
     load_decompressor,
 )
 from engine.builder.fileops.layer_directory import CopyConflict
@@ -39,7 +39,7 @@ _HOST_ERRNOS = {str(code) for code in (errno.ENOSPC, errno.EDQUOT, errno.EIO)}
 def has_archive_header(fd: int) -> bool:
     """Return whether an open file starts with a compression signature or a tar header."""
     head = os.pread(fd, tar.BLOCK, 0)
-    return compression(head[:6]) != "" or head[257:262] == b"ustar" or _is_v7_tar(head)
+    return detect_compression(head[:6]) != "" or head[257:262] == b"ustar" or _is_v7_tar(head)
 
 
 def _is_archive(fd: int) -> bool:
@@ -105,7 +105,7 @@ class ArchiveUnpacker:
         error_fd: int,
     ) -> int:
         try:
-            load_decompressor(compression(os.pread(archive, 6, 0)), "")
+            load_decompressor(detect_compression(os.pread(archive, 6, 0)), "")
             resource.setrlimit(resource.RLIMIT_DATA, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
             self._chroot()
             chunks = decompressed(lambda count: os.read(archive, count))

@@ -10,7 +10,7 @@ import errno
 import os
 import stat
 
-from engine.adapters.openat2 import open_directly
+from engine.adapters.openat2 import open_no_symlinks
 from engine.adapters.tree_copy import copy_content
 from engine.builder.fileops.layer_directory import CopyConflict, LayerDirectory, ResolvedPath
 from engine.builder.fileops.select_sources import (
@@ -113,7 +113,7 @@ class SourceDirectory:
     @classmethod
     def open_path(cls, tree: SourceDirectory, path: str) -> SourceDirectory:
         """Open the directory at a symlink-free path. The caller must close it."""
-        return cls(*_open_in_layers(tree, lambda fd: open_directly(fd, path, DIRECTORY_FLAGS)))
+        return cls(*_open_in_layers(tree, lambda fd: open_no_symlinks(fd, path, DIRECTORY_FLAGS)))
 
     def enter(self, name: str) -> SourceDirectory:
         """Open a subdirectory. The caller must close it."""

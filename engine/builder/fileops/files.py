@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from api.errors import InvalidArgument
-from engine.adapters.tree_delete import delete_tree
+from engine.adapters.tree_delete import delete_tree_best_effort
 from engine.adapters.worker_launcher import (
     ProcessRunner,
     run_with_processes,
@@ -177,7 +177,7 @@ def _copy(
             jobs.copy((upper, lower, ""), *job_arguments)
             return
         scratch = Path(tempfile.mkdtemp(prefix="unpack-", dir=layer.upper.parent))
-        stack.callback(delete_tree, scratch)
+        stack.callback(delete_tree_best_effort, scratch)
         descriptors = [upper, *([lower] if lower >= 0 else []), *_list_descriptors(parts)]
         run_job(processes, "copy", ((upper, lower, str(scratch)), *job_arguments), descriptors)
 

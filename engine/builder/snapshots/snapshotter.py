@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from api.errors import InvalidArgument
-from engine.adapters.images.disk_usage import usage_of
-from engine.adapters.images.overlayfs import OverlaySnapshotter, staging_in
+from engine.adapters.images.disk_usage import measure_usage
+from engine.adapters.images.overlayfs import OverlaySnapshotter, new_staging_path
 from engine.adapters.mounts import detach
 from engine.builder.fileops.file_tree import NewLayer
 from engine.builder.snapshots.mount_points import MountStub, create_mount_points
@@ -107,7 +107,7 @@ class StepSnapshotter(OverlaySnapshotter):
 
         The old name is valid until the call returns, and the new one from then on.
         """
-        await self._run(self._rename, layer_id, chain_id, self._link(layer_id))
+        await self._run(self._rename, layer_id, chain_id, self._get_link(layer_id))
         self._link_by_chain[chain_id] = self._link_by_chain.pop(layer_id)
 
     async def disk_space(self) -> DiskSpace:
@@ -118,7 +118,7 @@ class StepSnapshotter(OverlaySnapshotter):
     async def layer_usage(self, layer_id: str) -> int:
         """Return the total size of a layer's files, in bytes."""
         async with self.open_layers([layer_id]) as (path,):
-            return await self._run(usage_of, path)
+            return await self._run(measure_usage, path)
 
     @asynccontextmanager
     async def open_layers(
@@ -131,7 +131,7 @@ class StepSnapshotter(OverlaySnapshotter):
 
         Errors:  NotFound, Internal.
         """
-        links, view_id = [self._link(layer) for layer in layers], secrets.token_hex(8)
+        links, view_id = [self._get_link(layer) for layer in layers], secrets.token_hex(8)
         with ExitStack() as stack:
             self._views[view_id] = links
             stack.callback(self._views.pop, view_id)
@@ -151,14 +151,14 @@ class StepSnapshotter(OverlaySnapshotter):
     async def _prepare_step(self, snapshot_id: str, layers: Sequence[str]) -> list[str]:
         if len(layers) >= MAX_LAYERS:
             raise InvalidArgument("max depth exceeded")
-        links = [self._link(layer) for layer in reversed(layers)]
+        links = [self._get_link(layer) for layer in reversed(layers)]
         await self._prepare(snapshot_id, links, ())
         return links
 
     def _mount_step(
         self, snapshot_id: str, links: Sequence[str], mount_points: Sequence[MountStub]
     ) -> None:
-        lower = [f"l/{link}" for link in links] or [self._empty()]
+        lower = [f"l/{link}" for link in links] or [self._ensure_empty_layer()]
         self._mount_volatile(snapshot_id, lower)
         snapshot_dir = self._roots / snapshot_id
         if mount_points and create_mount_points(
@@ -191,7 +191,7 @@ class StepSnapshotter(OverlaySnapshotter):
     def _commit_snapshot(self, snapshot_id: str, layer_id: str) -> None:
         snapshot_dir = self._roots / snapshot_id
         detach(snapshot_dir / "merged")
-        staging = staging_in(self._layers)
+        staging = new_staging_path(self._layers)
         staging.mkdir(mode=0o700)
         (staging / "unlisted").touch()  # overlayfs has set all directory attributes
         (snapshot_dir / "upper").rename(staging / "diff")

@@ -105,7 +105,13 @@ class BaseImages:
         auth = await get_registry_auth(self._client, parse_normalized(request.reference))
         progress = PullProgress(self._journal, self._images.clock.now_ns, step)
         (image,) = await pull(
-            self._images, request.reference, "", request.platform, auth, progress, keeps_others=True
+            self._images,
+            request.reference,
+            "",
+            request.platform,
+            auth,
+            progress,
+            keep_other_platforms=True,
         )
         return image
 

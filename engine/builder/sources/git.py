@@ -21,7 +21,7 @@ from weakref import WeakValueDictionary
 from api.errors import InvalidArgument, NotFound, Unsupported
 from api.url_credentials import redact_credentials, strip_credentials
 from engine.adapters.openat2 import open_beneath
-from engine.adapters.tree_delete import delete_tree
+from engine.adapters.tree_delete import delete_tree_best_effort
 from engine.adapters.worker_launcher import (
     ProcessRunner,
     run_with_processes,
@@ -193,7 +193,7 @@ class _GitCli:
         if not self._url.keeps_git_dir:
             for parent, directories, files in os.walk(directory):
                 if ".git" in directories or ".git" in files:
-                    delete_tree(Path(parent, ".git"))
+                    delete_tree_best_effort(Path(parent, ".git"))
                     directories[:] = [name for name in directories if name != ".git"]
 
     def _resolve_commit_prefix(self) -> str:

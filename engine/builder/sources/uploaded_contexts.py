@@ -13,7 +13,7 @@ from api.errors import InvalidArgument, NotFound, Unsupported
 from api.ids import new_id
 from engine.adapters.openat2 import open_in_root
 from engine.adapters.trash import Trash
-from engine.adapters.unpacking.source import compression
+from engine.adapters.unpacking.source import detect_compression
 from engine.adapters.unpacking.tar import BLOCK
 from engine.builder.client import (
     SMALL_FILE_BYTES,
@@ -74,7 +74,7 @@ class UploadedContexts:
 
     async def _unpack(self, files: Path, chunks: AsyncIterator[bytes], is_classic: bool) -> None:
         head = await _read_head(chunks, BLOCK)
-        if head and not (is_classic or compression(head[:6]) or b"\0" in head[:BLOCK]):
+        if head and not (is_classic or detect_compression(head[:6]) or b"\0" in head[:BLOCK]):
             # A plain Dockerfile. Keep one byte more than the limit, so that `read` rejects it.
             text = head + await _read_head(chunks, SMALL_FILE_BYTES + 1 - len(head))
             await finish_in_thread((files / "Dockerfile").write_bytes, text)

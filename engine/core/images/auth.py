@@ -45,10 +45,10 @@ class Challenge:
 
 @dataclass(frozen=True, slots=True)
 class BearerToken:
-    """A bearer token, valid for `life_s` seconds from now; `refresh` is a refresh token."""
+    """A bearer token, valid for `ttl_s` seconds from now; `refresh` is a refresh token."""
 
     value: str
-    life_s: float
+    ttl_s: float
     refresh: str = ""
 
 
@@ -187,7 +187,7 @@ def is_local_host(host: str) -> bool:
 def token_query(challenge: Challenge, scope: str, auth: AuthConfig | None) -> str:
     """Return the query string of a GET for a token, with a parameter for each scope."""
     fields = [("account", auth.username)] if auth is not None and auth.username else []
-    fields += [("scope", name) for name in scopes_of(challenge, scope)]
+    fields += [("scope", name) for name in select_scopes(challenge, scope)]
     if service := challenge.parameters.get("service"):
         fields.append(("service", service))
     return urlencode(fields)
@@ -199,12 +199,12 @@ def refresh_form(challenge: Challenge, scope: str, refresh_token: str) -> dict[s
         "grant_type": "refresh_token",
         "service": challenge.parameters.get("service", ""),
         "client_id": "skep",
-        "scope": " ".join(scopes_of(challenge, scope)),
+        "scope": " ".join(select_scopes(challenge, scope)),
         "refresh_token": refresh_token,
     }
 
 
-def scopes_of(challenge: Challenge, scope: str) -> list[str]:
+def select_scopes(challenge: Challenge, scope: str) -> list[str]:
     """Return the scopes to request; challenges and forms separate them by spaces."""
     return (scope or challenge.parameters.get("scope", "")).split()
 
@@ -219,8 +219,8 @@ def read_token(document: bytes) -> BearerToken:
     return new_token(value, response.expires_in or 0, response.refresh_token or "")
 
 
-def new_token(value: str, life_s: float, refresh: str = "") -> BearerToken:
+def new_token(value: str, ttl_s: float, refresh: str = "") -> BearerToken:
     """Return a token with a clamped lifetime; pass 0 if it is unknown. Errors: InvalidArgument."""
     if not value or not value.isascii() or not value.isprintable():
         raise InvalidArgument("the token server's answer has no usable token")
-    return BearerToken(value, min(max(life_s or _DEFAULT_TTL_S, 0), _MAX_TTL_S), refresh)
+    return BearerToken(value, min(max(ttl_s or _DEFAULT_TTL_S, 0), _MAX_TTL_S), refresh)

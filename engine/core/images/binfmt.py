@@ -74,7 +74,7 @@ def read_handlers(files: Iterable[str]) -> list[BinfmtHandler]:
     return handlers
 
 
-def platform_of(header: bytes) -> OciPlatform | None:
+def detect_platform(header: bytes) -> OciPlatform | None:
     """Return a binary's platform from its header; None for scripts and unknown formats."""
     if len(header) < 20 or not header.startswith(_ELF):
         return None
@@ -91,12 +91,14 @@ def emulated_platforms(handlers: Sequence[BinfmtHandler]) -> list[OciPlatform]:
     return [
         OciPlatform(os="linux", architecture=architecture, variant=variant)
         for key, (architecture, variants) in _MACHINES.items()
-        if any(handler.is_fixed and handler.matches(_header(*key)) for handler in handlers)
+        if any(
+            handler.is_fixed and handler.matches(_build_elf_header(*key)) for handler in handlers
+        )
         for variant in variants
     ]
 
 
-def _header(bits: int, byte_order: int, machine: int) -> bytes:
+def _build_elf_header(bits: int, byte_order: int, machine: int) -> bytes:
     """Return the ELF header of an executable of an architecture."""
     ident = _ELF + bytes([bits, byte_order, 1]) + bytes(9)
     rest = struct.pack(f"{'<' if byte_order == _LITTLE else '>'}HHI", 2, machine, 1)

@@ -18,7 +18,7 @@ LIST_FILTERS = frozenset({"dangling", "label", "label!", "before", "since", "ref
 
 
 @dataclass(frozen=True, slots=True)
-class ImageFacts:
+class ImageFilterFields:
     """The attributes of an image that filters compare; `created` is RFC 3339 or ""."""
 
     created: str
@@ -42,14 +42,14 @@ def check_keys(
         raise InvalidArgument(f"invalid filter '{unknown[0]}'")
 
 
-def wants_dangling(filters: Mapping[str, Collection[str]]) -> bool | None:
+def parse_dangling_filter(filters: Mapping[str, Collection[str]]) -> bool | None:
     """Return the value of the filter `dangling`, None without it. Errors: InvalidArgument."""
     return (filters if isinstance(filters, Filters) else Filters(filters)).flag("dangling")
 
 
-def matches_labels(facts: ImageFacts, filters: Mapping[str, Collection[str]]) -> bool:
+def matches_labels(fields: ImageFilterFields, filters: Mapping[str, Collection[str]]) -> bool:
     """Return whether an image passes the filters `label` and `label!`."""
-    return passes_label_filters(facts.labels, filters)
+    return passes_label_filters(fields.labels, filters)
 
 
 def read_until(filters: Mapping[str, Collection[str]], now_ns: int) -> int | None:

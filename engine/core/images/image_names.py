@@ -8,7 +8,7 @@ from api.references import Reference, parse_normalized
 _ALGORITHM = "sha256"
 
 
-def new_name(repository: str, tag: str) -> Reference:
+def parse_new_tag(repository: str, tag: str) -> Reference:
     """Return the reference of a repository and a tag, `latest` without a tag.
 
     Errors:  InvalidArgument, also for a digest, which cannot be assigned.
@@ -18,10 +18,10 @@ def new_name(repository: str, tag: str) -> Reference:
         raise InvalidArgument("refusing to create a tag with a digest reference")
     if tag:
         reference = reference.with_tag(tag)
-    return check_new(reference).with_default_tag()
+    return check_not_ambiguous(reference).with_default_tag()
 
 
-def check_new(reference: Reference) -> Reference:
+def check_not_ambiguous(reference: Reference) -> Reference:
     """Return the name, unless it is ambiguous with an image id. Errors: InvalidArgument."""
     if reference.familiar_name == _ALGORITHM:
         raise InvalidArgument("refusing to create an ambiguous tag using digest algorithm as name")

@@ -34,7 +34,7 @@ _LAYER_PREFIXES = (
 _COMPRESSIONS = frozenset({"", ".gzip", ".zstd", "+gzip", "+zstd"})
 
 
-def bare_type(content_type: str) -> str:
+def parse_media_type(content_type: str) -> str:
     """Return a Content-Type without its parameters, in lower case."""
     return content_type.partition(";")[0].strip().lower()
 

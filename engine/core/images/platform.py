@@ -111,10 +111,10 @@ def best_match(manifests: Sequence[Descriptor], requested: OciPlatform) -> Descr
     for candidate in compatible_platforms(requested):
         if candidate in by_platform:
             return by_platform[candidate]
-    return next((entry for entry in manifests if _may_be_any(entry)), None)
+    return next((entry for entry in manifests if _is_image_without_platform(entry)), None)
 
 
-def _may_be_any(entry: Descriptor) -> bool:
+def _is_image_without_platform(entry: Descriptor) -> bool:
     """Return whether an entry may be an image of some platform, and not an attestation."""
     return entry.platform is None and "vnd.docker.reference.type" not in entry.annotations
 

@@ -45,7 +45,7 @@ class LayerPlan:
     fetched: bool
 
 
-def check_type(name: str, content_type: str, manifest: Manifest | ImageIndex) -> None:
+def check_media_type(name: str, content_type: str, manifest: Manifest | ImageIndex) -> None:
     """Reject a manifest whose kind is not the one that the registry announced (CVE-2021-41190).
 
     `content_type` is bare; "" or a plain JSON type announces nothing.

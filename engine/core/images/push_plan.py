@@ -27,7 +27,7 @@ _ZSTD = b"\x28\xb5\x2f\xfd"
 Blob = tuple[str, int]
 
 
-def compression(head: bytes) -> str:
+def detect_compression(head: bytes) -> str:
     """Detect a blob's compression from its first bytes: "gzip", "zstd" or ""."""
     if head.startswith(_GZIP):
         return "gzip"
@@ -76,7 +76,7 @@ def mount_sources(target: Reference, names: Iterable[str]) -> list[str]:
     return sorted(paths)
 
 
-def names_of(repository: Reference, references: Iterable[str]) -> list[Reference]:
+def find_repository_references(repository: Reference, references: Iterable[str]) -> list[Reference]:
     """Return every tag and digest that a repository has locally, sorted."""
     names = [parse_normalized(name) for name in references if name.startswith(repository.name)]
     return sorted(name for name in names if name.name == repository.name)

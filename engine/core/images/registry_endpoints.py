@@ -34,10 +34,10 @@ class RegistryEndpoint:
         return urlsplit(url).hostname == urlsplit(self.url).hostname
 
 
-def endpoints(
+def list_endpoints(
     domain: str, insecure: Collection[str], mirrors: Sequence[str]
 ) -> list[RegistryEndpoint]:
-    """Return the endpoints to try, in order; `insecure` is the insecure subset of `hosts`.
+    """Return the endpoints to try, in order; `insecure` is the insecure subset of `list_hosts`.
 
     An insecure registry is tried with TLS first, without verification, and then with plain HTTP.
     """
@@ -57,7 +57,7 @@ def endpoints(
     return [RegistryEndpoint(f"https://{domain}")]
 
 
-def hosts(domain: str, mirrors: Sequence[str]) -> list[str]:
+def list_hosts(domain: str, mirrors: Sequence[str]) -> list[str]:
     """Return `host[:port]` of the endpoints that can be configured as insecure."""
     return [urlsplit(url).netloc for url in mirrors] if domain == DEFAULT_DOMAIN else [domain]
 
@@ -76,13 +76,13 @@ def is_insecure(
     if is_any_port and host.rpartition(":")[0] in listed:
         return True
     ranges = [ipaddress.ip_network(cidr, strict=False) for cidr in (*_LOOPBACK, *listed)
-              if is_range(cidr)]  # fmt: skip
+              if is_cidr(cidr)]  # fmt: skip
     return any(
         ipaddress.ip_address(address) in network for address in addresses for network in ranges
     )
 
 
-def is_range(text: str) -> bool:
+def is_cidr(text: str) -> bool:
     """Return whether an entry is a range of addresses."""
     if "/" not in text:
         return False

@@ -13,7 +13,7 @@ from msgspec import Struct
 from api.errors import Internal, NotFound, SkepError, Unauthenticated
 from api.references import Reference
 
-_TEXT_LIMIT = 1000
+_MAX_MESSAGE_LENGTH = 1000
 
 
 class RegistryUnreachable(Internal):
@@ -139,7 +139,7 @@ def push_error(status: int, url: str, body: bytes) -> SkepError:
         case 403:
             return RegistryRefused("denied: requested access to the resource is denied")
         case _:
-            text = body[:_TEXT_LIMIT].decode(errors="replace").strip()
+            text = body[:_MAX_MESSAGE_LENGTH].decode(errors="replace").strip()
             return RegistryRefused(
                 f'received unexpected HTTP status {status} of "{_redact_url(url)}": {text}'
             )
@@ -157,7 +157,7 @@ def _error_for_status(reference: Reference, status: int, url: str, body: bytes) 
             return TooManyRequests("toomanyrequests: You have reached your pull rate limit.")
         case _:
             kind = RegistryBusy if status >= 500 else RegistryRefused
-            text = body[:_TEXT_LIMIT].decode(errors="replace").strip()
+            text = body[:_MAX_MESSAGE_LENGTH].decode(errors="replace").strip()
             return kind(f'received unexpected HTTP status {status} of "{_redact_url(url)}": {text}')
 
 
@@ -176,4 +176,4 @@ def _first_error(body: bytes) -> tuple[str, str]:
         return "", ""
     label = items[0].code.lower().replace("_", " ")
     message = items[0].message or label
-    return items[0].code, f"{label}: {message}"[:_TEXT_LIMIT]
+    return items[0].code, f"{label}: {message}"[:_MAX_MESSAGE_LENGTH]

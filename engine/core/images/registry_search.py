@@ -16,7 +16,7 @@ from api.errors import InvalidArgument, Unsupported
 from api.references import DEFAULT_DOMAIN
 
 _DEFAULT_LIMIT = 25
-_LIMIT = 100
+_MAX_LIMIT = 100
 _FILTERS = frozenset({"is-automated", "is-official", "stars"})
 
 
@@ -63,8 +63,8 @@ def split_term(term: str) -> tuple[str, str]:
 
 def search_query(term: str, limit: int) -> str:
     """Return the query string. Errors: InvalidArgument when the limit is out of range."""
-    if not 0 <= limit <= _LIMIT:
-        raise InvalidArgument(f"limit {limit} is outside the range of [1, {_LIMIT}]")
+    if not 0 <= limit <= _MAX_LIMIT:
+        raise InvalidArgument(f"limit {limit} is outside the range of [1, {_MAX_LIMIT}]")
     return urlencode({"q": term, "n": limit or _DEFAULT_LIMIT})
 
 

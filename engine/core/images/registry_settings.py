@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from api.errors import InvalidArgument
 from api.references import is_domain
-from engine.core.images.registry_endpoints import is_range
+from engine.core.images.registry_endpoints import is_cidr
 
 _SCHEMES = ("http", "https")
 
@@ -52,7 +52,7 @@ def registry_warnings(
             continue
         if "://" in entry:
             yield f"insecure-registries: {entry!r} should not have a scheme; {name!r} is taken"
-        if is_any_port and not is_range(name) and urlsplit(f"//{name}").port is None:
+        if is_any_port and not is_cidr(name) and urlsplit(f"//{name}").port is None:
             yield f"insecure-registries: {name!r} has no port, so all its ports are insecure"
     for url in mirrors:
         try:
@@ -91,7 +91,7 @@ def _parse_mirror(url: str) -> str:
 def _parse_insecure(entry: str) -> str:
     scheme, separator, rest = entry.partition("://")
     name = rest.rstrip("/") if separator and scheme.lower() in _SCHEMES else entry
-    if is_range(name):
+    if is_cidr(name):
         return name
     host = f"[{name}]" if name.count(":") > 1 and not name.startswith("[") else name
     try:

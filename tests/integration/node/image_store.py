@@ -15,10 +15,10 @@ from engine.adapters.images.overlayfs import OverlaySnapshotter
 from engine.adapters.registry.registry import LazyRegistry
 from engine.core.images.manifest import OciPlatform
 from engine.events.bus import EventBus
-from engine.images.env import ImagesEnv, ImageUse
+from engine.images.env import ContainerImageRef, ImagesEnv
 from engine.images.store import ImageStore
 from engine.images.transfers import Transfers, concurrent_uploads
-from engine.routes.images import load_lines
+from engine.routes.images import stream_load
 from engine.settings import LiveSettings, Settings
 from process.clock import SystemClock
 from tests.fakes.records import FakeRecords
@@ -30,7 +30,7 @@ class ImageStoreHarness:
 
     root: Path
     records: FakeRecords = field(default_factory=FakeRecords)
-    uses: list[ImageUse] = field(default_factory=list)
+    uses: list[ContainerImageRef] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         self.snapshotter = OverlaySnapshotter(self.root)
@@ -45,7 +45,7 @@ class ImageStoreHarness:
             snapshotter=self.snapshotter,
             events=self.events,
             clock=clock,
-            uses=lambda: self.uses,
+            container_image_refs=lambda: self.uses,
             registry=LazyRegistry(settings),
             transfers=Transfers(settings),
             uploads=Transfers(settings, concurrent_uploads),
@@ -54,7 +54,7 @@ class ImageStoreHarness:
 
     async def load(self, archive: bytes, step: int = 65536) -> list[dict[str, Any]]:
         """Load an archive as the route does; return the lines."""
-        lines = await load_lines(self.env, stream_chunks(archive, step), None, quiet=True)
+        lines = await stream_load(self.env, stream_chunks(archive, step), None, quiet=True)
         return decode_lines(b"".join([line async for line in lines]))
 
     def actions(self) -> list[str]:

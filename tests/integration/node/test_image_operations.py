@@ -19,8 +19,8 @@ import pytest
 from api.errors import Conflict, Internal, InvalidArgument, NoSuchImage, SkepError
 from engine.adapters.mounts import detach
 from engine.builder.dockerfile.changes import apply_changes
-from engine.images.commit import CommitSpec, commit_image, commit_reference
-from engine.images.env import ImageUse
+from engine.images.commit import CommitSpec, commit_image, parse_commit_reference
+from engine.images.env import ContainerImageRef
 from engine.images.history import history
 from engine.images.import_ import ImportSpec, import_image
 from engine.images.inspect import inspect
@@ -156,7 +156,7 @@ async def test_committed_image_reports_its_parent(images: ImageStoreHarness) -> 
     """Older clients get the field while the parent exists, and the commit emits events."""
     await images.load(make_archive("a:1"))
     base = images.env.store.resolve("a:1")
-    spec = CommitSpec(base.id, base.config, reference=commit_reference("b", "1"))
+    spec = CommitSpec(base.id, base.config, reference=parse_commit_reference("b", "1"))
 
     async def write(file: int) -> None:
         os.write(file, make_layer([ImageFile("new", b"x")]))
@@ -352,13 +352,13 @@ async def test_removal_conflicts_use_the_docker_messages(images: ImageStoreHarne
     """The image is used by a stopped container, by a running one, or has several tags."""
     await images.load(make_archive("a:1"))
     image_id = images.env.store.resolve("a:1").id
-    images.uses.append(ImageUse("c" * 64, image_id, running=False))
+    images.uses.append(ContainerImageRef("c" * 64, image_id, running=False))
 
     with pytest.raises(Conflict) as by_name:
         await remove(images.env, "a:1")
     with pytest.raises(Conflict) as by_id:
         await remove(images.env, image_id[7:19])
-    images.uses[0] = ImageUse("c" * 64, image_id, running=True)
+    images.uses[0] = ContainerImageRef("c" * 64, image_id, running=True)
     with pytest.raises(Conflict) as running:
         await remove(images.env, image_id[7:19], force=True)
     images.uses.clear()

@@ -24,10 +24,10 @@ from engine.images.create_index import (
     store_attestation,
     store_document,
 )
-from engine.images.env import ImageUse
+from engine.images.env import ContainerImageRef
 from engine.images.inspect import inspect
 from engine.images.list import list_images
-from engine.images.manifests import manifest_of
+from engine.images.manifests import get_manifest
 from engine.images.prune import prune
 from engine.images.push import push
 from engine.images.release import restore
@@ -66,7 +66,7 @@ async def tag_as_index(images: ImageStoreHarness) -> None:
     env = images.env
     records = sorted(env.store.all(), key=lambda image: image.architecture)
     with ExitStack() as leases:
-        descriptor, _ = manifest_of(env, records[0])
+        descriptor, _ = get_manifest(env, records[0])
         config = await store_document(env, b'{"os":"unknown"}', leases)
         statement = await store_document(env, b'{"predicate":{}}', leases)
         manifest = Manifest(
@@ -135,7 +135,7 @@ async def test_index_content_is_kept_while_the_index_is_tagged(images: ImageStor
 
 async def test_container_of_any_platform_protects_the_index(images: ImageStoreHarness) -> None:
     """`prune -a` and `rmi` respect the container. After `rmi -f`, only its image stays."""
-    images.uses.append(ImageUse("c" * 64, image_ids(images)[1], running=False))
+    images.uses.append(ContainerImageRef("c" * 64, image_ids(images)[1], running=False))
 
     report = await prune(images.env, {"dangling": ["false"]})
     with pytest.raises(Conflict, match="must force"):

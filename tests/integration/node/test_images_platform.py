@@ -19,7 +19,7 @@ from engine.images.inspect import inspect
 from engine.images.list import list_images
 from engine.images.remove import remove
 from engine.images.save import save
-from engine.routes.images import load_lines
+from engine.routes.images import stream_load
 from tests.integration.node.image_store import ImageStoreHarness, decode_lines, stream_chunks
 from tests.integration.node.images import ImageSpec, busybox_archive, docker_archive, make_layer
 from tests.integration.node.node import Node
@@ -112,10 +112,10 @@ async def test_load_with_another_platform_is_refused_and_leaves_nothing(
     empty = images.on_disk()
 
     with pytest.raises(NotFound, match="does not match the specified platform"):
-        await load_lines(images.env, stream_chunks(busybox_archive()), ARM64, quiet=True)
+        await stream_load(images.env, stream_chunks(busybox_archive()), ARM64, quiet=True)
     assert empty == images.on_disk()
 
-    accepted = await load_lines(images.env, stream_chunks(busybox_archive()), AMD64, quiet=True)
+    accepted = await stream_load(images.env, stream_chunks(busybox_archive()), AMD64, quiet=True)
     lines = decode_lines(b"".join([line async for line in accepted]))
     assert "Loaded image: busybox:latest\n" == lines[-1]["stream"]
 

@@ -30,7 +30,7 @@ from engine.images.env import ImagesEnv
 from engine.images.pull import pull
 from engine.images.store import ImageStore
 from engine.images.transfers import Transfers, concurrent_uploads
-from engine.routes.images import pull_lines
+from engine.routes.images import stream_pull
 from engine.settings import LiveSettings, Settings
 from process.clock import SystemClock
 from tests.fakes.records import FakeRecords
@@ -70,7 +70,7 @@ async def env(tmp_path: Path) -> AsyncIterator[ImagesEnv]:
         snapshotter=OverlaySnapshotter(tmp_path),
         events=EventBus(clock),
         clock=clock,
-        uses=list,
+        container_image_refs=list,
         registry=LazyRegistry(settings),
         transfers=Transfers(settings),
         uploads=Transfers(settings, concurrent_uploads),
@@ -89,7 +89,7 @@ async def run_pull(
     auth: AuthConfig | None = None,
 ) -> list[dict[str, Any]]:
     """Pull an image and return the decoded progress lines."""
-    stream = await pull_lines(env, reference, tag, platform, auth)
+    stream = await stream_pull(env, reference, tag, platform, auth)
     text = b"".join([part async for part in stream])
     return [json.loads(line) for line in text.splitlines()]
 
@@ -286,7 +286,7 @@ async def test_concurrent_pulls_download_a_layer_once(
 async def test_client_disconnect_cancels_the_pull(env: ImagesEnv, registry: RegistryServer) -> None:
     """The partial download is kept, and the next pull resumes it."""
     pushed = registry.push("a/gone", "latest", [big_layer(64 << 20)])
-    stream = await pull_lines(env, f"{registry.host}/a/gone", "latest", "", None)
+    stream = await stream_pull(env, f"{registry.host}/a/gone", "latest", "", None)
     async for part in stream:
         if b"Downloading" in part:
             break

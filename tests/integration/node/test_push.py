@@ -22,7 +22,7 @@ from api.types.registry import AuthConfig
 from engine.core.images.manifest import OciPlatform
 from engine.images.remove import remove
 from engine.images.tag import tag
-from engine.routes.images import pull_lines, push_lines
+from engine.routes.images import stream_pull, stream_push
 from tests.integration.node.image_store import ImageStoreHarness, decode_lines
 from tests.integration.node.images import (
     ImageFile,
@@ -72,14 +72,14 @@ async def run_push(
     images: ImageStoreHarness, name: str, tag_name: str = "", auth: AuthConfig | None = None
 ) -> list[dict[str, Any]]:
     """Push, and return all lines decoded."""
-    lines = await push_lines(images.env, name, tag_name, None, auth)
+    lines = await stream_push(images.env, name, tag_name, None, auth)
     return decode_lines(b"".join([line async for line in lines]))
 
 
 async def run_pull(images: ImageStoreHarness, name: str, auth: AuthConfig | None = None) -> None:
     """Pull a tagged image, and fail with the registry's error."""
     repository, _, tag_name = name.rpartition(":")
-    stream = await pull_lines(images.env, repository, tag_name, "", auth)
+    stream = await stream_pull(images.env, repository, tag_name, "", auth)
     last = decode_lines(b"".join([line async for line in stream]))[-1]
     assert "error" not in last, last
 
@@ -234,7 +234,7 @@ async def test_push_errors_use_the_docker_messages(
     refused = (await run_push(images, nowhere, "latest"))[-1]["error"]
     assert "dial tcp 127.0.0.1:1: connect: connection refused" in refused
     with pytest.raises(InvalidArgument, match="cannot push a digest reference"):
-        await push_lines(images.env, f"{name}@sha256:{'a' * 64}", "", None, None)
+        await stream_push(images.env, f"{name}@sha256:{'a' * 64}", "", None, None)
 
 
 async def test_push_with_a_mismatched_platform_is_refused(
@@ -244,7 +244,7 @@ async def test_push_with_a_mismatched_platform_is_refused(
     await tag(images.env, "busybox", f"{registry.host}/p/arm", "latest")
     platform = OciPlatform(os="linux", architecture="arm64")
 
-    stream = await push_lines(images.env, f"{registry.host}/p/arm", "latest", platform, None)
+    stream = await stream_push(images.env, f"{registry.host}/p/arm", "latest", platform, None)
     lines = decode_lines(b"".join([line async for line in stream]))
 
     assert "wanted linux/arm64, actual: linux/amd64" in lines[-1]["error"]
@@ -289,7 +289,7 @@ async def test_client_disconnect_cancels_the_push(
     """No local state is left behind, and a later push succeeds."""
     await images.load(docker_archive([ImageSpec([f"{registry.host}/p/gone2:latest"], [BIG])]))
     before = images.on_disk()
-    stream = await push_lines(images.env, f"{registry.host}/p/gone2", "latest", None, None)
+    stream = await stream_push(images.env, f"{registry.host}/p/gone2", "latest", None, None)
     async for part in stream:
         if b"Pushing" in part and b'"current"' in part:
             break

@@ -7,7 +7,7 @@ from engine.containers.in_use import image_uses
 from engine.containers.record import ContainerRecord
 from engine.containers.store import ContainerStore
 from engine.core.containers.container_state import LifecycleState
-from engine.images.env import ImageUse
+from engine.images.env import ContainerImageRef
 from tests.fakes.records import FakeRecords
 
 IMAGE = f"sha256:{'a' * 64}"
@@ -30,5 +30,5 @@ async def test_image_uses_are_cached_until_a_container_changes() -> None:
     await store.drop("c")
     gone = uses()
 
-    assert (none, one, gone) == ((), (ImageUse("c", IMAGE, running=False),), ())
+    assert (none, one, gone) == ((), (ContainerImageRef("c", IMAGE, running=False),), ())
     assert same is one

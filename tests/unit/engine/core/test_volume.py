@@ -11,10 +11,10 @@ from engine.core.volume import (
     MS_BIND,
     check_name,
     check_options,
+    find_server,
     plan_mount,
-    server_of,
+    redact_passwords,
     with_server_address,
-    without_secrets,
 )
 
 
@@ -126,7 +126,7 @@ def test_network_filesystem_gets_the_server_address(
     plan = plan_mount({"type": fstype, "device": device, "o": o})
 
     assert plan is not None
-    assert server == server_of(plan)
+    assert server == find_server(plan)
     assert data == with_server_address(plan, "10.0.0.9").data
 
 
@@ -134,8 +134,8 @@ def test_other_file_systems_have_no_server() -> None:
     plan = plan_mount({"type": "tmpfs", "device": "a:/b", "o": "addr=x"})
 
     assert plan is not None
-    assert "" == server_of(plan)
+    assert "" == find_server(plan)
 
 
 def test_passwords_in_mount_options_are_masked() -> None:
-    assert "username=a,password=********,ro" == without_secrets("username=a,password=x=y,ro")
+    assert "username=a,password=********,ro" == redact_passwords("username=a,password=x=y,ro")

@@ -12,7 +12,7 @@ from tests.unit.engine.volumes.harness import VolumesHarness
 
 
 @pytest.mark.parametrize(
-    ("filters", "is_all", "kept"),
+    ("filters", "all_by_default", "kept"),
     [
         ({}, False, ["kept", "named", "old"]),
         ({}, True, ["kept"]),
@@ -23,7 +23,7 @@ from tests.unit.engine.volumes.harness import VolumesHarness
     ],
 )
 async def test_prune_removes_only_anonymous_volumes_unless_all_is_set(
-    harness: VolumesHarness, filters: dict[str, list[str]], is_all: bool, kept: list[str]
+    harness: VolumesHarness, filters: dict[str, list[str]], all_by_default: bool, kept: list[str]
 ) -> None:
     await create(harness.env, "named")
     await create(harness.env, "old", labels={"age": "old"})
@@ -31,7 +31,7 @@ async def test_prune_removes_only_anonymous_volumes_unless_all_is_set(
     acquire(harness.env, "kept", "c1")
     anonymous = (await create(harness.env)).name
 
-    response = await prune(harness.env, Filters(filters), is_all=is_all)
+    response = await prune(harness.env, Filters(filters), all_by_default=all_by_default)
 
     left = [volume.name for volume in harness.env.store.all() if volume.name != anonymous]
     assert kept == left

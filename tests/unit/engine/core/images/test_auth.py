@@ -170,9 +170,9 @@ def test_each_scope_is_a_separate_query_parameter() -> None:
 
 
 def test_token_lifetime_defaults_to_a_minute_and_is_capped_at_a_day() -> None:
-    assert 60 == read_token(b'{"token":"a"}').life_s
-    assert 300 == read_token(b'{"access_token":"a","expires_in":300}').life_s
-    assert 86_400 == read_token(b'{"token":"a","expires_in":1e300}').life_s
+    assert 60 == read_token(b'{"token":"a"}').ttl_s
+    assert 300 == read_token(b'{"access_token":"a","expires_in":300}').ttl_s
+    assert 86_400 == read_token(b'{"token":"a","expires_in":1e300}').ttl_s
 
 
 @pytest.mark.parametrize(

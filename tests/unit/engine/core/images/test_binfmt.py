@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.core.images.binfmt import emulated_platforms, platform_of, read_handlers
+from engine.core.images.binfmt import detect_platform, emulated_platforms, read_handlers
 from engine.core.images.manifest import OciPlatform
 
 # As Debian's qemu-user-static registers it, without and with the flag F.
@@ -37,5 +37,5 @@ def test_platform_is_read_from_the_elf_header() -> None:
     """Scripts and truncated headers have no platform."""
     own = bytes.fromhex("7f454c46020101000000000000000000 03003e0001000000")
 
-    assert platform_of(own) == OciPlatform(os="linux", architecture="amd64")
-    assert platform_of(b"#!/bin/sh\n") is platform_of(own[:19]) is None
+    assert detect_platform(own) == OciPlatform(os="linux", architecture="amd64")
+    assert detect_platform(b"#!/bin/sh\n") is detect_platform(own[:19]) is None

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from api.errors import InvalidArgument
 from api.references import parse_normalized
 from engine.core.images.image_filters import (
-    ImageFacts,
+    ImageFilterFields,
     matches_labels,
     matches_reference,
     read_until,
@@ -35,7 +35,7 @@ def test_any_pattern_matches_or_is_rejected(pattern: str) -> None:
 
 
 def test_label_and_until_filters_select_images() -> None:
-    facts = ImageFacts("2026-01-01T00:00:00Z", {"k": "v"})
+    facts = ImageFilterFields("2026-01-01T00:00:00Z", {"k": "v"})
     created = facts.created_ns
 
     assert matches_labels(facts, {"label": ["k"], "label!": ["k=w"]})

@@ -21,7 +21,7 @@ from engine.core.images.pull_plan import (
     NoMatchingManifest,
     SchemaOneRefused,
     check_image,
-    check_type,
+    check_media_type,
     choose_manifest,
     plan_layers,
 )
@@ -81,20 +81,20 @@ def test_manifest_must_match_the_announced_content_type(announced: str, is_index
     )
 
     with pytest.raises(InvalidArgument, match="the registry announced"):
-        check_type("x", announced, body)
+        check_media_type("x", announced, body)
 
 
 def test_matching_generic_or_missing_content_type_is_accepted() -> None:
-    check_type("x", OCI_MANIFEST, manifest())
-    check_type("x", "application/json", manifest())
-    check_type("x", "", ImageIndex(schemaVersion=2, manifests=[]))
+    check_media_type("x", OCI_MANIFEST, manifest())
+    check_media_type("x", "application/json", manifest())
+    check_media_type("x", "", ImageIndex(schemaVersion=2, manifests=[]))
 
 
 def test_schema_1_is_rejected_with_advice() -> None:
     """It cannot be verified."""
     for media_type in SCHEMA_1:
         with pytest.raises(SchemaOneRefused, match="push the image anew"):
-            check_type("x", media_type, manifest())
+            check_media_type("x", media_type, manifest())
 
 
 def test_non_image_artifacts_are_rejected() -> None:

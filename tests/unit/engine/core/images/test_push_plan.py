@@ -7,10 +7,10 @@ from engine.core.images.manifest import DOCKER_MANIFEST, OCI_MANIFEST, Manifest,
 from engine.core.images.media_types import is_config, is_layer
 from engine.core.images.push_plan import (
     build_manifest,
-    compression,
+    detect_compression,
     encode_manifest,
+    find_repository_references,
     mount_sources,
-    names_of,
 )
 
 A, B = f"sha256:{'a' * 64}", f"sha256:{'b' * 64}"
@@ -41,7 +41,7 @@ def test_compression_is_detected_by_magic_bytes() -> None:
     """See RFC 1952 and RFC 8878."""
     heads = (b"\x1f\x8b\x08\x00", b"\x28\xb5\x2f\xfd", b"etc/", b"")
 
-    assert ["gzip", "zstd", "", ""] == [compression(head) for head in heads]
+    assert ["gzip", "zstd", "", ""] == [detect_compression(head) for head in heads]
 
 
 def test_mount_sources_are_digest_references_in_the_same_registry() -> None:
@@ -57,6 +57,6 @@ def test_mount_sources_are_digest_references_in_the_same_registry() -> None:
 def test_names_of_matches_the_whole_repository_name() -> None:
     references = {"h:5000/a:2": A, "h:5000/a:1": A, f"h:5000/a@{A}": A, "h:5000/ab:1": A}
 
-    names = names_of(parse_normalized("h:5000/a"), references)
+    names = find_repository_references(parse_normalized("h:5000/a"), references)
 
     assert [f"h:5000/a@{A}", "h:5000/a:1", "h:5000/a:2"] == [str(name) for name in names]

@@ -4,12 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from engine.core.images.registry_endpoints import RegistryEndpoint, endpoints, hosts, is_insecure
+from engine.core.images.registry_endpoints import (
+    RegistryEndpoint,
+    is_insecure,
+    list_endpoints,
+    list_hosts,
+)
 
 
 def urls(domain: str, insecure: tuple[str, ...] = (), mirrors: tuple[str, ...] = ()) -> list[str]:
     """Return the URLs that are tried."""
-    return [endpoint.url for endpoint in endpoints(domain, insecure, mirrors)]
+    return [endpoint.url for endpoint in list_endpoints(domain, insecure, mirrors)]
 
 
 def test_registry_uses_only_https_by_default() -> None:
@@ -30,9 +35,9 @@ def test_insecure_registry_tries_https_before_http() -> None:
 def test_only_insecure_mirror_skips_certificate_verification() -> None:
     mirrors = ("https://a.lan/", "https://b.lan:5000")
 
-    candidates = endpoints("docker.io", ["b.lan:5000"], mirrors)
+    candidates = list_endpoints("docker.io", ["b.lan:5000"], mirrors)
 
-    assert ["a.lan", "b.lan:5000"] == hosts("docker.io", mirrors)
+    assert ["a.lan", "b.lan:5000"] == list_hosts("docker.io", mirrors)
     assert [True, False, True] == [endpoint.verify for endpoint in candidates]
 
 
