@@ -260,7 +260,7 @@ def _create_networks_env(
 ) -> NetworksEnv:
     current = settings.current
     families = current.firewall_families
-    links = KernelLinks(current.exec_root / "netns", guards_loopback=4 in families)
+    links = KernelLinks(current.exec_root / "netns", filters_loopback=4 in families)
     resources.callback(links.close)
     table = current.firewall_table
     firewall = Nftables(table, families) if families else NoFirewall(table)

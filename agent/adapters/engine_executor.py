@@ -86,7 +86,7 @@ class EngineExecutor:
     async def start(self, container_id: str) -> None:
         """Start the container."""
         # Its addresses are in the task's assignment.
-        self._overlay.placed.add(container_id)
+        self._overlay.preallocated.add(container_id)
         async with self._starts:
             with suppress(NotModified):
                 await start(self._env, container_id)
@@ -163,7 +163,7 @@ class EngineExecutor:
         """Remove the container and its anonymous volumes."""
         with suppress(NoSuchContainer):
             await remove(self._env, container_id, force=True, volumes=True)
-        self._overlay.placed.discard(container_id)
+        self._overlay.preallocated.discard(container_id)
 
     async def _pull_or_refresh(self, reference: str, auth: str) -> None:
         try:

@@ -20,7 +20,7 @@ from engine.overlay.ingress import close_ingress
 from engine.overlay.networks import drop_overlay, put_overlay
 from engine.overlay.record import overlay_record
 from engine.overlay.update import apply_update
-from engine.overlay.zero_weight import reset_unweighted
+from engine.overlay.zero_weight import reset_zero_weight_connections
 
 _DRIVER = "overlay"
 
@@ -39,12 +39,12 @@ class EngineOverlay:
 
     def attachments(self) -> set[tuple[str, str]]:
         """Return standalone containers' attachments; after a restart, also those of old tasks."""
-        store, placed = self._env.store, self._env.state.placed
+        store, preallocated = self._env.store, self._env.state.preallocated
         network_ids = self.network_ids()
-        return self._env.state.granted | {
+        return self._env.state.pending_grants | {
             (sandbox.container_id, endpoint.network_id)
             for sandbox in store.all_sandboxes()
-            if sandbox.container_id not in placed
+            if sandbox.container_id not in preallocated
             for endpoint in sandbox.endpoints
             if endpoint.network_id in network_ids
         }
@@ -74,7 +74,7 @@ class EngineOverlay:
     async def delete_unanswered_flows(self) -> None:
         """Delete TCP flows to recently retired targets that do not respond, or have weight 0."""
         await delete_unanswered_flows(self._env)
-        await reset_unweighted(self._env)
+        await reset_zero_weight_connections(self._env)
 
     async def age_flows(self) -> None:
         """Delete flows to targets that were already retired or removed at the previous call."""

@@ -21,7 +21,7 @@ from api.errors import SkepError
 from engine.adapters.network.links import KernelLinks
 from engine.adapters.network.nftables import Nftables
 from engine.core.networks.firewall import NetworkRules
-from engine.core.networks.link_names import mac_from
+from engine.core.networks.link_names import mac_from_bytes
 from engine.ports.network import BridgeSpec
 
 _SOCKET = Path("/run/skep.sock")
@@ -58,7 +58,7 @@ def _list_bridges() -> list[BridgeSpec]:
 
 def _bridge_spec(network: dict[str, Any]) -> BridgeSpec:
     name = (network["Options"] or {}).get(_BRIDGE_NAME) or f"br-{network['Id'][:12]}"
-    mac = mac_from(bytes.fromhex(network["Id"][:8]))
+    mac = mac_from_bytes(bytes.fromhex(network["Id"][:8]))
     return BridgeSpec(name=name, mac=mac, addresses=(), mtu=0)
 
 

@@ -23,7 +23,7 @@ from api.http.query import Form, Query
 from api.types.networks import Network, NetworkCreateRequest
 from api.versions import version_of
 from engine.containers.in_use import networks_in_use
-from engine.overlay.doctor import examine
+from engine.overlay.doctor import diagnose
 from engine.routes.envs import Containers
 
 router = APIRouter()
@@ -73,7 +73,7 @@ async def prune_networks(env: Networks, engine: Containers, query: Form) -> Json
 @router.get("/skep/networks/differences")
 async def get_differences(env: Networks) -> JsonResponse:
     """Compare the node's overlay networks with the managers' description."""
-    return JsonResponse(await examine(env.overlay))
+    return JsonResponse(await diagnose(env.overlay))
 
 
 @router.get("/networks/{ref:path}")

@@ -15,7 +15,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import update_etc_files
 from engine.containers.record import ContainerRecord
 from engine.networks.disconnect import disconnect as unplug
-from engine.networks.open_sandbox import sandbox_of
+from engine.networks.open_sandbox import to_sandbox
 
 log = structlog.get_logger(__name__)
 
@@ -46,7 +46,7 @@ async def sync_record_with_sandbox(
     sandbox = env.networks.store.sandbox(intended.id)
     if sandbox is None:
         return
-    actual = sandbox_of(env.networks, sandbox)
+    actual = to_sandbox(env.networks, sandbox)
     if actual.endpoints.keys() == intended.endpoints.keys():
         await env.store.put(replace(intended, endpoints=actual.endpoints, ports=actual.ports))
     else:

@@ -1,7 +1,8 @@
-"""The node's HTTP gateway, which follows the managers' updates of overlay networks.
+"""The node's HTTP gateway, driven by the managers' overlay network updates.
 
-It exists while the managers give it an address on any network. Where it fails, connections are
-balanced as without it, the report names the problem, and `repair` tries again.
+The gateway runs while the managers assign it an address on at least one network. If it fails, the
+node falls back to connection-level load balancing, `report` includes the error, and `repair`
+retries.
 """
 
 from __future__ import annotations
@@ -20,8 +21,8 @@ from engine.gateway.core.plan import (
     Addresses,
     GatewayEndpoint,
     RoutePlan,
-    addresses_after,
-    plans_of,
+    build_route_plans,
+    update_addresses,
 )
 from engine.gateway.holds import ConnectionHolds
 from engine.gateway.proxy import Proxy
@@ -51,9 +52,9 @@ class Gateway:
         self._lock = asyncio.Lock()
         # None until the first update: an adopted gateway keeps serving unchanged.
         self._addresses: Addresses | None = None
-        self._attachments: Mapping[str, GatewayEndpoint] = {}
+        self._endpoints: Mapping[str, GatewayEndpoint] = {}
         self._is_running = False
-        # Proxy and tables have all routes, so incremental changes are enough.
+        # True if the proxy and nftables have all routes, so that updates can be incremental.
         self._is_synced = False
         self._failure = ""
         self._network_problems: list[str] = []
@@ -63,7 +64,7 @@ class Gateway:
         self._retry_at_s = 0.0
 
     async def adopt(self) -> None:
-        """Supervise the proxy that an earlier daemon left, and keep its routes."""
+        """Resume supervising the proxy of a previous daemon, keeping its routes."""
         async with self._lock:
             try:
                 await self._start()
@@ -71,19 +72,24 @@ class Gateway:
                 await self._fall_back(error)
 
     async def prepare(self, update: OverlayUpdate) -> None:
-        """Hold connections to new services, and apply new shares before the slower tables."""
+        """Apply the latency-sensitive part of an update, before the overlay networks apply it.
+
+        This holds connections to new services (see `holds.py`) and applies new canary weights.
+        """
         async with self._lock:
             for network in () if self._failure else update.networks:
-                await self._holds.expect(network)
+                await self._holds.hold_new_services(network)
             if self._is_synced and not update.is_complete:
-                parts = map(self._urgent_plans, update.networks)
+                parts = map(self._build_urgent_plans, update.networks)
                 await self._change({key: plan for part in parts for key, plan in part.items()})
 
     async def apply(self, update: OverlayUpdate) -> None:
-        """Apply an update, after the networks got it."""
+        """Apply an update after the overlay networks have applied it."""
         async with self._lock:
             before = self._addresses
-            self._addresses = after = addresses_after(before or {}, update, self._env.state.node_id)
+            self._addresses = after = update_addresses(
+                before or {}, update, self._env.state.node_id
+            )
             has_new_state = any(
                 network.network and network.network_id in after for network in update.networks
             )
@@ -91,7 +97,7 @@ class Gateway:
                 self._is_synced = False
             if self._is_synced:
                 parts = (
-                    self._plans(network.network_id, _service_ids(network))
+                    self._build_plans(network.network_id, _service_ids(network))
                     for network in update.networks
                 )
                 await self._change({key: plan for part in parts for key, plan in part.items()})
@@ -101,7 +107,7 @@ class Gateway:
             await self._holds.release(lambda id_: id_ in after or bool(self._failure))
 
     async def repair(self) -> None:
-        """Retry failed steps that are due."""
+        """Retry failed steps whose backoff has expired."""
         async with self._lock:
             if self._addresses is None:
                 return
@@ -145,19 +151,19 @@ class Gateway:
             return None
         report = await self._proxy.report() if self._is_running else GatewayReport()
         if report.problem != self._proxy_problem:
-            # The proxy may have died for good, or may serve other routes now: `repair` finds out.
+            # The proxy may be down or may have stale routes, so make `repair` run a full sync.
             self._proxy_problem = report.problem
             self._is_synced = False
         problems = self._failure, *self._network_problems, *self._routes.problems, report.problem
         return replace(report, problem="; ".join(filter(None, problems)))
 
-    async def examine(self) -> list[str]:
-        """Return a line for each problem, and each difference in the kernel. Errors: Internal."""
+    async def diagnose(self) -> list[str]:
+        """Return one message per problem and per difference in nftables. Errors: Internal."""
         report = await self.report()
         lines = [report.problem] if report is not None and report.problem else []
         async with self._lock:
             if self._is_synced and self._is_running:
-                lines += await self._steering.examine()
+                lines += await self._steering.diagnose()
         return [f"HTTP gateway: {line}" for line in lines]
 
     async def detach(self) -> None:
@@ -185,7 +191,7 @@ class Gateway:
             raise
 
     async def _sync(self) -> None:
-        """Reconcile sandbox, proxy and tables with everything that the node knows."""
+        """Reconcile the sandbox, the proxy and nftables with the node's full overlay state."""
         self._is_synced = False
         try:
             if self._addresses:
@@ -203,13 +209,13 @@ class Gateway:
         if not self._is_running:
             await self._start()
         self._network_problems = await sandbox.join_networks(env, addresses)
-        self._attachments = sandbox.attachments(env)
+        self._endpoints = sandbox.overlay_endpoints(env)
         plans: dict[str, RoutePlan | None] = {}
         is_complete = True
-        for network_id in self._attachments:
+        for network_id in self._endpoints:
             net_state = env.state.find(network_id)
             if net_state is not None and net_state.is_synced:
-                plans |= self._plans(network_id, net_state.services)
+                plans |= self._build_plans(network_id, net_state.services)
             else:
                 is_complete = False
         served = {key: plan for key, plan in plans.items() if plan is not None}
@@ -235,11 +241,14 @@ class Gateway:
         if sandbox.has_sandbox(self._env):
             await self._stop()
             await sandbox.remove_sandbox(self._env)
-        self._attachments = {}
+        self._endpoints = {}
         self._failure, self._is_synced = "", True
 
     async def _fall_back(self, error: SkepError) -> None:
-        """Balance by connection. The proxy must stop: its clients would reach outdated tasks."""
+        """Fall back to connection-level load balancing.
+
+        The proxy is stopped, because it would keep sending its clients to outdated tasks.
+        """
         failure = f"{error.message} ({_FALLBACK})"
         if failure != self._failure:
             log.warning("gateway.failed", error=error.message)
@@ -249,24 +258,28 @@ class Gateway:
         except SkepError as stop_error:
             log.warning("gateway.not_stopped", error=stop_error.message)
 
-    def _plans(self, network_id: str, service_ids: Iterable[str]) -> dict[str, RoutePlan | None]:
-        attachment, net_state = self._attachments.get(network_id), self._env.state.find(network_id)
+    def _build_plans(
+        self, network_id: str, service_ids: Iterable[str]
+    ) -> dict[str, RoutePlan | None]:
+        endpoint, net_state = self._endpoints.get(network_id), self._env.state.find(network_id)
         plans: dict[str, RoutePlan | None] = {}
-        if attachment is not None and net_state is not None:
+        if endpoint is not None and net_state is not None:
             for id_ in service_ids:
-                plans |= plans_of(attachment, id_, net_state.services.get(id_), net_state.members)
+                plans |= build_route_plans(
+                    endpoint, id_, net_state.services.get(id_), net_state.members
+                )
         return plans
 
-    def _urgent_plans(self, update: NetworkUpdate) -> dict[str, RoutePlan | None]:
-        """Return the plans of the update's rollouts whose targets the node can already reach."""
+    def _build_urgent_plans(self, update: NetworkUpdate) -> dict[str, RoutePlan | None]:
+        """Return the plans of the updated HTTP services whose targets are all known members."""
         network_id = update.network_id
-        attachment, net_state = self._attachments.get(network_id), self._env.state.find(network_id)
+        endpoint, net_state = self._endpoints.get(network_id), self._env.state.find(network_id)
         plans: dict[str, RoutePlan | None] = {}
-        if attachment is None or net_state is None or update.network is not None or update.targets:
+        if endpoint is None or net_state is None or update.network is not None or update.targets:
             return plans
         for service in update.services:
             if service.http is not None and net_state.members.keys() >= service.targets.keys():
-                plans |= plans_of(attachment, service.id, service, net_state.members)
+                plans |= build_route_plans(endpoint, service.id, service, net_state.members)
         return plans
 
 

@@ -1,7 +1,8 @@
-"""Hold back connections to new HTTP services until the gateway serves them.
+"""Delay (hold) connections to new HTTP services until the gateway is ready to serve them.
 
-A node learns of a virtual address before its gateway is on the network. A connection made in
-between would bypass the gateway for as long as it lives.
+A node learns a service's VIP before its gateway has joined the network. A connection opened in that
+window would bypass the gateway for its whole lifetime. A hold is an nftables rule in the client's
+sandbox that drops the SYN, so that the client retransmits it later.
 """
 
 from __future__ import annotations
@@ -12,9 +13,9 @@ from collections.abc import Callable, Iterable
 import structlog
 
 from api.types.overlay import NetworkUpdate
-from engine.core.networks.nft_batch import delete_table_text
+from engine.core.networks.nft_batch import delete_table_script
 from engine.gateway.core.tables import HOLD, HOLD_S, Elements, held_elements
-from engine.gateway.steering import clients
+from engine.gateway.steering import client_sandboxes
 from engine.networks.record import SandboxRecord
 from engine.overlay.env import OverlayEnv
 from engine.ports.overlay import NftTransaction
@@ -24,7 +25,7 @@ log = structlog.get_logger(__name__)
 
 
 class ConnectionHolds:
-    """The virtual addresses that wait for the gateway, for a limited time."""
+    """Tracks the VIPs whose connections are held. Each hold expires after `HOLD_S`."""
 
     def __init__(self, env: OverlayEnv, clock: Clock) -> None:
         self._env = env
@@ -34,8 +35,8 @@ class ConnectionHolds:
         self._containers: set[str] = set()
         self._lock = asyncio.Lock()
 
-    async def expect(self, update: NetworkUpdate) -> None:
-        """Hold connections to the update's new HTTP services, before clients can find them."""
+    async def hold_new_services(self, update: NetworkUpdate) -> None:
+        """Hold connections to the update's new HTTP services, before DNS resolves their names."""
         network_id = update.network_id
         net_state = self._env.state.find(network_id)
         elements = {
@@ -54,7 +55,7 @@ class ConnectionHolds:
                 self._held_on(network_id) | elements,
             )
             restored = self._env.state.restored
-            records = clients(self._env, {network_id})
+            records = client_sandboxes(self._env, {network_id})
             await self._write_tables(
                 record for record in records if record.container_id not in restored
             )
@@ -65,10 +66,13 @@ class ConnectionHolds:
             async with self._lock:
                 await self._write_tables([record])
 
-    async def release(self, is_decided: Callable[[str], bool]) -> None:
-        """End the wait on the networks, by id, where the gateway serves or has failed."""
+    async def release(self, is_ready: Callable[[str], bool]) -> None:
+        """Release the holds that have expired, and those of networks for which `is_ready` is true.
+
+        A network is ready once the gateway either serves it or has failed.
+        """
         async with self._lock:
-            finished = [id_ for id_ in self._waiting if is_decided(id_) or not self._held_on(id_)]
+            finished = [id_ for id_ in self._waiting if is_ready(id_) or not self._held_on(id_)]
             for network_id in finished:
                 del self._waiting[network_id]
             if finished:
@@ -91,14 +95,14 @@ class ConnectionHolds:
             networks = (endpoint.network_id for endpoint in record.endpoints)
             if elements := {element: "" for id_ in networks for element in self._held_on(id_)}:
                 self._containers.add(container_id)
-                text = HOLD.rebuild(elements)
+                script = HOLD.rebuild(elements)
             elif container_id in self._containers:
                 self._containers.discard(container_id)
-                text = delete_table_text(HOLD.name)
+                script = delete_table_script(HOLD.name)
             else:
                 continue
             path = self._env.links.namespace_path(container_id)
-            transactions.append(NftTransaction(container_id, path, text))
+            transactions.append(NftTransaction(container_id, path, script))
         failed = await self._env.nft.run_all(transactions) if transactions else {}
         for container_id, error in failed.items():
             log.info("gateway.hold_failed", container_id=container_id, error=error.message)

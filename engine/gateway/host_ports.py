@@ -1,4 +1,4 @@
-"""Reserve ports 80 and 443 of the host while routes have host names."""
+"""Reserve host ports 80 and 443 while any route has a host name."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from engine.overlay.ingress import release_port, reserve_port
 
 
 class HostNamePorts:
-    """The ports that the gateway has `reserved`, and `problems` for ports that are taken."""
+    """Tracks the `reserved` ports, and `problems` for the ports that are already in use."""
 
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env

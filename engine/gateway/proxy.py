@@ -1,4 +1,4 @@
-"""The port to the HTTP proxy of a node."""
+"""The interface to a node's HTTP proxy."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ class Proxy(Protocol):
     async def apply(
         self, changes: Mapping[str, ProxyRoute | None], *, is_complete: bool = False
     ) -> None:
-        """Set routes by key, and remove the keys that map to None; a complete change replaces all.
+        """Add or update routes by key; None removes a route. `is_complete` replaces all routes.
 
-        On return, new requests follow the change. A route that cannot be served is named in the
-        report's problem, and does not affect the others. Errors: Internal.
+        New requests use the new routes once this returns. A route that cannot be served is listed
+        in the report's `problem` and does not affect other routes. Errors: Internal.
         """
 
     def port_of(self, key: str) -> int:
@@ -40,7 +40,7 @@ class Proxy(Protocol):
         ...
 
     async def report(self) -> GatewayReport:
-        """Return the counts of the routes with a split, for all periods of that rollout."""
+        """Return the request counts of routes with a canary split, for all rollout periods."""
         ...
 
     async def detach(self) -> None:

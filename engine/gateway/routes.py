@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from engine.gateway.core.plan import RoutePlan
 from engine.gateway.core.route import ProxyRoute
-from engine.gateway.core.tables import RouteRules, host_name_rules, rules_of
+from engine.gateway.core.tables import RouteRules, build_route_rules, host_name_rules
 from engine.gateway.host_ports import HostNamePorts
 from engine.gateway.proxy import Proxy
 from engine.gateway.sandbox import gwbridge_addresses
@@ -17,7 +17,7 @@ _HOST_NAMES_KEY = "host names"
 
 
 class ServedRoutes:
-    """The node's routes by key. After an error or a cancellation, call `replace` or `clear`."""
+    """The node's routes by key. After an error or cancellation, call `replace` or `clear`."""
 
     def __init__(self, env: OverlayEnv, proxy: Proxy, steering: Steering) -> None:
         self._env = env
@@ -29,7 +29,7 @@ class ServedRoutes:
 
     @property
     def problems(self) -> list[str]:
-        """Why host names are not served."""
+        """Messages that explain why host names cannot be served."""
         return self._ports.problems
 
     def on_network(self, network_id: str) -> list[str]:
@@ -37,7 +37,7 @@ class ServedRoutes:
         return [key for key, plan in self._plans.items() if plan.network_id == network_id]
 
     async def change(self, changes: Mapping[str, RoutePlan | None]) -> None:
-        """Set plans by key, and remove the keys that map to None. Errors: Internal."""
+        """Add or update route plans by key; None removes a route. Errors: Internal."""
         changed = {key: plan for key, plan in changes.items() if self._plans.get(key) != plan}
         if not changed:
             return
@@ -47,7 +47,7 @@ class ServedRoutes:
             if _route(plan) != _route(self._plans.get(key))
         }
         self._record(changed)
-        # The proxy may give the port of a removed route to another one.
+        # Remove redirects first: the proxy may reassign a removed route's port to another route.
         await self._steering.change({key: None for key, plan in changed.items() if plan is None})
         if routes:
             await self._proxy.apply(routes)
@@ -59,17 +59,17 @@ class ServedRoutes:
 
         Without `is_complete`, the proxy keeps the routes that it has from an earlier daemon.
         """
-        gone: dict[str, None] = dict.fromkeys(self._plans.keys() - plans.keys())
-        self._record({**gone, **plans})
-        await self._steering.change(gone)
+        removed: dict[str, None] = dict.fromkeys(self._plans.keys() - plans.keys())
+        self._record({**removed, **plans})
+        await self._steering.change(removed)
         routes = {key: plan.route for key, plan in plans.items()}
-        await self._proxy.apply({**gone, **routes}, is_complete=is_complete)
+        await self._proxy.apply({**removed, **routes}, is_complete=is_complete)
         rules = {key: self._rules(key) for key in plans}
         rules[_HOST_NAMES_KEY] = self._host_name_rules()
         await self._steering.rebuild({key: value for key, value in rules.items() if value})
 
     async def retry_ports(self) -> None:
-        """Serve host names on the ports that have become free. Errors: Internal."""
+        """Retry reserving ports 80 and 443, and redirect them on success. Errors: Internal."""
         await self._steering.change({_HOST_NAMES_KEY: self._host_name_rules()})
 
     async def clear(self) -> None:
@@ -90,7 +90,7 @@ class ServedRoutes:
 
     def _rules(self, key: str) -> RouteRules | None:
         port = self._proxy.port_of(key) if key in self._plans else 0
-        return rules_of(self._plans[key], port) if port else None
+        return build_route_rules(self._plans[key], port) if port else None
 
     def _host_name_rules(self) -> RouteRules | None:
         """Reserve or release ports 80 and 443, and return the rules for the reserved ports."""

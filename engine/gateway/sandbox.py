@@ -1,4 +1,4 @@
-"""The gateway's sandbox: on `docker_gwbridge`, and on the overlay networks of its routes."""
+"""The gateway's network sandbox, attached to `docker_gwbridge` and to its routes' overlays."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def sandbox_path(env: OverlayEnv) -> str:
 
 
 async def ensure_sandbox(env: OverlayEnv) -> None:
-    """Create the sandbox with all ports closed, or complete an existing one. Errors: SkepError."""
+    """Create the sandbox with all ports closed, or repair an existing one. Errors: SkepError."""
     tables = [ISOLATION.rebuild({})]
     record = env.store.sandbox(GATEWAY_SANDBOX)
     if record is None:
@@ -57,7 +57,7 @@ async def ensure_sandbox(env: OverlayEnv) -> None:
 
 
 async def remove_sandbox(env: OverlayEnv) -> None:
-    """Remove the sandbox, if it exists, and the host's flows to it. Errors: Internal."""
+    """Remove the sandbox, if any, and the host's conntrack entries for it. Errors: Internal."""
     if addresses := gwbridge_addresses(env):
         for error in (await env.flows.delete([HOST], addresses, FlowKind.STREAMS)).values():
             log.warning("network.flows_remain", place=HOST, error=error.message)
@@ -70,8 +70,8 @@ def gwbridge_addresses(env: OverlayEnv) -> tuple[str, ...]:
     return tuple(address for endpoint in endpoints for address in endpoint.addresses)
 
 
-def attachments(env: OverlayEnv) -> dict[str, GatewayEndpoint]:
-    """Return the overlay networks that the sandbox is on, by id."""
+def overlay_endpoints(env: OverlayEnv) -> dict[str, GatewayEndpoint]:
+    """Return the sandbox's endpoints on overlay networks, by network id."""
     gwbridge_ips = gwbridge_addresses(env)
     return {
         endpoint.network_id: GatewayEndpoint(
@@ -87,7 +87,7 @@ def attachments(env: OverlayEnv) -> dict[str, GatewayEndpoint]:
 
 
 def outdated_networks(env: OverlayEnv, desired: Addresses) -> list[str]:
-    """Return the networks on which the sandbox has addresses that are no longer its own."""
+    """Return the networks on which the sandbox's addresses are no longer assigned to it."""
     return [
         endpoint.network_id
         for endpoint in _endpoints(env)
@@ -102,9 +102,9 @@ async def leave_network(env: OverlayEnv, network_id: str) -> None:
 
 
 async def join_networks(env: OverlayEnv, desired: Addresses) -> list[str]:
-    """Connect the sandbox to the networks that it lacks; return a problem for each failure."""
+    """Connect the sandbox to missing networks; return an error message for each failure."""
     problems = []
-    for network_id in sorted(desired.keys() - attachments(env).keys()):
+    for network_id in sorted(desired.keys() - overlay_endpoints(env).keys()):
         by_family = {version_of(address): address for address in desired[network_id]}
         addresses = EndpointIPAMConfig(
             IPv4Address=by_family.get(4, UNSET), IPv6Address=by_family.get(6, UNSET)

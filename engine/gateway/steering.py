@@ -1,6 +1,6 @@
-"""Maintain the nftables tables that redirect connections to the gateway.
+"""Maintain the nftables tables that steer (DNAT) connections to the HTTP gateway.
 
-They are in the clients' sandboxes, on the host, and in the gateway's own sandbox.
+There is one table in each client's sandbox, one on the host, and one in the gateway's sandbox.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Mapping
 import structlog
 
 from api.errors import SkepError
-from engine.core.networks.nft_batch import delete_table_text
+from engine.core.networks.nft_batch import delete_table_script
 from engine.core.overlay.difference_lines import difference_lines
 from engine.gateway.core.tables import CLIENT, PORTS, Elements, GatewayTable, RouteRules, host_table
 from engine.gateway.sandbox import has_sandbox, sandbox_path
@@ -26,13 +26,13 @@ _HOST_KEY = "host"
 
 
 class Steering:
-    """The rules of all routes, by key. The kernel's tables are unknown until `rebuild`."""
+    """The nftables rules of all routes, by key. Call `rebuild` before any incremental change."""
 
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
         self._host = host_table(env.settings.current.firewall_table)
         self._rules: dict[str, RouteRules] = {}
-        # The containers whose tables follow `_rules`.
+        # The containers whose tables are in sync with `_rules`.
         self._clients: set[str] = set()
         self._lock = asyncio.Lock()
 
@@ -44,10 +44,10 @@ class Steering:
                 await self._rebuild_gateway()
                 await self._rebuild_host()
             finally:
-                await self._rebuild_clients(clients(self._env))
+                await self._rebuild_clients(client_sandboxes(self._env))
 
     async def change(self, changes: Mapping[str, RouteRules | None]) -> None:
-        """Set rules by key, and remove the keys that map to None. Errors: Internal."""
+        """Add or update rules by route key; None removes a route's rules. Errors: Internal."""
         async with self._lock:
             keys = [key for key, rules in changes.items() if self._rules.get(key) != rules]
             before = [self._rules.pop(key) for key in keys if key in self._rules]
@@ -59,20 +59,20 @@ class Steering:
                 await step(before, after.values())
 
     async def steer(self, record: SandboxRecord) -> None:
-        """Give a container the table for its current networks. Errors: Internal."""
+        """Install the table for a container's current networks. Errors: Internal."""
         async with self._lock:
             if record.container_id in self._clients or self._client_elements(record):
-                transaction = self._client_rebuild(record)
+                transaction = self._build_client_transaction(record)
                 await self._env.nft.run(
-                    transaction.key, transaction.namespace_path, transaction.text
+                    transaction.key, transaction.namespace_path, transaction.script
                 )
 
     def forget(self, container_id: str) -> None:
         """Drop the state of a container's sandbox."""
         self._clients.discard(container_id)
 
-    async def examine(self) -> list[str]:
-        """Return a line for each difference in the kernel's tables. Errors: Internal."""
+    async def diagnose(self) -> list[str]:
+        """Return one message for each difference in the kernel's tables. Errors: Internal."""
         env = self._env
         async with self._lock:
             rules = self._rules.values()
@@ -85,17 +85,17 @@ class Steering:
                     _merge(route_rules.gateway for route_rules in rules),
                 ),
             ]
-            for record in clients(env):
+            for record in client_sandboxes(env):
                 path = env.links.namespace_path(record.container_id)
                 location = f"in container {record.container_name}"
                 tables.append((location, path, CLIENT, self._client_elements(record)))
             return [
                 f"{location}: {line}"
                 for location, path, table, elements in tables
-                for line in await self._differences(path, table, elements)
+                for line in await self._diff_table(path, table, elements)
             ]
 
-    async def _differences(self, path: str, table: GatewayTable, elements: Elements) -> list[str]:
+    async def _diff_table(self, path: str, table: GatewayTable, elements: Elements) -> list[str]:
         desired = {
             f"{set_name} {key} : {value}" if value else f"{set_name} {key}"
             for (set_name, key), value in elements.items()
@@ -106,21 +106,21 @@ class Steering:
     async def _change_gateway(
         self, before: Iterable[RouteRules], after: Iterable[RouteRules]
     ) -> None:
-        text = PORTS.change(
+        script = PORTS.change(
             _merge(route_rules.gateway for route_rules in before),
             _merge(route_rules.gateway for route_rules in after),
         )
-        if not await self._try_change(GATEWAY_SANDBOX, sandbox_path(self._env), text):
+        if not await self._try_change(GATEWAY_SANDBOX, sandbox_path(self._env), script):
             await self._rebuild_gateway()
 
     async def _change_host(self, before: Iterable[RouteRules], after: Iterable[RouteRules]) -> None:
         if not self._env.settings.current.iptables:
             return
-        text = self._host.change(
+        script = self._host.change(
             _merge(route_rules.host for route_rules in before),
             _merge(route_rules.host for route_rules in after),
         )
-        if not await self._try_change(_HOST_KEY, HOST, text):
+        if not await self._try_change(_HOST_KEY, HOST, script):
             await self._rebuild_host()
 
     async def _change_clients(
@@ -130,27 +130,27 @@ class Steering:
         if not networks:
             return
         transactions = [
-            self._transaction(record, text)
-            for record in clients(self._env, networks)
+            self._transaction(record, script)
+            for record in client_sandboxes(self._env, networks)
             if record.container_id in self._clients
             and (
-                text := CLIENT.change(
+                script := CLIENT.change(
                     _elements_for_client(record, before), _elements_for_client(record, after)
                 )
             )
         ]
         failed = await self._env.nft.run_all(transactions)
         self._clients -= failed.keys()
-        records = clients(self._env, networks)
+        records = client_sandboxes(self._env, networks)
         await self._rebuild_clients(
             record for record in records if record.container_id not in self._clients
         )
 
-    async def _try_change(self, key: str, path: str, text: str) -> bool:
-        """Run a change of a table; return False if the table must be rebuilt."""
+    async def _try_change(self, key: str, path: str, script: str) -> bool:
+        """Run an incremental script; return False if it failed and the table must be rebuilt."""
         try:
-            if text:
-                await self._env.nft.run(key, path, text)
+            if script:
+                await self._env.nft.run(key, path, script)
         except SkepError as error:
             log.warning("gateway.table_rebuilt", key=key, error=error.message)
             return False
@@ -158,35 +158,35 @@ class Steering:
 
     async def _rebuild_gateway(self) -> None:
         if has_sandbox(self._env):
-            text = PORTS.rebuild(_merge(rules.gateway for rules in self._rules.values()))
-            await self._env.nft.run(GATEWAY_SANDBOX, sandbox_path(self._env), text)
+            script = PORTS.rebuild(_merge(rules.gateway for rules in self._rules.values()))
+            await self._env.nft.run(GATEWAY_SANDBOX, sandbox_path(self._env), script)
 
     async def _rebuild_host(self) -> None:
-        is_wanted = self._rules and self._env.settings.current.iptables
-        text = (
+        is_needed = self._rules and self._env.settings.current.iptables
+        script = (
             self._host.rebuild(self._host_elements())
-            if is_wanted
-            else delete_table_text(self._host.name)
+            if is_needed
+            else delete_table_script(self._host.name)
         )
-        await self._env.nft.run(_HOST_KEY, HOST, text)
+        await self._env.nft.run(_HOST_KEY, HOST, script)
 
     async def _rebuild_clients(self, records: Iterable[SandboxRecord]) -> None:
-        transactions = [self._client_rebuild(record) for record in records]
+        transactions = [self._build_client_transaction(record) for record in records]
         failed = await self._env.nft.run_all(transactions) if transactions else {}
         for container_id, error in failed.items():
             self._clients.discard(container_id)
             log.warning("gateway.not_steered", container_id=container_id, error=error.message)
 
-    def _client_rebuild(self, record: SandboxRecord) -> NftTransaction:
+    def _build_client_transaction(self, record: SandboxRecord) -> NftTransaction:
         if elements := self._client_elements(record):
             self._clients.add(record.container_id)
             return self._transaction(record, CLIENT.rebuild(elements))
         self._clients.discard(record.container_id)
-        return self._transaction(record, delete_table_text(CLIENT.name))
+        return self._transaction(record, delete_table_script(CLIENT.name))
 
-    def _transaction(self, record: SandboxRecord, text: str) -> NftTransaction:
+    def _transaction(self, record: SandboxRecord, script: str) -> NftTransaction:
         path = self._env.links.namespace_path(record.container_id)
-        return NftTransaction(record.container_id, path, text)
+        return NftTransaction(record.container_id, path, script)
 
     def _client_elements(self, record: SandboxRecord) -> Elements:
         return _elements_for_client(record, self._rules.values())
@@ -197,8 +197,10 @@ class Steering:
         return _merge(rules.host for rules in self._rules.values())
 
 
-def clients(env: OverlayEnv, networks: Collection[str] | None = None) -> list[SandboxRecord]:
-    """Return the open sandboxes of containers on these overlay networks, or on any."""
+def client_sandboxes(
+    env: OverlayEnv, networks: Collection[str] | None = None
+) -> list[SandboxRecord]:
+    """Return the open container sandboxes on these overlay networks, or on all if None."""
     state = env.state
     return [
         record

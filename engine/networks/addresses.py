@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from api.addresses import Subnet
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
-from engine.core.networks.link_names import mac_from, mac_of, parse_mac
+from engine.core.networks.link_names import mac_from_bytes, mac_from_ipv4, parse_mac
 from engine.networks.record import GATEWAY_AUX_NAMES, NetworkRecord
 from engine.networks.store import NetworkStore
 
@@ -18,10 +18,10 @@ def claim_addresses(
     *,
     only_static: bool = False,
 ) -> EndpointSettings:
-    """Return the settings with an address and a gateway for each IP family of the network.
+    """Allocate an address and set the gateway for each IP family of the network.
 
-    With `only_static`, families without a static address get none.
-    Errors:  AddressTaken, AddressOutside, SubnetFull; nothing is claimed then.
+    Returns the updated settings. With `only_static`, only static addresses are claimed.
+    Errors:  AddressTaken, AddressOutside, SubnetFull; no address stays claimed on error.
     """
     ipam = requested.IPAMConfig or EndpointIPAMConfig()
     settings = requested
@@ -49,12 +49,12 @@ def claim_addresses(
 def release_addresses(store: NetworkStore, network_id: str, settings: EndpointSettings) -> None:
     """Release an endpoint's addresses, if they are in use."""
     for subnet in store.subnets(network_id):
-        if address := address_in(subnet, settings):
+        if address := find_address_in_subnet(subnet, settings):
             subnet.release(address)
 
 
-def address_in(subnet: Subnet, settings: EndpointSettings) -> str:
-    """Return an endpoint's address in a subnet, "" for none."""
+def find_address_in_subnet(subnet: Subnet, settings: EndpointSettings) -> str:
+    """Return the endpoint's address in `subnet`, or "" if it has none there."""
     address = settings.IPAddress if subnet.version == 4 else settings.GlobalIPv6Address
     return address if address and subnet.contains(address) else ""
 
@@ -64,9 +64,9 @@ def with_mac(settings: EndpointSettings) -> EndpointSettings:
     if settings.MacAddress:
         mac = parse_mac(settings.MacAddress)
     elif settings.IPAddress:
-        mac = mac_of(settings.IPAddress)
+        mac = mac_from_ipv4(settings.IPAddress)
     else:
-        mac = mac_from(bytes.fromhex(settings.EndpointID[:8]))
+        mac = mac_from_bytes(bytes.fromhex(settings.EndpointID[:8]))
     return replace(settings, MacAddress=mac)
 
 

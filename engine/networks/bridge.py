@@ -1,4 +1,4 @@
-"""Bridge networks: a bridge on the host that connects containers, and its firewall rules."""
+"""The `bridge` network driver: a Linux bridge that connects containers, and its firewall rules."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ import structlog
 from api.errors import Forbidden
 from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.core.networks.firewall import NetworkRules
-from engine.core.networks.link_names import is_host_link, mac_from
+from engine.core.networks.link_names import is_host_link, mac_from_bytes
 from engine.core.networks.network_options import NetworkOptions, parse_options
 from engine.core.networks.port_isolation import ISOLATED_GROUP
 from engine.networks.addresses import claim_addresses, with_mac
-from engine.networks.client_routes import has_non_bridge_network, masqueraded_clients
+from engine.networks.client_routes import find_masqueraded_clients, has_non_bridge_network
 from engine.networks.default_gateway import DefaultGateways, choose_gateways
 from engine.networks.dns_names import GWBRIDGE
 from engine.networks.driver import DriverRules, NetworkDriver
@@ -65,7 +65,7 @@ class BridgeDriver(NetworkDriver):
         return options
 
     async def prepare(self, network: NetworkRecord) -> NetworkRecord:
-        """Create the bridge, and permit its traffic."""
+        """Create the bridge and add its firewall rules."""
         async with AsyncExitStack() as undo:
             undo.push_async_callback(self._env.links.remove_bridge, bridge_spec(network))
             await self._env.links.ensure_bridge(bridge_spec(network))
@@ -90,7 +90,7 @@ class BridgeDriver(NetworkDriver):
     def link_spec(
         self, network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
     ) -> LinkSpec:
-        """Return the link to the bridge."""
+        """Return the spec of the veth pair that connects the endpoint to the bridge."""
         spec = bridge_link(network, endpoint, default_gateways)
         if network.icc or not self._env.firewall.isolates_ports:
             return spec
@@ -107,12 +107,15 @@ class BridgeDriver(NetworkDriver):
         if any(endpoint.network_name == GWBRIDGE for endpoint in sandbox.endpoints):
             await narrow_gwbridge_routes(self._env)
         if len(sandbox.endpoints) > 1 and has_non_bridge_network(self._env, sandbox):
-            await self._env.firewall.masquerade_clients(masqueraded_clients(self._env))
+            await self._env.firewall.masquerade_clients(find_masqueraded_clients(self._env))
 
     async def after_leave(
         self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]
     ) -> None:
-        """Undo `sync_sandbox`, and delete flows to published UDP ports: addresses get reused."""
+        """Undo `sync_sandbox` and delete the conntrack entries of published UDP ports.
+
+        Stale entries would deliver packets to the next container that gets the same address.
+        """
         if self._env.firewall.isolates_ports and not _has_isolated_ports(self._env):
             await self._env.firewall.end_isolation()
         await self.sync_sandbox(sandbox)
@@ -126,7 +129,7 @@ class BridgeDriver(NetworkDriver):
             log.warning("network.flows_remain", place=HOST, error=error.message)
 
     async def restore(self, sandboxes: Sequence[SandboxRecord]) -> DriverRules:
-        """Create missing bridges, and remove links without a sandbox."""
+        """Create missing bridges, and remove veths that belong to no sandbox."""
         bridges = [network for network in self._env.store.all() if network.bridge]
         await enable_ip_forwarding(self._env, ipv6=any(bridge.ipv6 for bridge in bridges))
         for network in bridges:
@@ -134,7 +137,7 @@ class BridgeDriver(NetworkDriver):
         if _has_isolated_ports(self._env):
             await self._env.firewall.isolate_ports()
         await narrow_gwbridge_routes(self._env)
-        await self._env.firewall.masquerade_clients(masqueraded_clients(self._env))
+        await self._env.firewall.masquerade_clients(find_masqueraded_clients(self._env))
         known_links = {endpoint.link for record in sandboxes for endpoint in record.endpoints}
         for network in bridges:
             for name in await self._env.links.bridge_ports(network.bridge) - known_links:
@@ -147,7 +150,7 @@ class BridgeDriver(NetworkDriver):
     async def repair_link(
         self, sandbox: SandboxRecord, network: NetworkRecord, endpoint: EndpointRecord
     ) -> bool:
-        """Reattach the host's end of a link to its bridge, or create a new link."""
+        """Reattach the veth's host end to its bridge, or recreate the veth pair."""
         is_intact = endpoint.link in await self._env.links.bridge_ports(network.bridge)
         # An earlier daemon may have isolated the port in another way.
         if is_intact and network.icc:
@@ -161,7 +164,7 @@ class BridgeDriver(NetworkDriver):
         return not is_intact
 
     async def shut_down(self) -> None:
-        """Remove our bridges' rules from other programs' chains."""
+        """Remove the accept rules for our bridges from other programs' chains."""
         for network in self._env.store.all():
             if network.bridge:
                 await self._env.firewall.remove_network(network_rules(network))
@@ -175,7 +178,10 @@ def _has_isolated_ports(env: NetworksEnv) -> bool:
 
 
 async def narrow_gwbridge_routes(env: NetworksEnv) -> None:
-    """Route only the containers' addresses to `docker_gwbridge`. Errors: Internal."""
+    """Replace the subnet route to `docker_gwbridge` with a /32 route for each container.
+
+    Errors:  Internal.
+    """
     network = env.store.find(GWBRIDGE)
     if network is None or not network.bridge:
         return
@@ -199,19 +205,19 @@ async def widen_gwbridge_routes(env: NetworksEnv) -> None:
 
 
 def bridge_spec(network: NetworkRecord) -> BridgeSpec:
-    """Return the bridge, with the gateways as its addresses if these belong to the host."""
+    """Return the spec of the network's bridge, with the gateway addresses that the host owns."""
     excluded_versions = {*network.isolated, *([4] if network.inhibit_ipv4 else [])}
     addresses = tuple(
         f"{subnet.gateway}/{ip_network(subnet.subnet).prefixlen}"
         for subnet in network.subnets
         if subnet.gateway and ip_network(subnet.subnet).version not in excluded_versions
     )
-    mac = mac_from(bytes.fromhex(network.id[:8]))
+    mac = mac_from_bytes(bytes.fromhex(network.id[:8]))
     return BridgeSpec(name=network.bridge, mac=mac, addresses=addresses, mtu=network.mtu)
 
 
 def network_rules(network: NetworkRecord) -> NetworkRules:
-    """Return the network's part of the firewall."""
+    """Return the firewall rules of a network."""
     return NetworkRules(
         bridge=network.bridge,
         subnets=tuple(subnet.subnet for subnet in network.subnets),

@@ -1,8 +1,11 @@
-"""Let replies reach external clients whose addresses overlap with a container subnet.
+"""Keep published ports reachable for external clients whose IP overlaps a container subnet.
 
-Two routes could capture such a reply. A container routes the subnets of its overlay, macvlan and
-ipvlan networks to these networks, so the host masquerades clients from there. The host routes the
-subnet of `docker_gwbridge` to that bridge, so this route is narrowed to the addresses in use.
+Two routes could misdirect the reply to such a client:
+
+- A container has on-link routes for the subnets of its overlay, macvlan and ipvlan networks. The
+  host therefore masquerades clients from these subnets.
+- The host routes the subnet of `docker_gwbridge` to that bridge. This route is therefore replaced
+  with /32 routes for the addresses in use (see `narrow_gwbridge_routes`).
 """
 
 from __future__ import annotations
@@ -17,10 +20,12 @@ from engine.networks.record import SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
 
 
-def masqueraded_clients(env: NetworksEnv) -> set[MasqueradedClients]:
-    """Return the subnets whose clients must appear under the host's address, for each container."""
+def find_masqueraded_clients(env: NetworksEnv) -> set[MasqueradedClients]:
+    """Return the client subnets that must be masqueraded, for each container."""
     return {
-        clients for sandbox in env.store.all_sandboxes() for clients in _clients_of(env, sandbox)
+        clients
+        for sandbox in env.store.all_sandboxes()
+        for clients in _find_overlapping_clients(env, sandbox)
     }
 
 
@@ -30,7 +35,9 @@ def has_non_bridge_network(env: NetworksEnv, sandbox: SandboxRecord) -> bool:
     return any(network is None or not network.bridge for network in networks)
 
 
-def _clients_of(env: NetworksEnv, sandbox: SandboxRecord) -> Iterator[MasqueradedClients]:
+def _find_overlapping_clients(
+    env: NetworksEnv, sandbox: SandboxRecord
+) -> Iterator[MasqueradedClients]:
     pairs = [
         (network, endpoint)
         for endpoint in sandbox.endpoints

@@ -14,24 +14,24 @@ from engine.networks.record import SandboxRecord
 
 
 def leave_networks(env: NetworksEnv, container_id: str) -> None:
-    """Publish the disconnect events of an exited container, once.
+    """Publish the disconnect events of an exited container. Idempotent.
 
-    `close_sandbox` does the work in the kernel later, after clients have learned of the exit.
+    `close_sandbox` tears down the kernel state later, after the exit was reported to clients.
     """
     record = env.store.sandbox(container_id)
-    if record is None or record.is_left:
+    if record is None or record.has_exited:
         return
-    env.store.register(replace(record, is_left=True))
+    env.store.register(replace(record, has_exited=True))
     for endpoint in record.endpoints:
         publish_event(env, "disconnect", endpoint, container_id)
 
 
 async def close_sandbox(env: NetworksEnv, container_id: str) -> None:
-    """Remove a sandbox, if it exists; return when everything is gone.
+    """Remove a sandbox, if it exists, and wait until the teardown is complete.
 
     Its host ports are released before the first await. Its addresses are released only after its
-    links are gone, since the kernel would still answer for them.
-    Errors:  Internal; the next `restore` removes the rest.
+    links are deleted, because until then the kernel still responds on these addresses.
+    Errors:  Internal; the next `restore` removes any leftovers.
     """
     record = env.store.sandbox(container_id)
     if record is None:

@@ -1,7 +1,7 @@
-"""Config-only networks: templates for local networks, without any effect in the kernel.
+"""Config-only networks (`--config-only`, `--config-from`): templates with no kernel state.
 
-The nodes of a cluster differ in interfaces and subnets. With a configuration of the same name on
-each, one command can create a network on all of them.
+Interfaces and subnets differ between the nodes of a cluster. If every node has a config-only
+network with the same name, a single command can create a network on all nodes.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from engine.networks.subnets import check_pools
 
 
 class BadConfiguration(Forbidden):
-    """A configuration network and a network created from it contradict each other."""
+    """The options of a config-only network, or of a network derived from it, are invalid."""
 
 
 class ConfigurationMissing(NotFound):
@@ -35,7 +35,7 @@ class ConfigurationInUse(Forbidden):
 
 
 def config_only_record(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkRecord:
-    """Return the record of a configuration network, which takes no containers.
+    """Return the record of a config-only network. Containers cannot connect to it.
 
     Errors:  BadConfiguration, BadPool.
     """
@@ -101,7 +101,7 @@ def merge_config_from(env: NetworksEnv, request: NetworkCreateRequest) -> Networ
 
 
 def check_config_unused(env: NetworksEnv, record: NetworkRecord) -> None:
-    """Reject to remove a configuration that networks use. Errors: ConfigurationInUse."""
+    """Fail if another network uses this config-only network. Errors: ConfigurationInUse."""
     is_source = record.configuration is not None
     if is_source and any(network.config_from == record.name for network in env.store.all()):
         raise ConfigurationInUse(record.name)

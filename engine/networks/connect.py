@@ -10,7 +10,7 @@ from engine.core.networks.network_options import interface_names
 from engine.networks.endpoint import EndpointOwner, create_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
-from engine.networks.open_sandbox import sandbox_of, without_operational_data
+from engine.networks.open_sandbox import to_sandbox, without_operational_data
 from engine.networks.overlap import check_no_overlap
 from engine.networks.publish import release_ports
 from engine.networks.reconfigure import apply_routes_and_ports, with_endpoints
@@ -45,7 +45,7 @@ async def connect(
 ) -> Sandbox:
     """Connect a running container to a network; return its new sandbox.
 
-    After a failure, nothing has changed. DNS works immediately in both directions.
+    A failure is rolled back. On return, the container and its peers can resolve each other's names.
     Errors:  NoSuchNetwork, NoSandbox, EndpointExists, AlreadyAttached, errors of `create_endpoint`,
              PublishingFailed, Internal.
     """
@@ -84,7 +84,7 @@ async def connect(
         undo.callback(env.store.register, before)
         undo.push_async_callback(env.store.save, before)
         await env.store.save(after)
-        driver = env.drivers.of(network)
+        driver = env.drivers.for_network(network)
         await driver.join(network)
         spec = driver.link_spec(network, endpoint, {})
         undo.push_async_callback(env.links.unplug, container_id, spec)
@@ -96,13 +96,13 @@ async def connect(
             await open_resolver(env, after)
         undo.pop_all()
     publish_event(env, "connect", endpoint, container_id)
-    return sandbox_of(env, after)
+    return to_sandbox(env, after)
 
 
 async def ensure_network_known(env: NetworksEnv, container_id: str, name: str, ref: str) -> None:
-    """Fetch a network that a container will join from the managers, if it is not known yet.
+    """Fetch a network from the managers if this node does not know it yet.
 
-    A stopped container gets its addresses with its next start.
+    No address stays reserved: a stopped container is assigned its addresses when it starts.
     Errors:  as `NetworkDriver.reserve`.
     """
     try:

@@ -12,7 +12,7 @@ from api.types.networks import NetworkCreateRequest, NetworkCreateResponse
 from engine.core.networks.network_options import NoSuchNetworkDriver, unknown_options
 from engine.networks.config_only import config_only_record, merge_config_from
 from engine.networks.env import NetworksEnv
-from engine.networks.predefined import NAMES
+from engine.networks.predefined import PREDEFINED_NAMES
 from engine.networks.record import NetworkRecord
 from engine.networks.subnets import choose_subnets
 
@@ -32,7 +32,7 @@ class PredefinedName(Forbidden):
 
 
 async def create(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkCreateResponse:
-    """Create a network: record, interfaces and firewall rules. A failure leaves nothing.
+    """Create a network with its record, interfaces and firewall rules; roll back on failure.
 
     Errors:  InvalidArgument, NetworkExists, PredefinedName, NoSuchNetworkDriver, PoolOverlaps,
              PoolsExhausted, ConfigurationMissing, BadConfiguration, Internal; errors of the driver.
@@ -45,7 +45,7 @@ async def create(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkCrea
             record = config_only_record(env, request)
         else:
             record = await _new_record(env, merge_config_from(env, request))
-        driver = env.drivers.of(record)
+        driver = env.drivers.for_network(record)
         undo.push_async_callback(env.store.drop, record)
         await env.store.put(record)
         prepared = await driver.prepare(record)
@@ -62,7 +62,7 @@ async def create(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkCrea
 def _validate(request: NetworkCreateRequest) -> None:
     if not request.Name.strip():
         raise InvalidArgument("invalid network name: name is empty")
-    if request.Name in {*NAMES, "default"}:
+    if request.Name in {*PREDEFINED_NAMES, "default"}:
         raise PredefinedName(request.Name)
     if request.Scope not in {"", "local"} or (request.Ingress and not request.ConfigOnly):
         raise InvalidArgument("only networks of this machine are supported")

@@ -10,19 +10,19 @@ from api.types.networks import EndpointSettings
 from engine.networks.record import EndpointRecord, NetworkRecord
 
 NetworkEndpoint = tuple[NetworkRecord, EndpointRecord]
-# The endpoint with the default route of each family, 4 and 6; a family that has none is missing.
+# Maps an IP version (4 or 6) to the endpoint that provides its default route, if there is one.
 DefaultGateways = Mapping[int, NetworkEndpoint]
 
 
 def sort_by_priority(pairs: Sequence[NetworkEndpoint]) -> list[NetworkEndpoint]:
-    """Return the endpoints by rank: internal networks last, then by GwPriority, then by name."""
+    """Sort endpoints: internal networks last, then by descending GwPriority, then by name."""
     return sorted(
         pairs, key=lambda pair: (pair[0].internal, -pair[1].settings.GwPriority, pair[0].name)
     )
 
 
 def choose_gateways(pairs: Sequence[NetworkEndpoint]) -> DefaultGateways:
-    """Return the endpoint that has the default route, for each family that can have one."""
+    """Choose the endpoint that provides the default route for each IP version."""
     selected: dict[int, NetworkEndpoint] = {}
     for network, endpoint in sort_by_priority(pairs):
         if network.internal:
@@ -35,7 +35,7 @@ def choose_gateways(pairs: Sequence[NetworkEndpoint]) -> DefaultGateways:
 
 
 class PublishTarget(Struct, frozen=True):
-    """The container addresses that published ports forward to, and the network's options for it.
+    """The container addresses that published ports forward to, with the network's options.
 
     `host_ip` is the network's default binding address, "" for none. `routed` are the IP families
     without NAT.
@@ -49,7 +49,7 @@ class PublishTarget(Struct, frozen=True):
 def publish_target(default_gateways: DefaultGateways) -> PublishTarget:
     """Return the target of a container's published ports.
 
-    Only bridges publish: on other networks the container is reached under its own address.
+    Only bridge networks publish ports. On other networks, clients use the container's own address.
     """
     settings, host_ip, routed = EndpointSettings(), "", []
     for family, (network, endpoint) in sorted(default_gateways.items(), reverse=True):

@@ -10,7 +10,7 @@ from engine.networks.connect import require_sandbox
 from engine.networks.endpoint import release_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
-from engine.networks.open_sandbox import sandbox_of
+from engine.networks.open_sandbox import to_sandbox
 from engine.networks.publish import release_ports
 from engine.networks.reconfigure import apply_routes_and_ports, with_endpoints
 from engine.networks.record import SandboxRecord
@@ -28,8 +28,8 @@ class NotConnected(Internal):
 async def disconnect(env: NetworksEnv, container_id: str, ref: str) -> Sandbox:
     """Disconnect a running container from a network; return its new sandbox.
 
-    Once started, every step is tried, and failed ones are retried when the sandbox closes. The
-    record changes last, so that after a crash it still names everything to remove.
+    All teardown steps run even if some fail, and failed steps are retried when the sandbox closes.
+    The stored record is updated last, so after a crash it still lists everything to remove.
     Errors:  NoSuchNetwork, NoSandbox, NotConnected, Internal.
     """
     async with env.store.lock(container_id):
@@ -53,10 +53,10 @@ async def disconnect(env: NetworksEnv, container_id: str, ref: str) -> Sandbox:
             steps.push_async_callback(env.store.save, after)
             steps.push_async_callback(apply_routes_and_ports, env, before, after)
             steps.push_async_callback(env.drivers.sync_sandbox, after)
-            spec = env.drivers.of(network).link_spec(network, endpoint, {})
+            spec = env.drivers.for_network(network).link_spec(network, endpoint, {})
             steps.push_async_callback(env.links.unplug, container_id, spec)
     publish_event(env, "disconnect", endpoint, container_id)
-    return sandbox_of(env, after)
+    return to_sandbox(env, after)
 
 
 def _dropped_publications(before: SandboxRecord, after: SandboxRecord) -> list[Publication]:

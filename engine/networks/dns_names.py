@@ -22,8 +22,8 @@ def dns_names(
     return list(dict.fromkeys(name for name in names if name))
 
 
-def entries_of(record: SandboxRecord) -> dict[str, DnsEntry]:
-    """Return a sandbox's names and addresses, by network id; the default bridge has none."""
+def build_dns_entries(record: SandboxRecord) -> dict[str, DnsEntry]:
+    """Return a sandbox's DNS entries by network id. The default bridge has no entries."""
     if record.container_id == GATEWAY_SANDBOX:
         return {}  # its names could shadow a service's
     return {
@@ -37,7 +37,7 @@ def entries_of(record: SandboxRecord) -> dict[str, DnsEntry]:
     }
 
 
-def view_of(record: SandboxRecord, networks: Mapping[str, NetworkRecord]) -> DnsView:
+def build_dns_view(record: SandboxRecord, networks: Mapping[str, NetworkRecord]) -> DnsView:
     """Return the names that the container of a sandbox may look up."""
     pairs = [
         (networks[endpoint.network_id], endpoint)

@@ -1,4 +1,4 @@
-"""The interface of network drivers: everything that depends on the kind of a network."""
+"""The interface that each network driver (bridge, overlay, macvlan, ipvlan) implements."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from engine.ports.network import LinkSpec
 
 
 class DriverRules(NamedTuple):
-    """A driver's input to the firewall: its bridges, and UDP ports closed to containers."""
+    """A driver's firewall rules: its bridges, and the VXLAN ports blocked for containers."""
 
     networks: Sequence[NetworkRules] = ()
     tunnel_ports: frozenset[int] = frozenset()
@@ -24,10 +24,12 @@ class DriverRules(NamedTuple):
 class NetworkDriver(Protocol):
     """The driver of one kind of network. The default methods do nothing.
 
-    The engine manages records, containers' namespaces, DNS names and published ports; a driver
-    manages the networks and their links. `has_host_end` means that a link has an end outside the
-    container. `needs_gwbridge` means that the networks have no external connectivity, so that a
-    container needs another endpoint for that.
+    The engine manages records, containers' namespaces, DNS names and published ports. A driver
+    manages the networks and their links (interfaces).
+
+    has_host_end:    each link is a veth pair with one end outside the container.
+    needs_gwbridge:  the networks have no external connectivity, so containers also need an
+                     endpoint on `docker_gwbridge`.
     """
 
     has_host_end: bool = False
@@ -42,7 +44,7 @@ class NetworkDriver(Protocol):
         raise NoSuchNetworkDriver(request.Driver)
 
     async def prepare(self, network: NetworkRecord) -> NetworkRecord:
-        """Set up a recorded network; return the record to store. A failure leaves nothing.
+        """Set up a network in the kernel and return its updated record; roll back on failure.
 
         Errors:  InvalidArgument, Internal.
         """
@@ -57,9 +59,9 @@ class NetworkDriver(Protocol):
     ) -> AbstractAsyncContextManager[Mapping[str, EndpointSettings]]:
         """Reserve addresses that the engine does not assign itself; yield the endpoint settings.
 
-        `names` are the container's name and host name. `requested` is by network, which may be
-        unknown so far. At the end of the block, addresses that the sandbox does not use are
-        released.
+        `names` are the container's name and hostname. `requested` is keyed by network name or id;
+        this node may not know the network yet. When the context exits, addresses that the sandbox
+        does not use are released.
         """
         del container_id, names
         return nullcontext(requested)
@@ -89,7 +91,7 @@ class NetworkDriver(Protocol):
     async def join(self, network: NetworkRecord) -> None:
         """Prepare a network for the links of a sandbox that is already in the store.
 
-        `after_leave` reverses it. Errors: Internal.
+        `after_leave` undoes this call. Errors: Internal.
         """
         del network
 
@@ -104,16 +106,16 @@ class NetworkDriver(Protocol):
     async def after_leave(
         self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]
     ) -> None:
-        """Clean up after endpoints that are gone from kernel and store.
+        """Clean up after endpoints were removed from the kernel and the store.
 
-        `sandbox` is the record that still has these endpoints. Errors: Internal.
+        `sandbox` is the record from before the removal. Errors: Internal.
         """
         del sandbox, endpoints
 
     async def restore(self, sandboxes: Sequence[SandboxRecord]) -> DriverRules:
-        """After a daemon start, set up the networks with these sandboxes, and remove all others.
+        """At daemon startup, set up the networks that these sandboxes use; remove leftovers.
 
-        Returns the driver's input to the firewall, which is then rebuilt. Errors: Internal.
+        Returns the driver's rules, from which the caller rebuilds the firewall. Errors: Internal.
         """
         del sandboxes
         return DriverRules()
@@ -121,7 +123,7 @@ class NetworkDriver(Protocol):
     async def repair_link(
         self, sandbox: SandboxRecord, network: NetworkRecord, endpoint: EndpointRecord
     ) -> bool:
-        """After a daemon start, repair a running container's link; return False if it is intact.
+        """At daemon startup, repair a running container's link; return False if it was intact.
 
         Errors:  Internal.
         """
@@ -129,5 +131,5 @@ class NetworkDriver(Protocol):
         return False
 
     async def shut_down(self) -> None:
-        """Remove our rules from the host; no container is on a network. Errors: Internal."""
+        """Remove the driver's rules from the host, once no container runs. Errors: Internal."""
         return  # without a statement, type checkers treat the method as abstract

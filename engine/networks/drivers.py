@@ -12,13 +12,13 @@ from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 
 
 class Drivers:
-    """The drivers by name. Calls about a whole sandbox go to all of them."""
+    """The network drivers by name. Calls that concern a whole sandbox go to every driver."""
 
     def __init__(self) -> None:
         self._by_name: dict[str, NetworkDriver] = {}
 
     def add(self, name: str, driver: NetworkDriver) -> None:
-        """Add a driver for its networks."""
+        """Register a driver."""
         self._by_name[name] = driver
 
     def get(self, name: str) -> NetworkDriver:
@@ -27,7 +27,7 @@ class Drivers:
             raise NoSuchNetworkDriver(name)
         return self._by_name[name]
 
-    def of(self, network: NetworkRecord) -> NetworkDriver:
+    def for_network(self, network: NetworkRecord) -> NetworkDriver:
         """Return the driver of a network. Errors: NoSuchNetworkDriver."""
         return self.get(network.driver)
 
@@ -39,9 +39,10 @@ class Drivers:
     async def reserve(
         self, container_id: str, names: Sequence[str], requested: Mapping[str, EndpointSettings]
     ) -> AsyncIterator[Mapping[str, EndpointSettings]]:
-        """Reserve addresses with every driver; yield the settings, whose networks are now known.
+        """Reserve addresses with every driver, and yield the updated endpoint settings.
 
-        Store the sandbox before the block ends: addresses that it does not use are released.
+        All requested networks are in the store afterwards. Register the sandbox before the context
+        exits, because addresses that the sandbox does not use are released on exit.
         Errors:  as `NetworkDriver.reserve`.
         """
         async with AsyncExitStack() as stack:
@@ -64,7 +65,7 @@ class Drivers:
     async def after_leave(
         self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]
     ) -> None:
-        """Clean up after endpoints that are gone from kernel and store.
+        """Clean up after endpoints were removed from the kernel and the store.
 
         All drivers are called, even if one fails. Errors: Internal.
         """

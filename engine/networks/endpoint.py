@@ -13,7 +13,7 @@ from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.core.networks.link_names import host_link_name, parse_mac
 from engine.core.networks.network_options import requested_interface_name
 from engine.core.runtime.sysctls import endpoint_sysctls
-from engine.networks.addresses import address_in, release_addresses
+from engine.networks.addresses import find_address_in_subnet, release_addresses
 from engine.networks.dns_names import DEFAULT_BRIDGE, dns_names
 from engine.networks.env import NetworksEnv
 from engine.networks.record import EndpointRecord, NetworkRecord
@@ -27,14 +27,14 @@ class StaticAddressForbidden(InvalidArgument):
 
 
 class ConfigurationOnly(Forbidden):
-    """The network is config-only, and takes no containers."""
+    """Containers cannot connect to a config-only network."""
 
     def __init__(self) -> None:
         super().__init__("cannot create endpoint on configuration-only network")
 
 
-class AliasesNeedNames(InvalidArgument):
-    """The default bridge has no DNS names."""
+class AliasesUnsupported(InvalidArgument):
+    """The default bridge has no DNS, so it does not support aliases."""
 
     def __init__(self) -> None:
         super().__init__("network-scoped aliases are only supported for user-defined networks")
@@ -56,10 +56,10 @@ async def create_endpoint(
     name: str,
     requested: EndpointSettings,
 ) -> EndpointRecord:
-    """Return an endpoint with its own addresses; `release_endpoint` releases them.
+    """Create an endpoint and allocate its addresses; `release_endpoint` releases them.
 
-    `name` is the interface's name in the container. If necessary, this waits for the addresses of
-    closing sandboxes.
+    `name` is the interface's name in the container. If no address is free, this waits until closing
+    sandboxes have released their addresses.
     Errors:  ConfigurationOnly, StaticAddressForbidden, AddressTaken, AddressOutside, SubnetFull,
              InvalidArgument; errors of the network's driver.
     """
@@ -78,7 +78,7 @@ def check_endpoint_settings(
     if network.configuration is not None:
         raise ConfigurationOnly
     if network.name == DEFAULT_BRIDGE and requested.Aliases:
-        raise AliasesNeedNames
+        raise AliasesUnsupported
     if requested.MacAddress:
         parse_mac(requested.MacAddress)
     endpoint_sysctls(requested.DriverOpts or {}, network.prefix)
@@ -94,7 +94,7 @@ def check_endpoint_settings(
             subnet.version == version and subnet.is_assignable(static_ip) for subnet in subnets
         ):
             raise AddressOutside(static_ip, ", ".join(str(subnet.network) for subnet in subnets))
-    env.drivers.of(network).check(network, requested)
+    env.drivers.for_network(network).check(network, requested)
 
 
 def release_endpoint(env: NetworksEnv, endpoint: EndpointRecord) -> None:
@@ -105,7 +105,7 @@ def release_endpoint(env: NetworksEnv, endpoint: EndpointRecord) -> None:
 def claim_endpoint(env: NetworksEnv, endpoint: EndpointRecord) -> None:
     """After a restart, mark an endpoint's addresses as used. Errors: AddressTaken."""
     for subnet in env.store.subnets(endpoint.network_id):
-        if address := address_in(subnet, endpoint.settings):
+        if address := find_address_in_subnet(subnet, endpoint.settings):
             subnet.claim(address)
 
 
@@ -117,7 +117,7 @@ def _create(
     requested: EndpointSettings,
 ) -> EndpointRecord:
     check_endpoint_settings(env, network, requested)
-    driver = env.drivers.of(network)
+    driver = env.drivers.for_network(network)
     settings = driver.assign_addresses(
         network, replace(requested, NetworkID=network.id, EndpointID=new_id())
     )

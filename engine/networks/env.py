@@ -14,7 +14,10 @@ from engine.settings import LiveSettings
 
 @dataclass(frozen=True, slots=True)
 class NetworksEnv:
-    """The dependencies of network operations. Drivers need the env, so they are added later."""
+    """The dependencies of network operations.
+
+    Drivers are registered after construction, because they take the env as an argument.
+    """
 
     settings: LiveSettings
     store: NetworkStore

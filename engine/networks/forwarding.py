@@ -1,4 +1,4 @@
-"""Enable IP forwarding for containers, without making the host a router for others."""
+"""Enable IP forwarding for containers, without turning the host into a general router."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """`docker_gwbridge`: the bridge that gives containers on overlay networks external connectivity.
 
-Overlay networks reach only their members. A container without another external route gets an
-endpoint on this bridge, where containers cannot reach one another. Users may create the network
-beforehand, with their own options.
+An overlay network has no route to the outside. A container without another external route gets an
+endpoint on this bridge, on which inter-container traffic is disabled. Users may create the network
+in advance with their own options.
 """
 
 from __future__ import annotations
@@ -33,7 +33,11 @@ _OPTIONS = {
 
 def needs_gwbridge(env: NetworksEnv, networks: Sequence[NetworkRecord]) -> bool:
     """Return whether a container on these networks needs an endpoint on `docker_gwbridge`."""
-    needs = [env.drivers.of(network).needs_gwbridge for network in networks if not network.internal]
+    needs = [
+        env.drivers.for_network(network).needs_gwbridge
+        for network in networks
+        if not network.internal
+    ]
     return bool(needs) and all(needs)
 
 

@@ -1,4 +1,4 @@
-"""The driver of the networks `host` and `none`, and of config-only networks: no endpoints."""
+"""The driver for networks without endpoints: `host`, `none` and config-only networks."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from engine.ports.network import LinkSpec
 
 
 class HostNetwork(InvalidArgument):
-    """A container can use the host's network only from its creation on."""
+    """The host network can only be selected when a container is created."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -20,7 +20,7 @@ class HostNetwork(InvalidArgument):
 
 
 class NoneNetwork(InvalidArgument):
-    """A container without a network cannot join one."""
+    """The network `none` cannot be combined with other networks."""
 
     def __init__(self) -> None:
         super().__init__(

@@ -11,7 +11,7 @@ from engine.ports.network import LinkSpec
 def bridge_link(
     network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
 ) -> LinkSpec:
-    """Return the link to a network's bridge, with the default routes that it provides."""
+    """Return the spec of an endpoint's veth pair, with any default routes that it provides."""
     settings = endpoint.settings
     addresses, gateways = [], []
     if settings.IPAddress:

@@ -7,11 +7,11 @@ from api.types.networks import Network
 from engine.core.networks.network_filters import KEYS, matches
 from engine.networks.env import NetworksEnv
 from engine.networks.inspect import summary
-from engine.networks.predefined import NAMES
+from engine.networks.predefined import PREDEFINED_NAMES
 
 
 async def list_networks(env: NetworksEnv, filters: Filters) -> list[Network]:
-    """Return the networks that pass every filter, oldest first. Errors: InvalidFilter."""
+    """Return the networks that match all filters, oldest first. Errors: InvalidFilter."""
     filters.check(KEYS)
     dangling = filters.flag("dangling")
     kinds = set(filters.get("type", ()))
@@ -20,7 +20,7 @@ async def list_networks(env: NetworksEnv, filters: Filters) -> list[Network]:
     networks = []
     for record in env.store.all():
         network = summary(record)
-        kind = "builtin" if record.name in NAMES else "custom"
+        kind = "builtin" if record.name in PREDEFINED_NAMES else "custom"
         is_dangling = kind == "custom" and not env.store.sandboxes_on(record.id)
         if (
             matches(network, filters)

@@ -46,13 +46,13 @@ class SubinterfaceDriver(NetworkDriver):
         return options
 
     async def prepare(self, network: NetworkRecord) -> NetworkRecord:
-        """Create a missing parent; return the record, which notes if the engine created it."""
+        """Create the parent interface if it is missing, and record whether the engine owns it."""
         is_created = await self._env.links.ensure_parent(network.parent)
         # A parent created for another network is shared, and removed with the last one.
         return replace(network, has_own_parent=is_created or self._is_parent_managed(network))
 
     async def remove(self, network: NetworkRecord) -> None:
-        """Remove the parent with its last network, if the engine created it."""
+        """Delete the parent interface if the engine created it and no other network uses it."""
         others = [other for other in self._env.store.all() if other.id != network.id]
         if network.has_own_parent and not any(other.parent == network.parent for other in others):
             await self._env.links.detach(network.parent)

@@ -39,7 +39,7 @@ from process.error_groups import unwrap_group
 async def open_sandbox(env: NetworksEnv, request: SandboxRequest) -> Sandbox:
     """Create a container's network namespace with endpoints, published ports and DNS.
 
-    A failure or cancellation leaves nothing.
+    All changes are rolled back on failure or cancellation.
     Errors:  NoSuchNetwork, InvalidArgument, PublishingFailed, Internal.
     """
     port_requests = parse_port_requests(
@@ -82,7 +82,7 @@ async def _open(
         env.store.register(record)
         undo.callback(env.store.unregister, request.container_id)
         for network in networks:
-            await env.drivers.of(network).join(network)
+            await env.drivers.for_network(network).join(network)
         await _set_up(env, networks, record, request.owner, undo)
         forward_ports(env, publications)
         undo.callback(env.drivers.leave, record)
@@ -91,10 +91,10 @@ async def _open(
         undo.pop_all()
     for endpoint in record.endpoints:
         publish_event(env, "connect", endpoint, record.container_id)
-    return sandbox_of(env, record)
+    return to_sandbox(env, record)
 
 
-def sandbox_of(env: NetworksEnv, record: SandboxRecord) -> Sandbox:
+def to_sandbox(env: NetworksEnv, record: SandboxRecord) -> Sandbox:
     """Return the part of a sandbox that the container's record stores."""
     return Sandbox(
         netns_path=env.links.namespace_path(record.container_id),
@@ -114,7 +114,7 @@ def reserve_publications(
     port_requests: list[PortRequest],
     default_gateways: DefaultGateways,
 ) -> list[Publication]:
-    """Reserve host ports for a container; none where no network can publish.
+    """Reserve a container's host ports; return [] if no network can publish ports.
 
     Errors:  PublishingFailed.
     """
@@ -156,7 +156,7 @@ async def _create_endpoints(
 
 
 def without_operational_data(requested: msgspec.Struct) -> Any:
-    """Return only the endpoint settings that a user requested."""
+    """Clear the assigned addresses and gateways, keeping the user's endpoint settings."""
     return msgspec.structs.replace(
         requested, Gateway="", IPAddress="", IPPrefixLen=0, IPv6Gateway="",
         GlobalIPv6Address="", GlobalIPv6PrefixLen=0,
@@ -172,13 +172,13 @@ async def _set_up(
 ) -> None:
     """Write the record, set up the kernel and publish ports, concurrently.
 
-    After a crash in between, `restore` removes the namespace, links and table elements.
+    If the daemon crashes midway, `restore` removes the namespace, links and nftables elements.
     """
     container_id = record.container_id
     pairs = list(zip(networks, record.endpoints, strict=True))
     default_gateways = choose_gateways(pairs)
     links = [
-        env.drivers.of(network).link_spec(network, endpoint, default_gateways)
+        env.drivers.for_network(network).link_spec(network, endpoint, default_gateways)
         for network, endpoint in pairs
     ]
     names = [endpoint.link for endpoint in record.endpoints if endpoint.link]
@@ -193,7 +193,7 @@ async def _set_up(
 
 
 async def _run_concurrently(*steps: Coroutine[Any, Any, None]) -> None:
-    """Run steps concurrently, wait for all, and raise the error that caused the others."""
+    """Run steps concurrently and wait for all of them. On failure, raise the root cause."""
     try:
         async with asyncio.TaskGroup() as group:
             for step in steps:

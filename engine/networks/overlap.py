@@ -1,4 +1,4 @@
-"""Reject to connect a container to two networks with overlapping subnets.
+"""Prevent a container from connecting to two networks with overlapping subnets.
 
 Local networks never overlap. But managers choose the subnets of cluster networks without
 knowing a node's local subnets.

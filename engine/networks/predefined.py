@@ -15,15 +15,15 @@ from engine.networks.record import GATEWAY_AUX_NAMES, NetworkRecord, SubnetRecor
 from engine.networks.subnets import allocate_subnet
 from engine.settings import NO_BRIDGE, Settings
 
-NAMES = frozenset(NODE_NETWORKS)
+PREDEFINED_NAMES = frozenset(NODE_NETWORKS)
 _DRIVERS = {"host": "host", "none": "null"}
 
 
 async def ensure_predefined(env: NetworksEnv) -> None:
-    """Store the three predefined networks, the bridge with the current settings.
+    """Create the predefined networks, and apply the daemon settings to the default bridge.
 
-    With the bridge "none" there is no default network. An existing one is removed, or, if
-    containers use it, kept until the next start.
+    With `--bridge=none` there is no default bridge. An existing default bridge is removed, unless
+    containers use it; in that case it is kept until the next daemon startup.
     Errors:  Internal, GatewayOutsideSubnet.
     """
     for name, driver in _DRIVERS.items():
@@ -38,7 +38,7 @@ async def ensure_predefined(env: NetworksEnv) -> None:
         if stored is not None and not env.store.sandboxes_on(stored.id):
             await _drop_default_bridge(env, stored)
         return
-    updated = await _default_bridge(env, stored)
+    updated = await _build_default_bridge(env, stored)
     if updated != stored:
         await env.store.put(updated)
 
@@ -48,7 +48,7 @@ async def _drop_default_bridge(env: NetworksEnv, stored: NetworkRecord) -> None:
     await env.links.remove_bridge(bridge_spec(stored))
 
 
-async def _default_bridge(env: NetworksEnv, stored: NetworkRecord | None) -> NetworkRecord:
+async def _build_default_bridge(env: NetworksEnv, stored: NetworkRecord | None) -> NetworkRecord:
     settings = env.settings.current
     base = stored or NetworkRecord(
         id=NODE_NETWORKS["bridge"],
@@ -56,11 +56,11 @@ async def _default_bridge(env: NetworksEnv, stored: NetworkRecord | None) -> Net
         driver="bridge",
         created_ns=env.events.now_ns(),
     )
-    subnets = [await _subnet4(env, stored)]
+    subnets = [await _choose_ipv4_subnet(env, stored)]
     if settings.bip6:
         subnets.append(_from_bip(settings.bip6, settings.fixed_cidr_v6))
     elif settings.ipv6:
-        subnets.append(_subnet6(env, stored))
+        subnets.append(_choose_ipv6_subnet(env, stored))
     return msgspec.structs.replace(
         base,
         bridge=settings.bridge,
@@ -100,8 +100,12 @@ def _with_default_gateway(subnet: SubnetRecord, settings: Settings) -> SubnetRec
     return msgspec.structs.replace(subnet, auxiliary=auxiliary)
 
 
-async def _subnet4(env: NetworksEnv, stored: NetworkRecord | None) -> SubnetRecord:
-    """Choose the bridge's subnet: bip, its former one, the interface's, or a free one."""
+async def _choose_ipv4_subnet(env: NetworksEnv, stored: NetworkRecord | None) -> SubnetRecord:
+    """Choose the default bridge's IPv4 subnet.
+
+    In order of preference: `--bip`, the previous subnet, the subnet that is configured on the
+    interface, and a free subnet from the address pools.
+    """
     settings = env.settings.current
     if settings.bip:
         return _from_bip(settings.bip, settings.fixed_cidr)
@@ -113,14 +117,14 @@ async def _subnet4(env: NetworksEnv, stored: NetworkRecord | None) -> SubnetReco
         for subnet in network.subnets
     ]
     if stored and stored.subnets and stored.bridge == settings.bridge:
-        before = stored.subnets[0]
+        previous = stored.subnets[0]
         is_in_use = any(
             stored.id == endpoint.network_id
             for sandbox in env.store.all_sandboxes()
             for endpoint in sandbox.endpoints
         )
-        if is_in_use or not overlaps(before.subnet, used):
-            return msgspec.structs.replace(before, ip_range=settings.fixed_cidr)
+        if is_in_use or not overlaps(previous.subnet, used):
+            return msgspec.structs.replace(previous, ip_range=settings.fixed_cidr)
     for address in await env.links.bridge_addresses(settings.bridge):
         if ip_interface(address).version == 4 and not overlaps(address, used):
             return _from_bip(address, settings.fixed_cidr)
@@ -129,14 +133,14 @@ async def _subnet4(env: NetworksEnv, stored: NetworkRecord | None) -> SubnetReco
     return SubnetRecord(subnet=subnet, gateway=first_address(subnet), ip_range=settings.fixed_cidr)
 
 
-def _subnet6(env: NetworksEnv, stored: NetworkRecord | None) -> SubnetRecord:
-    """Choose the bridge's IPv6 subnet: fixed-cidr-v6, its former one, or a free one."""
+def _choose_ipv6_subnet(env: NetworksEnv, stored: NetworkRecord | None) -> SubnetRecord:
+    """Choose the IPv6 subnet: `--fixed-cidr-v6`, else the previous subnet, else a free one."""
     fixed = env.settings.current.fixed_cidr_v6
     if fixed:
         return SubnetRecord(subnet=fixed, gateway=first_address(fixed))
-    former = [subnet for subnet in (stored.subnets if stored else ()) if ":" in subnet.subnet]
+    previous = [subnet for subnet in (stored.subnets if stored else ()) if ":" in subnet.subnet]
     used = [subnet.subnet for network in env.store.all() for subnet in network.subnets]
-    return former[0] if former else allocate_subnet(env, 6, used)
+    return previous[0] if previous else allocate_subnet(env, 6, used)
 
 
 def _from_bip(bip: str, ip_range: str) -> SubnetRecord:

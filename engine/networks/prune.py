@@ -8,7 +8,7 @@ from api.filters import Filters, passes_label_filters
 from api.types.networks import NetworkPruneResponse
 from engine.core.timestamps import parse_until
 from engine.networks.env import NetworksEnv
-from engine.networks.predefined import NAMES
+from engine.networks.predefined import PREDEFINED_NAMES
 from engine.networks.record import LOCAL, NetworkRecord
 from engine.networks.remove import NetworkInUse, remove
 
@@ -18,14 +18,14 @@ _KEYS = frozenset({"label", "label!", "until"})
 async def prune(
     env: NetworksEnv, filters: Filters, in_use: Collection[str] = ()
 ) -> NetworkPruneResponse:
-    """Remove the networks without containers that pass the filters; return their names.
+    """Remove the unused networks that match the filters, and return their names.
 
-    `in_use` are names or ids of networks of containers that do not run.
+    `in_use` holds the names or ids of networks that stopped containers are connected to.
     Errors:  InvalidFilter, InvalidArgument (until), Internal.
     """
     filters.check(_KEYS)
     now_ns = env.events.now_ns()
-    until_ns = min((parse_until(text, now_ns) for text in filters.get("until", ())), default=None)
+    until_ns = min((parse_until(value, now_ns) for value in filters.get("until", ())), default=None)
     removed = []
     for record in env.store.all():
         if (
@@ -45,7 +45,7 @@ async def prune(
 
 def _is_prunable(record: NetworkRecord, filters: Filters, until_ns: int | None) -> bool:
     return (
-        record.name not in NAMES
+        record.name not in PREDEFINED_NAMES
         and record.scope == LOCAL
         and record.configuration is None
         and (until_ns is None or record.created_ns < until_ns)

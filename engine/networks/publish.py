@@ -1,4 +1,4 @@
-"""Choose and reserve host ports for a container's published ports."""
+"""Choose and reserve host ports for a container's published ports (`--publish`)."""
 
 from __future__ import annotations
 
@@ -36,10 +36,10 @@ class PublishingFailed(SkepError):
 def reserve_ports(
     env: NetworksEnv, requests: list[PortRequest], target: PublishTarget, default_ip: str
 ) -> list[Publication]:
-    """Reserve a host port for each request, and return the firewall's rules; all or none.
+    """Reserve a host port for each request and return the port mappings; roll back on error.
 
-    A request for both IP families gets the same port in both; in a routed family the container's
-    own port is opened instead.
+    A dual-stack request gets the same host port for IPv4 and IPv6. In a family with the gateway
+    mode `routed`, no host port is used and the container's own port is opened instead.
     Errors:  PortAllocated, PortInUse, HostAddressMissing, FamilyMissing, NoFreePort.
     """
     with ExitStack() as undo:
@@ -80,14 +80,14 @@ def _without_routed(target: PublishTarget) -> EndpointSettings:
 def may_publish(env: NetworksEnv, refs: Iterable[str]) -> bool:
     """Return whether a container on these networks can publish ports.
 
-    A network that is not known yet may be of any kind.
+    A network that this node does not know yet is assumed to support published ports.
     """
     networks = [env.store.find(ref) for ref in refs]
     return any(
         network is None
         or (
             not network.internal
-            and (bool(network.bridge) or env.drivers.of(network).needs_gwbridge)
+            and (bool(network.bridge) or env.drivers.for_network(network).needs_gwbridge)
         )
         for network in networks
     )
@@ -171,7 +171,7 @@ def _reserve_on_addresses(
             try:
                 env.reservations.reserve(request.protocol, host_ip, port)
             except HostAddressMissing:
-                # "Every address" includes only families that the host has.
+                # Without an explicit host IP, skip IPv6 if the host does not support it.
                 if host_ip == "::" and not request.host_ip and publications:
                     continue
                 raise

@@ -19,10 +19,10 @@ from engine.ports.network import DefaultRoute
 def with_endpoints(
     env: NetworksEnv, before: SandboxRecord, endpoints: list[EndpointRecord]
 ) -> SandboxRecord:
-    """Return a sandbox with other endpoints; its host ports move to the new gateway endpoint.
+    """Return the sandbox with new endpoints, and its ports retargeted to the gateway endpoint.
 
-    If the container gets its first network that can publish ports, they are reserved now. The
-    caller releases the ports that `before` has and the result lacks.
+    If this adds the first network that can publish ports, the host ports are reserved now. The
+    caller must release ports that are in `before` but not in the result.
     Errors:  PublishingFailed.
     """
     default_gateways = choose_gateways(with_networks(env, endpoints))
@@ -41,7 +41,7 @@ def with_endpoints(
 
 
 def with_networks(env: NetworksEnv, endpoints: Sequence[EndpointRecord]) -> list[NetworkEndpoint]:
-    """Return endpoints with their networks. Errors: NoSuchNetwork."""
+    """Pair each endpoint with its network. Errors: NoSuchNetwork."""
     return [(env.store.get(endpoint.network_id), endpoint) for endpoint in endpoints]
 
 
@@ -60,7 +60,7 @@ def default_routes(env: NetworksEnv, record: SandboxRecord) -> list[DefaultRoute
 async def apply_routes_and_ports(
     env: NetworksEnv, before: SandboxRecord, after: SandboxRecord
 ) -> None:
-    """Change routes and published ports from their old to their new state."""
+    """Apply the differences in default routes and published ports between two records."""
     routes = default_routes(env, after)
     if routes != default_routes(env, before):
         await env.links.set_default_routes(after.container_id, routes)

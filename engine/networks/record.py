@@ -12,12 +12,12 @@ from engine.core.overlay.overlay import VxlanTunnel
 LOCAL, SWARM = "local", "swarm"
 
 
-# Auxiliary addresses of these names are the default routes on a bridge network, as with Docker.
+# As in Docker, an auxiliary address with one of these names overrides a bridge's default gateway.
 GATEWAY_AUX_NAMES = {4: "DefaultGatewayIPv4", 6: "DefaultGatewayIPv6"}
 
 
 class SubnetRecord(Struct, frozen=True, kw_only=True):
-    """One subnet of a network, as text; `gateway` is the host's address on the bridge."""
+    """A subnet of a network in CIDR form; `gateway` is the host's address on the bridge."""
 
     subnet: str
     gateway: str = ""
@@ -40,14 +40,18 @@ class OverlayRecord(Struct, frozen=True, kw_only=True):
 
 
 class NetworkRecord(Struct, frozen=True, kw_only=True):
-    """One network. `driver` is bridge, macvlan, ipvlan, overlay, host or null.
+    """The stored configuration of a network.
 
-    `bridge` is the interface of a bridge network, "" for other drivers. `parent` and `mode` are the
-    host interface and the mode of a macvlan or ipvlan network; `has_own_parent` means that the
-    engine created the parent and removes it with the network. `mtu` 0 is the parent's. `prefix`
-    starts the interface names in containers. `routed`, `unprotected`, `isolated` (IP families) and
-    `inhibit_ipv4` are as in `NetworkOptions`. `configuration` is the IPAM template of a config-only
-    network; networks created from it name it in `config_from`. `created_ns` is since the epoch.
+    driver:          bridge, macvlan, ipvlan, overlay, host or null.
+    created_ns:      the creation time, in nanoseconds since the epoch.
+    bridge:          the name of the bridge interface; "" for other drivers.
+    mtu:             0 inherits the MTU of the parent interface.
+    parent, mode:    the parent interface and the mode of a macvlan or ipvlan network.
+    has_own_parent:  the engine created the parent interface and removes it with the network.
+    prefix:          the prefix of interface names inside containers.
+    routed, unprotected, isolated, inhibit_ipv4:  see `NetworkOptions`.
+    configuration:   the IPAM template of a config-only network.
+    config_from:     the name of the config-only network that this network was created from.
     """
 
     id: str
@@ -93,8 +97,8 @@ class NetworkRecord(Struct, frozen=True, kw_only=True):
 class EndpointRecord(Struct, frozen=True, kw_only=True):
     """A container's endpoint on one network; `link` is the host's end of the veth pair.
 
-    Inspect shows `settings`. `is_hidden` marks the endpoint on `docker_gwbridge`, which inspect
-    leaves out.
+    `settings` is the data that inspect reports. `is_hidden` marks the endpoint on
+    `docker_gwbridge`, which inspect omits.
     """
 
     network_id: str
@@ -115,8 +119,8 @@ class SandboxRecord(Struct, frozen=True, kw_only=True):
     """A network namespace with its endpoints and published ports.
 
     `port_requests` and `exposed` come from the container's configuration. `nameservers` are the
-    upstream servers of its resolver. `is_left` is set in memory only: the container has exited, and
-    its disconnect events are published.
+    upstream servers of its resolver. `has_exited` is only set in memory, once the container has
+    exited and its disconnect events have been published.
     """
 
     container_id: str
@@ -128,4 +132,4 @@ class SandboxRecord(Struct, frozen=True, kw_only=True):
     exposed: list[str] = field(default_factory=list)
     hostname: str = ""
     nameservers: list[str] = field(default_factory=list)
-    is_left: bool = False
+    has_exited: bool = field(default=False, name="is_left")

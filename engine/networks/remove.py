@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack
 from api.errors import Forbidden
 from engine.networks.config_only import check_config_unused
 from engine.networks.env import NetworksEnv
-from engine.networks.predefined import NAMES
+from engine.networks.predefined import PREDEFINED_NAMES
 from engine.networks.record import NetworkRecord
 
 
@@ -35,7 +35,7 @@ async def remove(env: NetworksEnv, ref: str) -> None:
     """
     async with env.store.change_lock:
         record = env.store.get(ref)
-        if record.name in NAMES:
+        if record.name in PREDEFINED_NAMES:
             raise PredefinedNetwork(record.name)
         check_config_unused(env, record)
         if env.store.sandboxes_on(record.id):
@@ -48,6 +48,6 @@ async def remove(env: NetworksEnv, ref: str) -> None:
 
 async def _delete(env: NetworksEnv, record: NetworkRecord) -> None:
     async with AsyncExitStack() as steps:
-        steps.push_async_callback(env.drivers.of(record).remove, record)
+        steps.push_async_callback(env.drivers.for_network(record).remove, record)
         # Drop the record first, so that no container can connect meanwhile.
         await env.store.drop(record)

@@ -1,4 +1,4 @@
-"""Give a running container another DNS name."""
+"""Update a running container's DNS name when the container is renamed."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from engine.networks.env import NetworksEnv
 async def rename(env: NetworksEnv, container_id: str, name: str) -> None:
     """Replace a container's name, if it has a sandbox.
 
-    Errors:  Internal; the old name stays then.
+    Errors:  Internal; the old name is kept on error.
     """
     async with env.store.lock(container_id):
         before = env.store.sandbox(container_id)
@@ -25,4 +25,4 @@ async def rename(env: NetworksEnv, container_id: str, name: str) -> None:
             settings = replace(endpoint.settings, DNSNames=names or None)
             endpoints.append(replace(endpoint, settings=settings))
         after = replace(before, container_name=name, endpoints=endpoints)
-        await env.store.swap(before, after)
+        await env.store.replace_sandbox(before, after)

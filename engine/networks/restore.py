@@ -21,15 +21,15 @@ from engine.networks.sandbox import OWN_SANDBOXES
 
 log = structlog.get_logger(__name__)
 
-_ATTEMPTS = 20
-_PAUSE_S = 0.05
+_BIND_ATTEMPTS = 20
+_BIND_RETRY_S = 0.05
 
 
 async def restore(env: NetworksEnv, running: Collection[str]) -> None:
     """Set up bridges and the firewall; keep only the sandboxes of running containers.
 
-    Creates their missing parts, and removes everything without a record from our bridges and our
-    directory. Other interfaces, tables and namespaces are not touched.
+    Repairs these sandboxes, and removes veths on our bridges and namespaces in our directory that
+    have no record. Foreign interfaces, tables and namespaces are left untouched.
     Errors:  Internal if a bridge or the table cannot be set up.
     """
     sandboxes = await env.store.load()
@@ -65,7 +65,7 @@ async def _delete_record(env: NetworksEnv, container_id: str) -> None:
     try:
         await env.store.delete_record(container_id)
     except Internal as error:
-        # With a full disk, the record stays until the next start.
+        # If the disk is full, the record is kept until the next startup.
         log.warning("network.record_kept", container_id=container_id, reason=error.message)
 
 
@@ -80,7 +80,7 @@ async def _restore_sandbox(env: NetworksEnv, record: SandboxRecord) -> None:
         network = env.store.get(endpoint.network_id)
         try:
             claim_endpoint(env, endpoint)
-            if await env.drivers.of(network).repair_link(record, network, endpoint):
+            if await env.drivers.for_network(network).repair_link(record, network, endpoint):
                 log.info(
                     "network.link_mended", container_id=record.container_id, network=network.name
                 )
@@ -110,18 +110,18 @@ async def _restore_sandbox(env: NetworksEnv, record: SandboxRecord) -> None:
 async def _reserve_again(env: NetworksEnv, publication: Publication) -> None:
     """Reserve a port of a running container again. Errors: PortInUse, HostAddressMissing.
 
-    Processes of a killed daemon release their ports shortly after it.
+    Retries briefly, because the userland proxy of a killed daemon may still hold the port.
     """
-    for attempt in range(_ATTEMPTS):
+    for attempt in range(_BIND_ATTEMPTS):
         try:
             env.reservations.reserve(
                 publication.protocol, publication.host_ip, publication.host_port
             )
             break
         except PortInUse:
-            if attempt == _ATTEMPTS - 1 or not needs_userland_proxy(env, publication):
+            if attempt == _BIND_ATTEMPTS - 1 or not needs_userland_proxy(env, publication):
                 raise
-            await asyncio.sleep(_PAUSE_S)
+            await asyncio.sleep(_BIND_RETRY_S)
     forward_ports(env, [publication])
 
 

@@ -1,4 +1,7 @@
-"""A container's network sandbox, which exists from before the runtime's start until its exit."""
+"""Types for a container's network sandbox: its network namespace, endpoints and published ports.
+
+A sandbox is created before the runtime starts the container, and removed after the container exits.
+"""
 
 from __future__ import annotations
 
@@ -8,23 +11,23 @@ from dataclasses import dataclass, field
 from api.types.networks import EndpointSettings, PortBinding
 from engine.ports.network import UserNamespace
 
-# The container id of the sandbox through which a node reaches other nodes' tasks.
+# The pseudo container id of the routing mesh's sandbox, which forwards to tasks on other nodes.
 INGRESS_SANDBOX = "ingress-sbox"
-# The container id of the sandbox in which the node's HTTP proxy runs.
+# The pseudo container id of the sandbox in which the node's HTTP gateway runs.
 GATEWAY_SANDBOX = "gateway-sbox"
 OWN_SANDBOXES = frozenset({INGRESS_SANDBOX, GATEWAY_SANDBOX})
-# The daemon's own namespace, as seen by a thread that has entered no other.
+# The path of the daemon's network namespace, valid in any thread that has not called setns(2).
 HOST = "/proc/thread-self/ns/net"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SandboxRequest:
-    """A container's request for networks, except in the modes host and container:X.
+    """A container's network configuration. Not used for the modes `host` and `container:ID`.
 
     `endpoints` are by network name or id (none in mode `none`). `exposed` and the keys of
     `port_bindings` have the form "80/tcp". `nameservers` resolve external names. `owner` is the
-    user namespace of the network namespace, None for the host's. With `needs_gwbridge`, the sandbox
-    joins `docker_gwbridge` regardless of its other networks.
+    user namespace that owns the network namespace; None means the host's. With `needs_gwbridge`,
+    the sandbox joins `docker_gwbridge` regardless of its other networks.
     """
 
     container_id: str

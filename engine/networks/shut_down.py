@@ -10,8 +10,8 @@ from engine.networks.sandbox import INGRESS_SANDBOX, OWN_SANDBOXES
 async def shut_down(env: NetworksEnv) -> None:
     """Remove our nftables table, and our rules in other tables, if no sandbox is open.
 
-    `restore` sets them up again. With live restore, the HTTP gateway keeps running like a
-    container.
+    `restore` recreates them at the next startup. With `live-restore`, the HTTP gateway keeps
+    running, so its sandbox counts like a container's.
     Errors:  Internal.
     """
     closable = {INGRESS_SANDBOX} if env.settings.current.live_restore else OWN_SANDBOXES

@@ -1,4 +1,4 @@
-"""Networks and sandboxes in memory, with their records on disk."""
+"""The in-memory index of networks and sandboxes, backed by records on disk."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import msgspec
 from api.addresses import Subnet
 from api.errors import AmbiguousPrefix, NoSuchNetwork
 from engine.core.networks.dns import DnsDirectory, DnsView
-from engine.networks.dns_names import entries_of, view_of
+from engine.networks.dns_names import build_dns_entries, build_dns_view
 from engine.networks.record import LOCAL, NetworkRecord, SandboxRecord
 from engine.ports.records import RecordChange, Records
 
@@ -18,9 +18,9 @@ _EMPTY_VIEW = DnsView(networks=(), may_forward=False)
 
 
 class NetworkStore:
-    """Networks by id and name, their subnets' free addresses, and sandboxes by container.
+    """Indexes networks by id and name, and sandboxes by container id; tracks free addresses.
 
-    For the event loop only. Methods that change only memory are synchronous.
+    Not thread-safe: use it from the event loop. Methods that change only memory are synchronous.
     """
 
     def __init__(self, records: Records) -> None:
@@ -30,7 +30,7 @@ class NetworkStore:
         self._subnets: dict[str, list[Subnet]] = {}
         self._sandboxes: dict[str, SandboxRecord] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        self._freed = asyncio.Condition()
+        self._addresses_released = asyncio.Condition()
         self._closing = 0
         self._last_ephemeral = 0
         self.change_lock = asyncio.Lock()
@@ -57,7 +57,7 @@ class NetworkStore:
         return name in self._ids
 
     def reference(self, record: NetworkRecord) -> str:
-        """Return a network's name for containers, or its id if another network has the name."""
+        """Return a unique reference to a network: its name, or its id if the name is taken."""
         return record.name if self.find(record.name) is record else record.id
 
     def get(self, ref: str) -> NetworkRecord:
@@ -115,11 +115,11 @@ class NetworkStore:
         """Add or replace a sandbox in memory, with its DNS entries."""
         container_id = record.container_id
         self._sandboxes[container_id] = record
-        self.dns.put(container_id, entries_of(record))
-        self._views[container_id] = view_of(record, self._networks)
+        self.dns.put(container_id, build_dns_entries(record))
+        self._views[container_id] = build_dns_view(record, self._networks)
 
-    async def swap(self, before: SandboxRecord, after: SandboxRecord) -> None:
-        """Replace a sandbox in memory and on disk; after a failure, the old one stays."""
+    async def replace_sandbox(self, before: SandboxRecord, after: SandboxRecord) -> None:
+        """Replace a sandbox in memory and on disk; restore the old record on failure."""
         self.register(after)
         try:
             await self.save(after)
@@ -147,14 +147,14 @@ class NetworkStore:
         await self._records.apply([RecordChange("endpoint", container_id, None)])
 
     def next_ephemeral(self, limits: tuple[int, int]) -> int:
-        """Return where to start the search for an automatically chosen port."""
+        """Return the port at which to start searching for a free ephemeral port."""
         low, high = limits
         last = self._last_ephemeral
         self._last_ephemeral = last + 1 if low <= last < high else low
         return self._last_ephemeral
 
     def lock(self, container_id: str) -> asyncio.Lock:
-        """Return the lock for changes of one container's sandbox."""
+        """Return the lock that serializes changes to a container's sandbox."""
         return self._locks.setdefault(container_id, asyncio.Lock())
 
     def begin_close(self) -> None:
@@ -164,15 +164,15 @@ class NetworkStore:
     async def end_close(self) -> None:
         """Record that a sandbox has closed, and wake the tasks that wait for addresses."""
         self._closing -= 1
-        async with self._freed:
-            self._freed.notify_all()
+        async with self._addresses_released:
+            self._addresses_released.notify_all()
 
     async def wait_for_release(self) -> bool:
         """Wait until a sandbox has closed; return False immediately if none is closing."""
         if not self._closing:
             return False
-        async with self._freed:
-            await self._freed.wait()
+        async with self._addresses_released:
+            await self._addresses_released.wait()
         return True
 
     def _index(self, record: NetworkRecord) -> None:
@@ -194,9 +194,10 @@ class NetworkStore:
             ]
 
     def _is_name_taken_locally(self, record: NetworkRecord) -> bool:
-        """Return whether a local network has the name, which cluster networks then cannot take.
+        """Return whether a different local network already has this network's name.
 
-        Among cluster networks, the newest one has the name: the older one is being removed.
+        Local networks take precedence over swarm networks. If two swarm networks share a name, the
+        newer one wins, because the older one is being removed.
         """
         owner = self._networks.get(self._ids.get(record.name, ""))
         is_other = owner is not None and owner.id != record.id and owner.name == record.name

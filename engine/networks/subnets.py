@@ -1,4 +1,4 @@
-"""Choose the subnets of a new network: requested ones, or free ones from the address pools."""
+"""Choose the subnets of a new network: as requested (`--subnet`), or from the address pools."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ async def choose_subnets(
 ) -> list[SubnetRecord]:
     """Return the subnets of a network, IPv4 first.
 
-    Families `without_gateway` keep no address for the host, unless one was requested.
+    For the IP versions in `without_gateway`, no gateway address is reserved unless it is requested.
     Errors:  BadPool, PoolOverlaps, PoolsExhausted.
     """
     versions = _enabled_versions(request)

@@ -1,4 +1,4 @@
-"""Reserve and release containers' addresses on overlay networks, which the managers assign."""
+"""Reserve and release the manager-assigned addresses of standalone containers on overlays."""
 
 from __future__ import annotations
 
@@ -45,12 +45,14 @@ async def reserve_addresses(
 ) -> AsyncIterator[Mapping[str, EndpointSettings]]:
     """Reserve addresses on overlay networks for a container; yield its endpoint settings.
 
-    Settings for other networks, and tasks' settings, pass unchanged. At the end of the block,
+    Settings of tasks and of local networks are passed through unchanged. When the context exits,
     addresses that the container's sandbox does not use are released.
     Errors:  as `Attachments.attach`.
     """
     state = env.state
-    if container_id in state.placed or not any(_may_be_overlay(env, ref) for ref in requested):
+    if container_id in state.preallocated or not any(
+        _may_be_overlay(env, ref) for ref in requested
+    ):
         yield requested
         return
     grants: set[tuple[str, str]] = set()
@@ -62,7 +64,7 @@ async def reserve_addresses(
                 reserved[ref] = settings
                 continue
             grants.add((container_id, grant.network_id))
-            state.granted |= grants
+            state.pending_grants |= grants
             reserved[grant.network_id] = replace(settings, IPAMConfig=_ipam_config(grant))
         yield reserved
     except BaseException:
@@ -72,21 +74,21 @@ async def reserve_addresses(
         if not grants <= _attachments_of(env, container_id):
             state.attachments.detached()
     finally:
-        state.granted -= grants
+        state.pending_grants -= grants
 
 
 def release_addresses(
     env: OverlayEnv, container_id: str, endpoints: Iterable[EndpointRecord]
 ) -> None:
-    """Release a container's overlay addresses among these endpoints. Tasks keep theirs."""
-    if container_id in env.state.placed:
+    """Release the overlay addresses of these endpoints. A no-op for tasks."""
+    if container_id in env.state.preallocated:
         return
     networks = [env.store.find(endpoint.network_id) for endpoint in endpoints]
     overlays = {
         network.id for network in networks if network is not None and network.overlay is not None
     }
-    # `reserve_addresses` releases addresses that it has not handed over yet.
-    if any((container_id, network_id) not in env.state.granted for network_id in overlays):
+    # Pending grants are released by `reserve_addresses` when its context exits.
+    if any((container_id, network_id) not in env.state.pending_grants for network_id in overlays):
         env.state.attachments.detached()
 
 
@@ -106,7 +108,7 @@ async def _attach(
     all_names = [*names[:1], *(settings.Aliases or []), short_id(container_id), *names[1:]]
     dns_names = [name for name in dict.fromkeys(all_names) if name]
     addresses = _static_addresses(settings)
-    # The cluster may have replaced a network by one of the same name, unknown to this node so far.
+    # Fall back to the name: the network may have been recreated with an id unknown to this node.
     for id_or_name in dict.fromkeys([network.id if network is not None else ref, ref]):
         grant = await env.state.attachments.attach(container_id, id_or_name, dns_names, addresses)
         if grant is not None:

@@ -1,4 +1,4 @@
-"""Load-balance the virtual IPs of overlay services in their clients' sandboxes."""
+"""Load-balance the virtual IPs (VIPs) of services, with nftables in each client's sandbox."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from engine.ports.overlay import NftTransaction
 
 log = structlog.get_logger(__name__)
 
-_NONE: Mapping[str, Mapping[str, int]] = {}
+_NO_WEIGHTS: Mapping[str, Mapping[str, int]] = {}
 
 
 async def balance_sandbox(env: OverlayEnv, record: SandboxRecord) -> None:
-    """Let a sandbox reach exactly the services of its overlay networks. Errors: Internal."""
+    """Rebuild a sandbox's load-balancing table for its overlay networks. Errors: Internal."""
     container_id = record.container_id
     if container_id == GATEWAY_SANDBOX:
-        return  # it connects to tasks only
+        return  # the gateway connects to tasks directly, never to a VIP
     networks = overlay_networks(env, record)
     if not networks and container_id not in env.state.balancers:
         return
@@ -31,8 +31,8 @@ async def balance_sandbox(env: OverlayEnv, record: SandboxRecord) -> None:
     for network in networks:
         services |= network_state(env, network).targets_by_address()
     table = env.state.balancers.setdefault(container_id, BalancerTable())
-    text = table.rebuild(services)
-    await env.nft.run(container_id, env.links.namespace_path(container_id), text)
+    script = table.rebuild(services)
+    await env.nft.run(container_id, env.links.namespace_path(container_id), script)
 
 
 def stop_balancing(env: OverlayEnv, container_id: str) -> None:
@@ -45,14 +45,15 @@ async def change_services(
     env: OverlayEnv,
     records: Iterable[SandboxRecord],
     services: Mapping[str, Mapping[str, int]],
-    gone: Iterable[str] = (),
-    weights: Mapping[str, Mapping[str, int]] = _NONE,
+    removed_vips: Iterable[str] = (),
+    weights: Mapping[str, Mapping[str, int]] = _NO_WEIGHTS,
 ) -> None:
-    """Apply a change of services to these sandboxes; rebuild the table of a sandbox if it fails.
+    """Update the load-balancing tables of these sandboxes; rebuild a table if its update fails.
 
-    `weights` updates single targets of existing services, by virtual address.
+    `services` replaces all targets of a VIP, while `weights` updates individual targets. Both map
+    each VIP to its target addresses and their weights.
     """
-    removed = tuple(gone)
+    removed = tuple(removed_vips)
     transactions = []
     restored = []
     for record in records:
@@ -60,9 +61,9 @@ async def change_services(
         table = env.state.balancers.get(container_id)
         if table is None:
             restored.append(record)
-        elif text := table.change(services, removed, weights):
+        elif script := table.change(services, removed, weights):
             path = env.links.namespace_path(container_id)
-            transactions.append(NftTransaction(container_id, path, text))
+            transactions.append(NftTransaction(container_id, path, script))
     failed = await env.nft.run_all(transactions) if transactions else {}
     for container_id, error in failed.items():
         log.warning("network.balance_change_failed", container_id=container_id, error=error.message)
@@ -72,7 +73,7 @@ async def change_services(
 
 
 async def _rebuild_restored(env: OverlayEnv, record: SandboxRecord) -> None:
-    """Rebuild a running sandbox's table after a daemon start, once all its services are known.
+    """Rebuild a running sandbox's table after a daemon restart, once all services are known.
 
     A sandbox that is just being opened is left to `balance_sandbox`.
     """

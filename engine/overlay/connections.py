@@ -1,4 +1,7 @@
-"""Count connections to the targets of selected services, on the client's node."""
+"""Count TCP connections to the tasks of selected services, on the client's node.
+
+Rollouts use these counts to detect tasks that refuse or do not answer connections.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ _HOST_KEY = "host"
 
 
 class CountingState(Struct):
-    """The counting tables of this node, by network id or "host". For the event loop only.
+    """The node's nftables counting tables, by network id or "host". Not thread-safe.
 
     `is_clean` is set once the tables of earlier daemon runs are removed.
     """
@@ -40,8 +43,8 @@ async def count_connections(
 ) -> dict[Key, ConnectionCount] | None:
     """Return the connections opened from this node, by target and port, since counting started.
 
-    Counts only these services, by id, and stops counting others; returns None if the kernel cannot
-    count. Call it every few seconds.
+    Only the services with these ids are counted; counting stops for all others. Returns None if
+    the kernel cannot count. Call this every few seconds.
     """
     if not counting.is_clean:
         await _remove_stale_tables(env)
@@ -65,7 +68,7 @@ async def count_connections(
 
 
 async def stop_counting_host(env: OverlayEnv) -> None:
-    """Remove the host's table, which would outlive the networks."""
+    """Remove the host's counting table, which is not deleted with any network namespace."""
     await _remove(env, _HOST_KEY, _new_table(env, _HOST_KEY))
 
 
@@ -74,19 +77,18 @@ async def _read_counts(
 ) -> dict[Key, ConnectionCount]:
     """Update the table of a network or the host, and read it. Errors: Internal."""
     async with env.state.lock(key):
-        # Keep the table object only after every step succeeded; otherwise the next call rebuilds
-        # it.
+        # Cache the table again only if every step succeeds, so that a failure forces a rebuild.
         table = counting.tables.pop(key, None)
         if key != _HOST_KEY and not _is_open(env, key):
             return {}
         if table is None:
             table = _new_table(env, key)
-            text = table.rebuild(targets)
+            script = table.rebuild(targets)
         else:
-            text = table.change(targets)
+            script = table.change(targets)
         path = _path(env, key)
-        if text:
-            await env.nft.run(key, path, text)
+        if script:
+            await env.nft.run(key, path, script)
         counters = await env.nft.counters(path, table.name, table.sets)
         if len(counters) < len(table.sets):
             return {}
@@ -144,13 +146,16 @@ async def _remove(env: OverlayEnv, key: str, table: ConnectionTable) -> None:
         if key != _HOST_KEY and not _is_open(env, key):
             return  # the table was removed with its network
         try:
-            await env.nft.run(key, _path(env, key), table.removal())
+            await env.nft.run(key, _path(env, key), table.delete_table())
         except SkepError as error:
             log.info("network.connections_still_counted", place=key, error=error.message)
 
 
 def _new_table(env: OverlayEnv, key: str) -> ConnectionTable:
-    """Return a table. The host's has the firewall's prefix, since daemons may share a host."""
+    """Return an empty counting table.
+
+    The name of the host's table starts with the firewall table's, since daemons may share a host.
+    """
     is_host = key == _HOST_KEY
     name = f"{env.settings.current.firewall_table}-connections" if is_host else TABLE
     # The gateway reuses good connections and retries failed ones, so its counts would mislead.

@@ -1,4 +1,4 @@
-"""Compare overlay networks in the kernel with the managers' last updates."""
+"""`skep network doctor`: compare the kernel's overlay state with the managers' last updates."""
 
 from __future__ import annotations
 
@@ -8,29 +8,29 @@ from contextlib import AsyncExitStack
 from engine.core.overlay import esp
 from engine.core.overlay.balance import TABLE
 from engine.core.overlay.difference_lines import difference_lines
-from engine.core.overlay.discovery import service_entries
+from engine.core.overlay.discovery import build_service_entries
 from engine.core.overlay.overlay import TablesChange, difference
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.networks.resolver import needs_resolver
 from engine.networks.sandbox import GATEWAY_SANDBOX
-from engine.overlay.doctor_ingress import examine_ingress, slot_lines
-from engine.overlay.encryption import desired_encryption, encryption_change, is_encrypted
+from engine.overlay.doctor_ingress import diff_ingress, diff_targets
+from engine.overlay.encryption import build_encryption_spec, compute_encryption_change, is_encrypted
 from engine.overlay.env import OverlayEnv
 from engine.overlay.namespace import network_state, overlay_networks
-from engine.overlay.source_filter import examine_sources
+from engine.overlay.source_filter import diff_source_filter
 from engine.overlay.state import NetworkState
-from engine.overlay.tunnel_filter import examine_guard
+from engine.overlay.tunnel_filter import diff_tunnel_filter
 
 
-async def examine(env: OverlayEnv) -> list[str]:
-    """Return a line for each difference, [] if there is none.
+async def diagnose(env: OverlayEnv) -> list[str]:
+    """Return one message for each difference from the desired state.
 
-    Covers namespaces, tunnels, forwarding and neighbour tables, balanced addresses, published
+    Covers namespaces, tunnels, forwarding and neighbour tables, VIP load balancing, published
     ports, DNS answers, encryption, and the HTTP gateway. A second pass, with all networks locked,
-    rules out changes that were in progress.
+    filters out differences caused by concurrent updates.
     Errors:  Internal.
     """
-    gateway_lines = [] if env.state.gateway is None else await env.state.gateway.examine()
+    gateway_lines = [] if env.state.gateway is None else await env.state.gateway.diagnose()
     lines = await _find_differences(env)
     if not lines:
         return gateway_lines
@@ -46,22 +46,22 @@ async def _find_differences(env: OverlayEnv) -> list[str]:
     namespaces = await env.namespaces.keys()
     networks = overlay_networks(env)
     for network in networks:
-        lines += await _examine_namespace(env, network, has_namespace=network.id in namespaces)
-        lines += _examine_dns_entries(env, network, network_state(env, network))
+        lines += await _diff_namespace(env, network, has_namespace=network.id in namespaces)
+        lines += _diff_dns_entries(env, network, network_state(env, network))
         if network.is_ingress:
-            lines += await examine_ingress(env, network)
-    lines += await examine_guard(env)
-    strays = namespaces - {network.id for network in networks}
-    lines += [f"namespace {key}: belongs to no known network" for key in sorted(strays)]
+            lines += await diff_ingress(env, network)
+    lines += await diff_tunnel_filter(env)
+    orphans = namespaces - {network.id for network in networks}
+    lines += [f"namespace {key}: belongs to no known network" for key in sorted(orphans)]
     for sandbox in env.store.all_sandboxes():
-        lines += await _examine_balancer(env, sandbox)
-        lines += await _examine_resolver(env, sandbox)
+        lines += await _diff_balancer(env, sandbox)
+        lines += await _check_resolver(env, sandbox)
     if any(map(is_encrypted, networks)):
-        lines += await _examine_encryption(env)
+        lines += await _diff_encryption(env)
     return lines
 
 
-async def _examine_namespace(
+async def _diff_namespace(
     env: OverlayEnv, network: NetworkRecord, *, has_namespace: bool
 ) -> list[str]:
     net_state = network_state(env, network)
@@ -84,22 +84,22 @@ async def _examine_namespace(
         if endpoint.network_id == network.id and endpoint.link not in ports
     ]
     present = await env.namespaces.tables(network.id)
-    if _awaits_first_update(net_state):
-        lines.append("no update from the managers since the daemon's start")
+    if _is_awaiting_first_update(net_state):
+        lines.append("no update from the managers since the daemon started")
     else:
-        lines += _change_lines(difference(present, net_state.peers.tables()))
-    lines += await examine_sources(env, network, net_state)
+        lines += _format_table_changes(difference(present, net_state.peers.tables()))
+    lines += await diff_source_filter(env, network, net_state)
     return [f"network {network.name}: {line}" for line in lines]
 
 
-def _awaits_first_update(net_state: NetworkState) -> bool:
-    """Return whether the kernel's tables still date from the previous daemon run."""
+def _is_awaiting_first_update(net_state: NetworkState) -> bool:
+    """Return whether the managers have sent no update for the network since daemon startup."""
     return not (net_state.is_synced or net_state.members or net_state.services)
 
 
-def _change_lines(change: TablesChange) -> Iterator[str]:
+def _format_table_changes(change: TablesChange) -> Iterator[str]:
     for (vni, mac), node in change.forwarding.items():
-        yield f"forwarding of {mac} on VNI {vni} should lead to {node}"
+        yield f"forwarding of {mac} on VNI {vni} should point to {node}"
     for vni, mac in change.removed_forwarding:
         yield f"unexpected forwarding of {mac} on VNI {vni}"
     for (vni, address), mac in change.neighbours.items():
@@ -108,19 +108,21 @@ def _change_lines(change: TablesChange) -> Iterator[str]:
         yield f"unexpected neighbour {address} on VNI {vni}"
 
 
-async def _examine_encryption(env: OverlayEnv) -> list[str]:
-    desired = desired_encryption(env)
-    guarded = await env.encryption.guarded_vnis()
-    lines = [f"tunnel {vni} is not guarded" for vni in sorted(desired.vnis - guarded)]
-    lines += [f"unexpected guard of tunnel {vni}" for vni in sorted(guarded - desired.vnis)]
+async def _diff_encryption(env: OverlayEnv) -> list[str]:
+    desired = build_encryption_spec(env)
+    enforced = await env.encryption.encrypted_vnis()
+    lines = [f"tunnel {vni} accepts unencrypted packets" for vni in sorted(desired.vnis - enforced)]
+    lines += [
+        f"unexpected encryption filter for tunnel {vni}" for vni in sorted(enforced - desired.vnis)
+    ]
     if desired.tunnels and desired.keys is None:
         lines.append("the managers have sent no keys")
-    change = await encryption_change(env, desired)
-    lines += _state_lines(change) if desired.keys is not None or not desired.tunnels else []
+    change = await compute_encryption_change(env, desired)
+    lines += _format_xfrm_changes(change) if desired.keys is not None or not desired.tunnels else []
     return [f"encryption: {line}" for line in lines]
 
 
-def _state_lines(change: esp.AssociationsChange) -> Iterator[str]:
+def _format_xfrm_changes(change: esp.AssociationsChange) -> Iterator[str]:
     for source, target, spi in change.states:
         yield f"state {spi:#010x} from {source} to {target} is missing"
     for source, target, spi in change.removed_states:
@@ -131,23 +133,23 @@ def _state_lines(change: esp.AssociationsChange) -> Iterator[str]:
         yield f"unexpected policy from {source} to {target} port {port}"
 
 
-async def _examine_balancer(env: OverlayEnv, sandbox: SandboxRecord) -> list[str]:
+async def _diff_balancer(env: OverlayEnv, sandbox: SandboxRecord) -> list[str]:
     net_states = [network_state(env, network) for network in overlay_networks(env, sandbox)]
     if not net_states or sandbox.container_id == GATEWAY_SANDBOX:
         return []
-    if any(map(_awaits_first_update, net_states)):
+    if any(map(_is_awaiting_first_update, net_states)):
         return []
     desired: dict[str, Mapping[str, int]] = {}
     for net_state in net_states:
         desired |= net_state.targets_by_address()
     path = env.links.namespace_path(sandbox.container_id)
     present = await env.nft.slots(path, TABLE)
-    return [*slot_lines(f"container {sandbox.container_name}", desired, present)]
+    return [*diff_targets(f"container {sandbox.container_name}", desired, present)]
 
 
-async def _examine_resolver(env: OverlayEnv, sandbox: SandboxRecord) -> list[str]:
+async def _check_resolver(env: OverlayEnv, sandbox: SandboxRecord) -> list[str]:
     """Query the container's resolver from inside its sandbox, if it has one."""
-    if sandbox.is_left or not needs_resolver(sandbox):
+    if sandbox.has_exited or not needs_resolver(sandbox):
         return []
     path = env.links.namespace_path(sandbox.container_id)
     protocols = await env.name_servers.probe(path)
@@ -157,10 +159,10 @@ async def _examine_resolver(env: OverlayEnv, sandbox: SandboxRecord) -> list[str
     ]
 
 
-def _examine_dns_entries(
+def _diff_dns_entries(
     env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
 ) -> Iterable[str]:
     for service_id, service in net_state.services.items():
-        for owner, entry in service_entries(service_id, service, net_state.members).items():
+        for owner, entry in build_service_entries(service_id, service, net_state.members).items():
             if not env.store.dns.has(f"{network.id}/{owner}", network.id, entry):
                 yield f"network {network.name}: no DNS entry for {', '.join(entry.names)}"

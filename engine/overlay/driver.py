@@ -1,4 +1,4 @@
-"""The driver of overlay networks: addresses, links, and balanced services of a container."""
+"""The `overlay` network driver: a container's addresses, veth pairs and load-balanced VIPs."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from api.errors import SkepError
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
-from engine.core.networks.link_names import OVERLAY_BRIDGE, mac_of_endpoint, parse_mac
+from engine.core.networks.link_names import OVERLAY_BRIDGE, derive_endpoint_mac, parse_mac
 from engine.networks.addresses import claim_addresses
 from engine.networks.default_gateway import DefaultGateways
 from engine.networks.driver import DriverRules, NetworkDriver
@@ -36,7 +36,7 @@ from engine.overlay.namespace import (
     adopt_namespace,
     close_unused_namespaces,
     open_namespace,
-    sweep_namespaces,
+    remove_stale_namespaces,
 )
 from engine.overlay.tunnel_filter import tunnel_ports
 from engine.ports.network import LinkSpec
@@ -45,7 +45,7 @@ log = structlog.get_logger(__name__)
 
 
 class OverlayDriver(NetworkDriver):
-    """Connects containers to overlay networks, which the managers create: see `networks.py`."""
+    """Connects containers to overlay networks. Managers define these; see `networks.py`."""
 
     has_host_end = True
     needs_gwbridge = True
@@ -56,7 +56,7 @@ class OverlayDriver(NetworkDriver):
     def reserve(
         self, container_id: str, names: Sequence[str], requested: Mapping[str, EndpointSettings]
     ) -> AbstractAsyncContextManager[Mapping[str, EndpointSettings]]:
-        """Reserve addresses with the managers; tasks already have theirs."""
+        """Request addresses from the managers. Tasks already have addresses and skip this."""
         return reserve_addresses(self._env, container_id, names, requested)
 
     def assign_addresses(
@@ -74,7 +74,7 @@ class OverlayDriver(NetworkDriver):
         addresses = [address for address in (ipam.IPv4Address, ipam.IPv6Address) if address]
         if not addresses:
             raise AddressMissing(network.name)
-        mac = mac_of_endpoint(addresses)
+        mac = derive_endpoint_mac(addresses)
         if requested.MacAddress and parse_mac(requested.MacAddress) != mac:
             raise StaticMacUnsupported(network.name)
         settings = claim_addresses(
@@ -97,17 +97,17 @@ class OverlayDriver(NetworkDriver):
         )
 
     async def join(self, network: NetworkRecord) -> None:
-        """Open the network's namespace, and permit the new link's addresses as sources."""
+        """Create the network's namespace, and add the new endpoint to its source filter."""
         await open_namespace(self._env, network)
 
     async def sync_sandbox(self, sandbox: SandboxRecord) -> None:
-        """Balance the services of all networks that the sandbox is on."""
+        """Set up load balancing for the services on all of the sandbox's networks."""
         await balance_sandbox(self._env, sandbox)
         if self._env.state.gateway is not None:
             await self._env.state.gateway.steer(sandbox.container_id)
 
     def leave(self, sandbox: SandboxRecord) -> None:
-        """Release the sandbox's addresses, and stop balancing in it."""
+        """Release the sandbox's addresses and discard its load-balancing state."""
         release_addresses(self._env, sandbox.container_id, sandbox.endpoints)
         stop_balancing(self._env, sandbox.container_id)
         if self._env.state.gateway is not None:
@@ -136,7 +136,7 @@ class OverlayDriver(NetworkDriver):
                     await open_namespace(self._env, network)
             except SkepError as error:
                 log.warning("network.overlay_lost", network=network.name, error=error.message)
-        await sweep_namespaces(self._env)
+        await remove_stale_namespaces(self._env)
         return DriverRules(tunnel_ports=frozenset(tunnel_ports(self._env)))
 
     async def repair_link(
@@ -159,7 +159,7 @@ class OverlayDriver(NetworkDriver):
 
 
 def _other_subnets(network: NetworkRecord, endpoint: EndpointRecord) -> tuple[str, ...]:
-    """Return the network's subnets without an address of the endpoint; its link reaches them."""
+    """Return the subnets in which the endpoint has no address; these need on-link routes."""
     addresses = [ip_address(address) for address in endpoint.addresses]
     subnets = [ip_network(subnet.subnet) for subnet in network.subnets]
     return tuple(

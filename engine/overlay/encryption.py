@@ -1,4 +1,4 @@
-"""Encrypt the traffic of overlay networks between nodes, with the managers' keys."""
+"""Encrypt overlay traffic between nodes with IPsec (`--opt encrypted`); managers send the keys."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ def is_encrypted(network: NetworkRecord) -> bool:
     return network.overlay is not None and ENCRYPTED in network.options
 
 
-async def guard_network(env: OverlayEnv, network: NetworkRecord) -> None:
-    """Drop unencrypted packets of an encrypted network. Idempotent.
+async def enable_encryption(env: OverlayEnv, network: NetworkRecord) -> None:
+    """Set up IPsec for an encrypted network, and drop its cleartext packets. Idempotent.
 
     Call it before creating or changing tunnels. Does nothing for other networks.
     Errors:  EncryptionUnavailable, Internal.
@@ -37,26 +37,26 @@ async def guard_network(env: OverlayEnv, network: NetworkRecord) -> None:
     encryption, overlay = env.state.encryption, network.overlay
     if overlay is None or not is_encrypted(network):
         return
-    if network.id not in encryption.guarded:
+    if network.id not in encryption.networks:
         missing = await env.encryption.missing_support(version_of(overlay.address))
         if missing:
             raise EncryptionUnavailable(network.name, missing)
-    before = encryption.guarded.get(network.id)
-    encryption.guarded[network.id] = overlay
+    before = encryption.networks.get(network.id)
+    encryption.networks[network.id] = overlay
     try:
         await sync_encryption(env)
     except BaseException:
         if before is None:
-            del encryption.guarded[network.id]
+            del encryption.networks[network.id]
         raise
 
 
-async def unguard_network(env: OverlayEnv, network_id: str) -> None:
-    """Remove the encryption of a network whose tunnels are closed, if it had any.
+async def disable_encryption(env: OverlayEnv, network_id: str) -> None:
+    """Remove a network's IPsec configuration, if any. Call it after closing its tunnels.
 
     Errors:  Internal.
     """
-    if env.state.encryption.guarded.pop(network_id, None) is not None:
+    if env.state.encryption.networks.pop(network_id, None) is not None:
         await sync_encryption(env)
 
 
@@ -68,57 +68,57 @@ async def set_keys(env: OverlayEnv, keys: Sequence[OverlayKey]) -> None:
 
 async def is_rekeying_due(env: OverlayEnv) -> bool:
     """Return whether this node's key has encrypted too many packets. Errors: Internal."""
-    if not env.state.encryption.guarded:
+    if not env.state.encryption.networks:
         return False
     return await env.encryption.max_packets_sent() >= REKEY_PACKETS
 
 
-async def sweep_encryption(env: OverlayEnv) -> None:
-    """After a daemon start, remove encryption that no network uses.
+async def remove_stale_encryption(env: OverlayEnv) -> None:
+    """At daemon startup, remove the IPsec configuration that no network uses.
 
     Without any encrypted network, the kernel is not queried. Errors: Internal.
     """
-    if any(map(is_encrypted, env.store.all())) and not env.state.encryption.guarded:
+    if any(map(is_encrypted, env.store.all())) and not env.state.encryption.networks:
         env.state.encryption.applied = None
         await sync_encryption(env)
 
 
 async def sync_encryption(env: OverlayEnv) -> None:
-    """Bring the guard, states and policies in the kernel up to date.
+    """Reconcile the nftables filter and the XFRM states and policies with the desired state.
 
-    After a daemon start, existing states stay until the managers send the keys.
-    Errors:  Internal; the next call then checks everything.
+    After a daemon restart, existing XFRM states are kept until the managers send the keys.
+    Errors:  Internal; the next call then does a full reconciliation.
     """
     encryption = env.state.encryption
     async with encryption.lock:
-        desired, before = desired_encryption(env), encryption.applied
+        desired, before = build_encryption_spec(env), encryption.applied
         if desired == before:
             return
         encryption.applied = None
         if before is None or desired.tunnels != before.tunnels:
-            await env.encryption.guard(desired.vnis, desired.ports)
+            await env.encryption.require_encryption(desired.vnis, desired.ports)
         if desired.keys is not None or not desired.tunnels:
-            change = await encryption_change(env, desired)
+            change = await compute_encryption_change(env, desired)
             await env.encryption.change(change)
             if change:
                 log.info("network.encryption_changed", peers=len(desired.paths))
         encryption.applied = desired
 
 
-async def encryption_change(env: OverlayEnv, desired: EncryptionSpec) -> AssociationsChange:
-    """Return the change that gives the kernel the desired associations. Errors: Internal."""
+async def compute_encryption_change(env: OverlayEnv, desired: EncryptionSpec) -> AssociationsChange:
+    """Diff the kernel's security associations against the spec. Errors: Internal."""
     present = await env.encryption.read_associations()
     # Deriving the keys for a thousand peers takes 0.1 s.
     target = await asyncio.to_thread(derive_associations, desired.paths, desired.keys or ())
     return difference(present, target)
 
 
-def desired_encryption(env: OverlayEnv) -> EncryptionSpec:
-    """Return the tunnels, peers and keys of all guarded networks."""
+def build_encryption_spec(env: OverlayEnv) -> EncryptionSpec:
+    """Return the tunnels, peers and keys of all networks with encryption enabled."""
     state = env.state
     tunnels: set[tuple[int, int]] = set()
     paths: set[tuple[str, str, int]] = set()
-    for network_id, overlay in state.encryption.guarded.items():
+    for network_id, overlay in state.encryption.networks.items():
         tunnels.update((tunnel.vni, overlay.port) for tunnel in overlay.tunnels)
         net_state = state.find(network_id)
         peers = net_state.peers.nodes if net_state is not None else ()

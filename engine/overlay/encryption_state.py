@@ -1,4 +1,4 @@
-"""State of the encryption between nodes; in memory, for the event loop only."""
+"""In-memory state of IPsec encryption between nodes. Not thread-safe."""
 
 from __future__ import annotations
 
@@ -12,7 +12,12 @@ from engine.networks.record import OverlayRecord
 
 @dataclass(frozen=True, slots=True)
 class EncryptionSpec:
-    """Encrypted tunnels (VNI, port), paths to peers, and keys (None while unknown)."""
+    """The desired IPsec configuration.
+
+    tunnels:  the (VNI, UDP port) of each encrypted tunnel.
+    paths:    the (local address, peer address, UDP port) of each peer.
+    keys:     the managers' keys, or None until they have been received.
+    """
 
     tunnels: frozenset[tuple[int, int]]
     paths: frozenset[Path]
@@ -33,7 +38,7 @@ class EncryptionSpec:
 class EncryptionState:
     """Encrypted networks by id, their keys, and the spec last applied to the kernel."""
 
-    guarded: dict[str, OverlayRecord] = field(default_factory=dict)
+    networks: dict[str, OverlayRecord] = field(default_factory=dict)
     keys: tuple[OverlayKey, ...] | None = None
     applied: EncryptionSpec | None = field(
         default_factory=lambda: EncryptionSpec(frozenset(), frozenset(), None)

@@ -19,7 +19,7 @@ class OverlayEnv:
     """The dependencies of overlay operations.
 
     `networks` is only passed on to the operations of `engine.networks`. The fields from
-    `settings` to `name_servers` hold the same objects as its own.
+    `settings` to `name_servers` refer to the same objects as the fields of `networks`.
     """
 
     networks: NetworksEnv

@@ -1,21 +1,25 @@
-"""Delete conntrack entries that would keep clients on removed targets.
+"""Delete conntrack entries (flows) that would pin clients to removed load-balancing targets.
 
-Conntrack keeps a flow on its target for as long as the client sends. If the target is gone, its
-flows are deleted immediately. If it is retired (it only left its service), its flows may finish: a
-stopping task has its grace period, and a task of a lost node stays a member until its fate is
-known. Datagram flows get a fixed time, streams as long as the target replies.
+Conntrack keeps a flow on its target for as long as the client sends packets. Two cases differ:
 
-After a deletion, conntrack treats the client's next packet as the first one: datagrams and new
-streams go to another target, while the rest of an old stream is refused.
+- A *deleted* target has left the network. Its flows are deleted immediately.
+- A *retired* target has left its service but is still on the network, for example a task in its
+  stop grace period, or a task on a node that is down. Its UDP flows get a fixed grace period, and
+  its TCP connections (streams) are kept for as long as the target replies.
+
+Once an entry is deleted, conntrack treats the client's next packet as a new flow. UDP packets and
+new TCP connections go to another target; packets of an established connection are rejected.
 
 The agent calls `delete_unanswered_flows` every second, and `age_flows` every few seconds. A
-target's age is the number of `age_flows` calls since it retired or went away:
+target's age is the number of `age_flows` calls since it was retired or deleted. Each function
+deletes these flows, where "stuck" means TCP connections that get no reply:
 
-    age  every second                       in `age_flows`
-    0    retired: stuck; gone: all streams  nothing, since the interval may have just started
-    1    the same                           the grace has lasted a full interval. Retired: datagrams
-                                            and stuck streams; gone: all flows, for the last time
-    2+   nothing                            retired: stuck streams
+    age  target   delete_unanswered_flows  age_flows
+    0    retired  stuck                    none: the interval may have just started
+         deleted  all TCP                  none
+    1    retired  stuck                    UDP and stuck: the grace period is over
+         deleted  all TCP                  all; the target is then no longer tracked
+    2+   retired  none                     stuck
 """
 
 from __future__ import annotations
@@ -34,21 +38,21 @@ from engine.ports.flows import FlowKind
 
 log = structlog.get_logger(__name__)
 
-# The age at which a target's grace ends.
+# The age at which a target's grace period ends.
 _GRACE_AGE = 1
 
 
 async def delete_flows(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
     """Delete flows to targets that left a network; clients are balanced again, or reset.
 
-    Namespaces without an open socket for datagrams, and streams that are idle, are skipped here;
+    Namespaces without an open UDP socket, and idle TCP connections, are skipped here;
     `age_flows` deletes their flows later.
     """
     state = env.state
     for address in addresses:
         state.retired.pop(Flow(network_id, address), None)
-        state.gone[Flow(network_id, address)] = 0
-    await _delete_on_network(env, network_id, addresses, FlowKind.ALL, by_sockets=True)
+        state.deleted[Flow(network_id, address)] = 0
+    await _delete_on_network(env, network_id, addresses, FlowKind.ALL, skip_idle=True)
 
 
 async def delete_flows_to_endpoints(env: OverlayEnv, endpoints: Iterable[EndpointRecord]) -> None:
@@ -67,12 +71,12 @@ def retire_targets(
     before: Mapping[str, Mapping[str, int]],
     after: Mapping[str, Mapping[str, int]],
 ) -> None:
-    """Record the targets that left services of a network. Both arguments are by virtual address."""
+    """Record the targets that left their services. `before` and `after` are keyed by VIP."""
     old_targets = {target for targets in before.values() for target in targets}
     new_targets = {target for targets in after.values() for target in targets}
     _retire(env, (Flow(network_id, address) for address in old_targets - new_targets))
     record_weights(env, network_id, old_targets - new_targets, after.values())
-    env.state.reinstate(Flow(network_id, address) for address in new_targets)
+    env.state.cancel_expiry(Flow(network_id, address) for address in new_targets)
 
 
 async def retire_published(
@@ -83,49 +87,51 @@ async def retire_published(
     Flows to containers that no longer exist are deleted immediately.
     """
     flows = [_host_flow(target) for target in {*before} - {*after}]
-    env.state.reinstate(_host_flow(target) for target in after)
-    present = {address for sandbox in env.store.all_sandboxes() for address in _addresses(sandbox)}
-    # A container that still exists serves or closes its streams itself.
+    env.state.cancel_expiry(_host_flow(target) for target in after)
+    live_addresses = {
+        address for sandbox in env.store.all_sandboxes() for address in _addresses(sandbox)
+    }
+    # A container that still exists finishes or closes its TCP connections itself.
     if port[0] == "udp":
-        _retire(env, (flow for flow in flows if flow.address in present))
+        _retire(env, (flow for flow in flows if flow.address in live_addresses))
     elif via_ingress := [flow.address for flow in flows if flow.address in _ingress_addresses(env)]:
-        # New streams to the sandbox would be refused, though this node may still have tasks.
+        # The sandbox would refuse pending connections, although this node may still have tasks.
         await _delete(env, [HOST], via_ingress, FlowKind.UNANSWERED, port[1])
-    lost = [flow.address for flow in flows if flow.address not in present]
-    if lost:
-        await _delete(env, [HOST], lost, _flow_kinds({port[0]}))
+    deleted_addresses = [flow.address for flow in flows if flow.address not in live_addresses]
+    if deleted_addresses:
+        await _delete(env, [HOST], deleted_addresses, _flow_kinds({port[0]}))
 
 
 async def delete_unanswered_flows(env: OverlayEnv) -> None:
-    """Delete streams to recently retired targets that do not answer."""
+    """Delete stuck TCP flows to recently retired targets, and TCP flows to deleted targets."""
     state = env.state
     recent = [flow for flow, age in state.retired.items() if age <= _GRACE_AGE]
     for network_id, addresses in _group_by_network(recent).items():
-        await _delete_on_network(env, network_id, addresses, FlowKind.STUCK, by_sockets=True)
-    for network_id, addresses in _group_by_network(state.gone).items():
-        await _delete_on_network(env, network_id, addresses, FlowKind.STREAMS, by_sockets=True)
+        await _delete_on_network(env, network_id, addresses, FlowKind.STUCK, skip_idle=True)
+    for network_id, addresses in _group_by_network(state.deleted).items():
+        await _delete_on_network(env, network_id, addresses, FlowKind.STREAMS, skip_idle=True)
 
 
 async def age_flows(env: OverlayEnv) -> None:
-    """Delete flows to targets that were already retired or gone at the previous call.
+    """Increment the age of retired and deleted targets, and delete their expired flows.
 
-    For retired targets: datagram flows and unanswered streams. For gone targets: all flows.
+    For retired targets these are UDP flows and stuck TCP flows; for deleted targets, all flows.
     """
     state = env.state
-    due = [flow for flow, age in state.retired.items() if age == _GRACE_AGE]
-    overdue = [flow for flow, age in state.retired.items() if age > _GRACE_AGE]
-    gone = [flow for flow, age in state.gone.items() if age == _GRACE_AGE]
+    grace_ended = [flow for flow, age in state.retired.items() if age == _GRACE_AGE]
+    past_grace = [flow for flow, age in state.retired.items() if age > _GRACE_AGE]
+    deleted = [flow for flow, age in state.deleted.items() if age == _GRACE_AGE]
     state.retired = {flow: age + 1 for flow, age in state.retired.items()}
-    state.gone = {flow: age + 1 for flow, age in state.gone.items() if flow not in gone}
-    for flow in due:
+    state.deleted = {flow: age + 1 for flow, age in state.deleted.items() if flow not in deleted}
+    for flow in grace_ended:
         if not flow.network_id:
             state.retired.pop(flow, None)
             await _delete(env, [HOST], [flow.address], FlowKind.DATAGRAMS, flow.port)
-    for network_id, addresses in _group_by_network(due).items():
+    for network_id, addresses in _group_by_network(grace_ended).items():
         await _delete_on_network(env, network_id, addresses, FlowKind.DATAGRAMS | FlowKind.STUCK)
-    for network_id, addresses in _group_by_network(overdue).items():
-        await _delete_on_network(env, network_id, addresses, FlowKind.STUCK, by_sockets=True)
-    for network_id, addresses in _group_by_network(gone).items():
+    for network_id, addresses in _group_by_network(past_grace).items():
+        await _delete_on_network(env, network_id, addresses, FlowKind.STUCK, skip_idle=True)
+    for network_id, addresses in _group_by_network(deleted).items():
         await _delete_on_network(env, network_id, addresses, FlowKind.ALL)
 
 
@@ -168,7 +174,7 @@ async def _delete_on_network(
     addresses: Collection[str],
     kinds: FlowKind,
     *,
-    by_sockets: bool = False,
+    skip_idle: bool = False,
 ) -> None:
     """Delete flows in the namespaces of a network's containers, and in the ingress sandbox."""
     ids = [sandbox.container_id for sandbox in env.store.sandboxes_on(network_id)]
@@ -177,7 +183,7 @@ async def _delete_on_network(
         for container_id in ids
         if container_id not in OWN_SANDBOXES
     ]
-    await _delete(env, client_paths, addresses, kinds, by_sockets=by_sockets)
+    await _delete(env, client_paths, addresses, kinds, skip_idle=skip_idle)
     if INGRESS_SANDBOX in ids and env.state.published_ports:
         ingress_paths = [env.links.namespace_path(INGRESS_SANDBOX)]
         await _delete(env, ingress_paths, addresses, kinds)
@@ -190,10 +196,10 @@ async def _delete(
     kinds: FlowKind,
     port: int = 0,
     *,
-    by_sockets: bool = False,
+    skip_idle: bool = False,
 ) -> None:
     if not paths or not addresses:
         return
-    failed = await env.flows.delete(paths, addresses, kinds, port, by_sockets=by_sockets)
+    failed = await env.flows.delete(paths, addresses, kinds, port, skip_idle=skip_idle)
     for path, error in failed.items():
         log.warning("network.flows_remain", place=path, error=error.message)

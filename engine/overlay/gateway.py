@@ -1,4 +1,4 @@
-"""Load the node's HTTP gateway when it is first needed."""
+"""Import and start the node's HTTP gateway lazily, when a service first needs it."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from engine.overlay.env import OverlayEnv
 
 
 async def adopt_gateway(env: OverlayEnv) -> None:
-    """After a daemon start, supervise the gateway that still runs, if any."""
+    """At daemon startup, resume supervising a gateway that is still running."""
     state = env.state
     if env.store.sandbox(GATEWAY_SANDBOX) is not None and state.load_gateway is not None:
         state.gateway = await state.load_gateway()
@@ -17,7 +17,7 @@ async def adopt_gateway(env: OverlayEnv) -> None:
 
 
 async def prepare_routes(env: OverlayEnv, update: OverlayUpdate, node_id: str) -> None:
-    """Apply the urgent part of an update to the gateway; call this before `apply_update`."""
+    """Load the gateway if needed, and call its `prepare`. Call this before `apply_update`."""
     state = env.state
     state.node_id = node_id
     if state.gateway is None and state.load_gateway is not None and _needs_gateway(update, node_id):
@@ -33,7 +33,7 @@ async def close_gateway(env: OverlayEnv) -> None:
 
 
 async def detach_gateway(env: OverlayEnv) -> None:
-    """Leave the gateway, if there is one, to the next daemon."""
+    """Stop supervising the gateway, if any, and leave it running for the next daemon."""
     if env.state.gateway is not None:
         await env.state.gateway.detach()
 

@@ -1,7 +1,7 @@
 """The node's part of the routing mesh: its ingress sandbox, and the services' published ports.
 
-The host sends a client's connection to a task on this node, which sees the client's address, or
-through the sandbox over the ingress network to a task on another node, which sees the sandbox's
+The host forwards a client's connection either to a local task, which sees the client's address, or
+through the ingress sandbox and the ingress network to a remote task, which sees the sandbox's
 address.
 """
 
@@ -34,7 +34,7 @@ from engine.overlay.namespace import network_state
 log = structlog.get_logger(__name__)
 
 SANDBOX_TABLE = "skep-ingress"
-_ANY = "0.0.0.0", "::"  # noqa: S104  (a published address; nothing binds to it)
+_WILDCARD_ADDRESSES = "0.0.0.0", "::"  # noqa: S104  (a published address; nothing binds to it)
 
 
 async def open_ingress(env: OverlayEnv, network_id: str, addresses: Iterable[str]) -> None:
@@ -76,11 +76,11 @@ async def close_ingress(env: OverlayEnv) -> None:
     for port in state.published_ports:
         release_port(env, port)
     state.published_ports.clear()
-    host = state.host_mesh or host_mesh(env)
+    host = state.host_mesh or new_host_mesh(env)
     state.host_mesh = state.sandbox_mesh = None
     state.published.clear()
     await env.health.set_counts({})
-    await env.nft.run("host", HOST, host.removal())
+    await env.nft.run("host", HOST, host.delete_table())
     await close_sandbox(env.networks, INGRESS_SANDBOX)
 
 
@@ -93,12 +93,13 @@ async def set_published(
 ) -> None:
     """Update services with published ports; None removes a service.
 
-    Their targets must be known members. A complete change replaces all services.
+    The services' targets must be known members of the network. With `is_complete`, `changes`
+    replaces all services.
     Errors:  NoSuchNetwork, Internal.
     """
     network = env.store.get(network_id)
     state = env.state
-    before = {port for id_ in changes for port in _ports(state.published.get(id_))}
+    before = {port for id_ in changes for port in _published_ports(state.published.get(id_))}
     if is_complete:
         state.published.clear()
         state.host_mesh = state.sandbox_mesh = None
@@ -108,7 +109,7 @@ async def set_published(
         else:
             state.published[service_id] = service
     changed = [service for service in changes.values() if service is not None]
-    after = {port for service in changed for port in _ports(service)}
+    after = {port for service in changed for port in _published_ports(service)}
     _sync_reservations(env)
     await _apply_tables(env, network, changed, before - after)
     await env.health.set_counts(_local_target_counts(env, network))
@@ -130,18 +131,21 @@ async def _apply_tables(
     env: OverlayEnv,
     network: NetworkRecord,
     changed: Iterable[OverlayService],
-    gone: Collection[Port],
+    removed_ports: Collection[Port],
 ) -> None:
-    """Apply a change to both tables; rebuild a table if this fails or its state is unknown."""
+    """Update the host's and the sandbox's nftables table.
+
+    A table is rebuilt if its update fails or its state is unknown.
+    """
     state = env.state
-    host_targets, sandbox_targets = published_targets(env, network, changed)
+    host_targets, sandbox_targets = compute_published_targets(env, network, changed)
 
     def all_published() -> tuple[Published, Published]:
         # The cost grows with all services, so compute it only for a rebuild.
-        return published_targets(env, network, state.published.values())
+        return compute_published_targets(env, network, state.published.values())
 
     host, sandbox = state.host_mesh, env.store.sandbox(INGRESS_SANDBOX)
-    before = {port: host.targets(port) for port in (*host_targets, *gone)} if host else {}
+    before = {port: host.targets(port) for port in (*host_targets, *removed_ports)} if host else {}
     if host and state.sandbox_mesh and sandbox:
         interim = interim_targets(
             host,
@@ -157,21 +161,23 @@ async def _apply_tables(
     if state.sandbox_mesh is None:
         if sandbox is not None:
             state.sandbox_mesh = MeshTable(SANDBOX_TABLE, is_host=False)
-            text = state.sandbox_mesh.rebuild(all_published()[1])
-            await env.nft.run(INGRESS_SANDBOX, path, text)
+            script = state.sandbox_mesh.rebuild(all_published()[1])
+            await env.nft.run(INGRESS_SANDBOX, path, script)
     else:
-        text = state.sandbox_mesh.change(sandbox_targets, gone)
+        script = state.sandbox_mesh.change(sandbox_targets, removed_ports)
         await _run_or_rebuild(
-            env, INGRESS_SANDBOX, path, text, state.sandbox_mesh, lambda: all_published()[1]
+            env, INGRESS_SANDBOX, path, script, state.sandbox_mesh, lambda: all_published()[1]
         )
     if not env.settings.current.iptables:
         return  # Without rules on the host, this node publishes no services.
     if state.host_mesh is None:
-        state.host_mesh = host_mesh(env)
+        state.host_mesh = new_host_mesh(env)
         await env.nft.run("host", HOST, state.host_mesh.rebuild(all_published()[0]))
     else:
-        text = state.host_mesh.change(host_targets, gone)
-        await _run_or_rebuild(env, "host", HOST, text, state.host_mesh, lambda: all_published()[0])
+        script = state.host_mesh.change(host_targets, removed_ports)
+        await _run_or_rebuild(
+            env, "host", HOST, script, state.host_mesh, lambda: all_published()[0]
+        )
         for port, targets in before.items():
             await retire_published(env, port, targets, state.host_mesh.targets(port))
 
@@ -180,20 +186,20 @@ async def _run_or_rebuild(
     env: OverlayEnv,
     key: str,
     path: str,
-    text: str,
+    script: str,
     mesh: MeshTable,
     published: Callable[[], Published],
 ) -> None:
-    if not text:
+    if not script:
         return
     try:
-        await env.nft.run(key, path, text)
+        await env.nft.run(key, path, script)
     except SkepError as error:
         log.warning("network.mesh_rebuilt", key=key, error=error.message)
         await env.nft.run(key, path, mesh.rebuild(published()))
 
 
-def published_targets(
+def compute_published_targets(
     env: OverlayEnv, network: NetworkRecord, services: Iterable[OverlayService]
 ) -> tuple[dict[Port, dict[str, int]], dict[Port, dict[str, int]]]:
     """Return the targets for the host's table and for the sandbox's, by published port."""
@@ -205,7 +211,7 @@ def published_targets(
     sandbox_targets: dict[Port, dict[str, int]] = {}
     for service in services:
         for config in service.ports:
-            port, target = _port(config), config.TargetPort
+            port, target = _to_port(config), config.TargetPort
             local, remote = host_targets.setdefault(port, {}), sandbox_targets.setdefault(port, {})
             totals: dict[int, int] = {}
             for address, weight in _eligible_targets(env, service, members):
@@ -265,23 +271,23 @@ def _by_family(endpoint: EndpointRecord | None) -> dict[int, str]:
     return {version: address for version, address in addresses.items() if address}
 
 
-def _ports(service: OverlayService | None) -> Iterable[Port]:
-    return map(_port, service.ports if service is not None else ())
+def _published_ports(service: OverlayService | None) -> Iterable[Port]:
+    return map(_to_port, service.ports if service is not None else ())
 
 
-def _port(config: PortConfig) -> Port:
+def _to_port(config: PortConfig) -> Port:
     return config.Protocol or "tcp", config.PublishedPort
 
 
-def host_mesh(env: OverlayEnv) -> MeshTable:
-    """Return an empty table for the host."""
+def new_host_mesh(env: OverlayEnv) -> MeshTable:
+    """Return an empty routing mesh table for the host."""
     return MeshTable(f"{env.settings.current.firewall_table}-ingress", is_host=True)
 
 
 def _sync_reservations(env: OverlayEnv) -> None:
     """Reserve the published ports, so that no other program or container here can bind them."""
     state = env.state
-    desired = {port for service in state.published.values() for port in _ports(service)}
+    desired = {port for service in state.published.values() for port in _published_ports(service)}
     for port in state.published_ports - desired:
         release_port(env, port)
         state.published_ports.discard(port)
@@ -295,9 +301,9 @@ def _sync_reservations(env: OverlayEnv) -> None:
 
 
 def reserve_port(env: OverlayEnv, port: Port) -> None:
-    """Reserve a port in each IP family that the host has. Errors: PortInUse."""
+    """Reserve a port for each IP version that the host supports. Errors: PortInUse."""
     with ExitStack() as undo:
-        for address in _ANY:
+        for address in _WILDCARD_ADDRESSES:
             with suppress(HostAddressMissing):
                 env.reservations.reserve(port[0], address, port[1])
                 undo.callback(env.reservations.release, port[0], address, port[1])
@@ -312,5 +318,5 @@ def reserve_port(env: OverlayEnv, port: Port) -> None:
 
 def release_port(env: OverlayEnv, port: Port) -> None:
     """Release a reserved port."""
-    for address in _ANY:
+    for address in _WILDCARD_ADDRESSES:
         env.reservations.release(port[0], address, port[1])

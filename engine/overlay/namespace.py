@@ -1,4 +1,7 @@
-"""Kernel namespaces of overlay networks; one exists while a local container is on its network."""
+"""Create and remove the network namespaces of overlay networks.
+
+A network has a namespace, with a bridge and VXLAN tunnels, only while a local container uses it.
+"""
 
 from __future__ import annotations
 
@@ -9,14 +12,18 @@ import structlog
 from engine.core.overlay.overlay import difference
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.overlay.encryption import (
-    guard_network,
-    sweep_encryption,
-    unguard_network,
+    disable_encryption,
+    enable_encryption,
+    remove_stale_encryption,
 )
 from engine.overlay.env import OverlayEnv
-from engine.overlay.source_filter import guard_sources
+from engine.overlay.source_filter import sync_source_filter
 from engine.overlay.state import NetworkState
-from engine.overlay.tunnel_filter import guard_tunnels, sweep_guard, unguard_tunnels
+from engine.overlay.tunnel_filter import (
+    clear_tunnel_senders,
+    remove_stale_tunnel_filter,
+    set_tunnel_senders,
+)
 from engine.ports.overlay import OverlayNamespaceSpec
 
 log = structlog.get_logger(__name__)
@@ -25,15 +32,15 @@ log = structlog.get_logger(__name__)
 async def open_namespace(env: OverlayEnv, network: NetworkRecord) -> None:
     """Create the network's namespace with all known peers, unless it exists.
 
-    Register the container's sandbox first: this keeps the namespace from being closed meanwhile,
-    and permits the addresses of the links that will be plugged in.
+    Register the container's sandbox first. This prevents a concurrent close of the namespace, and
+    adds the sandbox's addresses to the source filter before its link is attached.
     Errors:  EncryptionUnavailable, Internal.
     """
     async with env.state.lock(network.id):
         net_state = network_state(env, network)
         if not net_state.is_open:
             await _open(env, network, net_state)
-        await guard_sources(env, network, net_state)
+        await sync_source_filter(env, network, net_state)
 
 
 async def close_unused_namespaces(env: OverlayEnv, endpoints: Iterable[EndpointRecord]) -> None:
@@ -46,7 +53,9 @@ async def close_unused_namespaces(env: OverlayEnv, endpoints: Iterable[EndpointR
 
 
 async def close_unused_namespace(env: OverlayEnv, network_id: str) -> None:
-    """Close a network's namespace unless a local container is on it; the network may be removed.
+    """Remove a network's namespace if no local container uses it.
+
+    The network itself may already have been deleted from the store.
 
     Errors:  Internal.
     """
@@ -56,42 +65,42 @@ async def close_unused_namespace(env: OverlayEnv, network_id: str) -> None:
             return
         if env.store.sandboxes_on(network_id):
             if (network := env.store.find(network_id)) is not None:
-                await guard_sources(env, network, net_state)
+                await sync_source_filter(env, network, net_state)
             return
         env.nft.close(network_id)
-        net_state.sources = None
+        net_state.source_filter = None
         await env.namespaces.close(network_id)
-        await unguard_network(env, network_id)
-        await unguard_tunnels(env, network_id)
+        await disable_encryption(env, network_id)
+        await clear_tunnel_senders(env, network_id)
         net_state.is_open = False
 
 
-async def sweep_namespaces(env: OverlayEnv) -> None:
-    """After a daemon start, remove namespaces that no sandbox needs. Errors: Internal."""
+async def remove_stale_namespaces(env: OverlayEnv) -> None:
+    """At daemon startup, remove namespaces that no sandbox uses. Errors: Internal."""
     for key in await env.namespaces.keys():
         if not env.store.sandboxes_on(key):
             await env.namespaces.close(key)
             log.info("network.overlay_removed", network_id=key)
-    await sweep_guard(env)
-    await sweep_encryption(env)
+    await remove_stale_tunnel_filter(env)
+    await remove_stale_encryption(env)
 
 
 async def adopt_namespace(env: OverlayEnv, network: NetworkRecord) -> bool:
-    """After a daemon start, adopt a network's namespace; return False if there is none.
+    """At daemon startup, adopt a network's existing namespace; return False if there is none.
 
-    Its tables stay as they are until the managers' first update.
+    Its neighbour and FDB entries are left unchanged until the managers' first update.
     """
     if not await env.namespaces.exists(network.id):
         return False
     async with env.state.lock(network.id):
         net_state = network_state(env, network)
         if not net_state.is_open:
-            await guard_network(env, network)
+            await enable_encryption(env, network)
             await env.namespaces.open(_namespace_spec(network))
             present = await env.namespaces.tables(network.id)
-            await guard_tunnels(env, network, set(present.forwarding.values()))
+            await set_tunnel_senders(env, network, set(present.forwarding.values()))
             net_state.is_open = True
-            await guard_sources(env, network, net_state)
+            await sync_source_filter(env, network, net_state)
     return True
 
 
@@ -114,7 +123,7 @@ def overlay_networks(env: OverlayEnv, sandbox: SandboxRecord | None = None) -> l
 async def reconcile_tables(
     env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
 ) -> None:
-    """Reconcile the kernel's tables with the known peers. Errors: Internal."""
+    """Reconcile the neighbour and FDB entries with the known peers. Errors: Internal."""
     present = await env.namespaces.tables(network.id)
     await env.namespaces.change(network.id, difference(present, net_state.peers.tables()))
 
@@ -122,24 +131,24 @@ async def reconcile_tables(
 async def update_namespace(
     env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
 ) -> None:
-    """Update an existing namespace to the network's record. Errors: Internal."""
-    await guard_tunnels(env, network, net_state.peers.nodes)
-    await guard_network(env, network)
+    """Update an existing namespace to match the network's record. Errors: Internal."""
+    await set_tunnel_senders(env, network, net_state.peers.nodes)
+    await enable_encryption(env, network)
     await env.namespaces.open(_namespace_spec(network))
     await reconcile_tables(env, network, net_state)
 
 
 async def _open(env: OverlayEnv, network: NetworkRecord, net_state: NetworkState) -> None:
     try:
-        await guard_network(env, network)
-        await guard_tunnels(env, network, net_state.peers.nodes)
+        await enable_encryption(env, network)
+        await set_tunnel_senders(env, network, net_state.peers.nodes)
         await env.namespaces.open(_namespace_spec(network))
         await reconcile_tables(env, network, net_state)
     except BaseException:
         env.nft.close(network.id)
         await env.namespaces.close(network.id)
-        await unguard_network(env, network.id)
-        await unguard_tunnels(env, network.id)
+        await disable_encryption(env, network.id)
+        await clear_tunnel_senders(env, network.id)
         raise
     net_state.is_open = True
 

@@ -1,7 +1,8 @@
 """Apply the managers' description of overlay networks: networks, members and services.
 
-Calls for one network run in sequence. Without a local container on the network, its state is
-kept in memory only; the first container causes it to be set up in the kernel.
+A member is an endpoint on the network, on any node; a target is a member that receives a service's
+traffic. Calls for one network are serialized. A network's state is only kept in memory until the
+first local container joins, and is then programmed into the kernel.
 """
 
 from __future__ import annotations
@@ -12,11 +13,11 @@ from msgspec.structs import replace
 
 from api.types.overlay import Member, OverlayService, TargetsChange
 from engine.core.overlay.discovery import (
-    entry_of,
-    peer_of,
-    service_entries,
-    service_owner,
+    build_dns_entry,
+    build_service_entries,
+    service_dns_key,
     targets_by_address,
+    to_peer,
 )
 from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
@@ -31,7 +32,7 @@ from engine.overlay.namespace import (
     update_namespace,
 )
 from engine.overlay.state import NetworkState
-from engine.overlay.tunnel_filter import guard_tunnels, tunnel_ports
+from engine.overlay.tunnel_filter import set_tunnel_senders, tunnel_ports
 
 
 async def put_overlay(env: OverlayEnv, record: NetworkRecord) -> None:
@@ -41,7 +42,7 @@ async def put_overlay(env: OverlayEnv, record: NetworkRecord) -> None:
         if env.store.find(record.id) == record:
             return
         if record.overlay.port not in (ports := tunnel_ports(env)):
-            await env.firewall.guard_tunnels(ports | {record.overlay.port})
+            await env.firewall.block_tunnel_ports(ports | {record.overlay.port})
         await env.store.put(record)
     async with env.state.lock(record.id):
         net_state = network_state(env, record)
@@ -67,7 +68,7 @@ async def drop_overlay(env: OverlayEnv, network_id: str) -> bool:
             env.store.dns.drop(_dns_key(network_id, member_id))
         await env.store.drop(network)
         if network.overlay.port not in (ports := tunnel_ports(env)):
-            await env.firewall.guard_tunnels(ports)
+            await env.firewall.block_tunnel_ports(ports)
         # The last container may still be leaving the network.
         await close_unused_namespace(env, network_id)
         env.state.forget(network_id)
@@ -83,7 +84,7 @@ async def set_members(
 ) -> None:
     """Update members of a network; None removes a member.
 
-    A complete change replaces all members, and compares the kernel's tables with them.
+    With `is_complete`, `changes` replaces all members and the kernel's tables are reconciled.
     Errors:  NoSuchNetwork, Internal.
     """
     network = env.store.get(network_id)
@@ -91,7 +92,7 @@ async def set_members(
         net_state = network_state(env, network)
         if is_complete:
             changes = {**dict.fromkeys(net_state.members), **changes}
-        gone = [
+        removed_addresses = [
             address
             for member_id, member in changes.items()
             if member is None and member_id in net_state.members
@@ -103,24 +104,24 @@ async def set_members(
                 env.state.reuse_addresses(network_id, member.addresses)
         nodes = net_state.peers.nodes
         change = net_state.peers.change(
-            {id_: peer_of(member, env.state.node_id) for id_, member in changes.items()}
+            {id_: to_peer(member, env.state.node_id) for id_, member in changes.items()}
         )
         if not net_state.is_open:
             return
         if is_complete or nodes != net_state.peers.nodes:
-            await guard_tunnels(env, network, net_state.peers.nodes)
+            await set_tunnel_senders(env, network, net_state.peers.nodes)
             if is_encrypted(network):
                 await sync_encryption(env)
         if is_complete:
             await reconcile_tables(env, network, net_state)
         else:
             await env.namespaces.change(network.id, change)
-        if gone:
+        if removed_addresses:
             in_use = {
                 address for member in net_state.members.values() for address in member.addresses
             }
             await delete_flows(
-                env, network.id, [address for address in gone if address not in in_use]
+                env, network.id, [address for address in removed_addresses if address not in in_use]
             )
 
 
@@ -133,7 +134,8 @@ async def set_services(
 ) -> None:
     """Update services of a network; None removes a service.
 
-    Their targets must be known members. A complete change replaces all services.
+    The services' targets must be known members. With `is_complete`, `changes` replaces all
+    services.
     Errors:  NoSuchNetwork.
     """
     network = env.store.get(network_id)
@@ -158,24 +160,24 @@ async def set_services(
 async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[TargetsChange]) -> None:
     """Add and remove targets of known services.
 
-    The cost depends on the change, not on the services' size. Added targets must be known members;
-    removed targets usually still are.
+    The cost depends on the change, not on the services' size. Added targets must be known members.
+    Removed targets need not be members any more.
     Errors:  NoSuchNetwork.
     """
     network = env.store.get(network_id)
     async with env.state.lock(network.id):
         net_state = network_state(env, network)
-        gone: dict[str, Mapping[str, int]] = {}
+        removed_targets: dict[str, Mapping[str, int]] = {}
         new_targets: dict[str, Mapping[str, int]] = {}
-        # If a removed target is no longer a member, its slots are unknown: set all targets of the
-        # service.
+        # If a removed target is no longer a member, its address is unknown, so all targets of the
+        # service are replaced.
         full_targets: dict[str, Mapping[str, int]] = {}
         for change in changes:
             service = net_state.services.get(change.service_id)
             if service is None:
                 continue
             removed = replace(service, targets=dict.fromkeys(change.removed, 0))
-            gone |= targets_by_address(removed, net_state.members)
+            removed_targets |= targets_by_address(removed, net_state.members)
             added = replace(service, targets=change.targets)
             new_targets |= targets_by_address(added, net_state.members)
             after = replace(service, targets=change.applied(service.targets))
@@ -183,9 +185,10 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
                 full_targets |= targets_by_address(after, net_state.members)
             net_state.services[change.service_id] = after
             _update_target_entries(env, network_id, net_state, change)
-        retire_targets(env, network_id, gone, new_targets)
+        retire_targets(env, network_id, removed_targets, new_targets)
         weights = {
-            vip: {**gone.get(vip, {}), **new_targets.get(vip, {})} for vip in gone | new_targets
+            vip: {**removed_targets.get(vip, {}), **new_targets.get(vip, {})}
+            for vip in removed_targets | new_targets
         }
         await change_services(
             env, env.store.sandboxes_on(network_id), full_targets, weights=weights
@@ -199,11 +202,11 @@ def _update_target_entries(
     service_id = change.service_id
     dns_entries = net_state.dns_entries.setdefault(service_id, {})
     for member_id in change.removed:
-        owner = service_owner(service_id, member_id)
+        owner = service_dns_key(service_id, member_id)
         if dns_entries.pop(owner, None) is not None:
             env.store.dns.drop(_dns_key(network_id, owner))
     changed = replace(net_state.services[service_id], targets=change.targets)
-    for owner, entry in service_entries(service_id, changed, net_state.members).items():
+    for owner, entry in build_service_entries(service_id, changed, net_state.members).items():
         if dns_entries.get(owner) != entry:
             dns_entries[owner] = entry
             env.store.dns.put(_dns_key(network_id, owner), {network_id: entry})
@@ -219,7 +222,7 @@ def _store_member(
         return
     net_state.members[member_id] = member
     if member.names:
-        env.store.dns.put(owner, {network_id: entry_of(member.names, member.addresses)})
+        env.store.dns.put(owner, {network_id: build_dns_entry(member.names, member.addresses)})
 
 
 def _store_service(
@@ -232,7 +235,7 @@ def _store_service(
     """Set or remove a service, and replace its DNS entries."""
     prefix = _dns_key(network_id, "")
     old_entries = net_state.dns_entries.get(service_id, {})
-    new_entries = service_entries(service_id, service, net_state.members)
+    new_entries = build_service_entries(service_id, service, net_state.members)
     for owner in old_entries.keys() - new_entries.keys():
         env.store.dns.drop(prefix + owner)
     for owner, entry in new_entries.items():

@@ -16,7 +16,7 @@ _DEFAULT_PORT = 4789
 
 
 class BadNetwork(InvalidArgument):
-    """A cluster network without subnets, or without a VXLAN id for each."""
+    """A swarm network has no subnets, or not exactly one VXLAN id per subnet."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f"the network {name} has no subnets, or no VXLAN ids for them")
@@ -29,7 +29,7 @@ def overlay_record(network: ClusterNetwork, node_address: str) -> NetworkRecord:
     """
     spec, options = network.Spec, network.DriverState.Options
     configs = network.IPAMOptions.Configs if network.IPAMOptions is not None else []
-    vnis = [int(text) for text in options.get(_VNIS, "").split(",") if text.isdecimal()]
+    vnis = [int(vni) for vni in options.get(_VNIS, "").split(",") if vni.isdecimal()]
     if not configs or len(configs) != len(vnis):
         raise BadNetwork(spec.Name)
     is_encrypted = _is_encrypted(network)
@@ -66,5 +66,5 @@ def _is_encrypted(network: ClusterNetwork) -> bool:
 
 
 def _int_option(options: Mapping[str, str], name: str, default: int) -> int:
-    text = options.get(name, "")
-    return int(text) if text.isdecimal() else default
+    value = options.get(name, "")
+    return int(value) if value.isdecimal() else default

@@ -1,4 +1,4 @@
-"""Restrict containers on an overlay network to their own source addresses."""
+"""Prevent source address spoofing by containers on an overlay network."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import structlog
 
 from api.errors import SkepError
 from engine.core.networks.nft_batch import BRIDGE
-from engine.core.overlay.source_filter import TABLE, PermittedSource, SourceGuard
+from engine.core.overlay.source_filter import TABLE, PermittedSource, SourceFilter
 from engine.networks.record import NetworkRecord
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import NetworkState
@@ -14,48 +14,50 @@ from engine.overlay.state import NetworkState
 log = structlog.get_logger(__name__)
 
 
-async def guard_sources(env: OverlayEnv, network: NetworkRecord, net_state: NetworkState) -> None:
-    """Let this node's containers on a network send only from their own addresses.
+async def sync_source_filter(
+    env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
+) -> None:
+    """Update the filter that restricts local containers to their own source addresses.
 
     The network's namespace must exist, and the sandbox must be registered before its link is
-    attached: an unknown source is blocked. If the kernel cannot filter bridges, log a warning and
-    let containers send from any address, as Docker does.
+    attached: an unknown source is blocked. If the kernel lacks the nftables bridge family, this
+    logs a warning and allows any source address, as Docker does.
     """
-    sources = _sources(env, network)
+    sources = _collect_sources(env, network)
     try:
-        if net_state.sources is not None:
+        if net_state.source_filter is not None:
             try:
-                await _run(env, network, net_state.sources.change(sources))
+                await _run_script(env, network, net_state.source_filter.change(sources))
             except SkepError as error:
                 log.warning("network.source_guard_rebuilt", error=error.message)
-                net_state.sources = None
-        if net_state.sources is None:
-            net_state.sources = SourceGuard(tunnel.subnet for tunnel in net_state.tunnels)
-            await _run(env, network, net_state.sources.rebuild(sources))
+                net_state.source_filter = None
+        if net_state.source_filter is None:
+            net_state.source_filter = SourceFilter(tunnel.subnet for tunnel in net_state.tunnels)
+            await _run_script(env, network, net_state.source_filter.rebuild(sources))
     except SkepError as error:
-        net_state.sources = None
+        net_state.source_filter = None
         log.warning("network.source_guard_failed", network=network.name, error=error.message)
     except BaseException:
-        net_state.sources = None
+        net_state.source_filter = None
         raise
 
 
-async def examine_sources(
+async def diff_source_filter(
     env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
 ) -> list[str]:
-    """Return a line for each difference between the kernel's table and the desired one.
+    """Return one message for each difference between the actual and the desired filter.
 
     Errors:  Internal.
     """
-    guard = net_state.sources
-    if guard is None:
+    source_filter = net_state.source_filter
+    if source_filter is None:
         return ["containers can forge their source addresses"]
     path = env.namespaces.path(network.id)
     present = await env.nft.elements(path, TABLE, BRIDGE)
-    return [f"permitted sources: {line}" for line in guard.differences(present)]
+    return [f"permitted sources: {line}" for line in source_filter.diff(present)]
 
 
-def _sources(env: OverlayEnv, network: NetworkRecord) -> dict[str, PermittedSource]:
+def _collect_sources(env: OverlayEnv, network: NetworkRecord) -> dict[str, PermittedSource]:
     sources = {}
     for sandbox in env.store.sandboxes_on(network.id):
         for endpoint in sandbox.endpoints:
@@ -68,6 +70,6 @@ def _sources(env: OverlayEnv, network: NetworkRecord) -> dict[str, PermittedSour
     return sources
 
 
-async def _run(env: OverlayEnv, network: NetworkRecord, text: str) -> None:
-    if text:
-        await env.nft.run(network.id, env.namespaces.path(network.id), text)
+async def _run_script(env: OverlayEnv, network: NetworkRecord, script: str) -> None:
+    if script:
+        await env.nft.run(network.id, env.namespaces.path(network.id), script)

@@ -1,4 +1,4 @@
-"""In-memory state of overlay networks: members, services, and the balancing in each sandbox."""
+"""In-memory state of overlay networks: members, services and per-sandbox load balancers."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from engine.core.overlay.balance import BalancerTable
 from engine.core.overlay.discovery import targets_by_address
 from engine.core.overlay.mesh import MeshTable, Port
 from engine.core.overlay.overlay import PeerTable, VxlanTunnel
-from engine.core.overlay.source_filter import SourceGuard
-from engine.core.overlay.tunnel_filter import TunnelGuard
+from engine.core.overlay.source_filter import SourceFilter
+from engine.core.overlay.tunnel_filter import TunnelFilter
 from engine.networks.sandbox import OWN_SANDBOXES
 from engine.overlay.encryption_state import EncryptionState
 from engine.ports.attachments import Attachments, NoAttachments
@@ -22,7 +22,10 @@ from engine.ports.gateway import NodeGateway
 
 
 class Flow(NamedTuple):
-    """Traffic to an address on a network, or from the host (network "") to a published port."""
+    """A conntrack destination: an address on a network.
+
+    For traffic from the host to the target of a published port, `network_id` is "".
+    """
 
     network_id: str
     address: str
@@ -41,7 +44,7 @@ class NetworkState:
         self.members: dict[str, Member] = {}
         self.services: dict[str, OverlayService] = {}
         self.dns_entries: dict[str, dict[str, DnsEntry]] = {}
-        self.sources: SourceGuard | None = None
+        self.source_filter: SourceFilter | None = None
         self.is_open = False
         self.is_synced = False
 
@@ -55,7 +58,7 @@ class NetworkState:
 
 
 class OverlayState:
-    """State that the managers send again after each daemon start. For the event loop only."""
+    """State that is rebuilt from the managers' updates at each startup. Not thread-safe."""
 
     def __init__(self) -> None:
         # Distinguishes this node's members from other nodes'.
@@ -64,12 +67,13 @@ class OverlayState:
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self.encryption = EncryptionState()
         self.balancers: dict[str, BalancerTable] = {}
+        # Sandboxes from the previous daemon run whose balancer tables have not been rebuilt yet.
         self.restored: set[str] = set()
-        # Containers with addresses from the managers' updates: tasks and the node's own sandboxes.
-        self.placed: set[str] = set(OWN_SANDBOXES)
+        # Containers whose addresses the managers allocate in advance: tasks and our own sandboxes.
+        self.preallocated: set[str] = set(OWN_SANDBOXES)
         self.attachments: Attachments = NoAttachments()
-        # Reserved addresses without a sandbox so far: (container's id, network's id).
-        self.granted: set[tuple[str, str]] = set()
+        # (container id, network id) of addresses that are reserved but not yet used by a sandbox.
+        self.pending_grants: set[tuple[str, str]] = set()
         self.published: dict[str, OverlayService] = {}
         self.published_ports: set[Port] = set()
         self.host_mesh: MeshTable | None = None
@@ -77,14 +81,13 @@ class OverlayState:
         # The HTTP gateway is loaded with the node's first route.
         self.gateway: NodeGateway | None = None
         self.load_gateway: Callable[[], Awaitable[NodeGateway]] | None = None
-        self.guard: TunnelGuard | None = None
-        # Targets that left their service, and targets that are gone, each with the number of
-        # `age_flows` calls since then.
+        self.tunnel_filter: TunnelFilter | None = None
+        # The age, in `age_flows` calls, of targets that left their service (retired) or the
+        # network (deleted). See `flows.py`.
         self.retired: dict[Flow, int] = {}
-        self.gone: dict[Flow, int] = {}
-        # Addresses of targets with weight 0, each with the number of `reset_unweighted` calls since
-        # then.
-        self.unweighted: dict[Flow, int] = {}
+        self.deleted: dict[Flow, int] = {}
+        # The number of `reset_zero_weight_connections` calls since a target's weight became 0.
+        self.zero_weight_ages: dict[Flow, int] = {}
 
     def get_or_create(self, network_id: str, tunnels: tuple[VxlanTunnel, ...]) -> NetworkState:
         """Return the state of a network; create it if it is unknown or its tunnels changed."""
@@ -102,26 +105,28 @@ class OverlayState:
         services = (net_state.services.get(service_id) for net_state in self._networks.values())
         return any(service is not None and service.http is not None for service in services)
 
-    def reinstate(self, flows: Iterable[Flow]) -> None:
-        """Stop ageing the flows to targets that serve again."""
+    def cancel_expiry(self, flows: Iterable[Flow]) -> None:
+        """Cancel the pending deletion of flows to targets that are back in service."""
         for flow in flows:
             self.retired.pop(flow, None)
-            self.gone.pop(flow, None)
+            self.deleted.pop(flow, None)
 
     def reuse_addresses(self, network_id: str, addresses: Iterable[str]) -> None:
-        """Stop ageing the flows to addresses that a new member has."""
+        """Cancel the pending deletion of flows to addresses that were assigned to a new member."""
         for address in addresses:
-            self.gone.pop(Flow(network_id, address), None)
+            self.deleted.pop(Flow(network_id, address), None)
 
     def forget(self, network_id: str) -> None:
         """Drop the state of a network, if any."""
         self._networks.pop(network_id, None)
-        self.unweighted = {
-            flow: age for flow, age in self.unweighted.items() if flow.network_id != network_id
+        self.zero_weight_ages = {
+            flow: age
+            for flow, age in self.zero_weight_ages.items()
+            if flow.network_id != network_id
         }
-        flows = *self.retired, *self.gone
-        self.reinstate([flow for flow in flows if flow.network_id == network_id])
+        flows = *self.retired, *self.deleted
+        self.cancel_expiry([flow for flow in flows if flow.network_id == network_id])
 
     def lock(self, network_id: str) -> asyncio.Lock:
-        """Return the lock for changes of one network in the kernel."""
+        """Return the lock that serializes changes to a network's kernel state."""
         return self._locks.setdefault(network_id, asyncio.Lock())

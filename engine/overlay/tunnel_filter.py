@@ -1,4 +1,4 @@
-"""Accept tunnel packets only from nodes with members on the same network."""
+"""Accept VXLAN packets only from nodes that have endpoints on the same overlay network."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import structlog
 
 from api.errors import SkepError
 from engine.core.overlay.difference_lines import difference_lines
-from engine.core.overlay.tunnel_filter import TunnelGuard
+from engine.core.overlay.tunnel_filter import TunnelFilter
 from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import HOST
 from engine.overlay.env import OverlayEnv
@@ -16,46 +16,48 @@ from engine.overlay.env import OverlayEnv
 log = structlog.get_logger(__name__)
 
 
-async def guard_tunnels(env: OverlayEnv, network: NetworkRecord, nodes: Collection[str]) -> None:
-    """Let exactly these nodes send into a network's tunnels. Errors: Internal."""
+async def set_tunnel_senders(
+    env: OverlayEnv, network: NetworkRecord, nodes: Collection[str]
+) -> None:
+    """Accept a network's VXLAN traffic only from these nodes. Errors: Internal."""
     assert network.overlay is not None
-    guard = env.state.guard
+    tunnel_filter = env.state.tunnel_filter
     vnis = [tunnel.vni for tunnel in network.overlay.tunnels]
-    if guard is not None:
-        text = guard.change(network.id, network.overlay.port, vnis, nodes)
-        await _run_or_rebuild(env, guard, text)
+    if tunnel_filter is not None:
+        script = tunnel_filter.change(network.id, network.overlay.port, vnis, nodes)
+        await _run_or_rebuild(env, tunnel_filter, script)
         return
-    guard = env.state.guard = _new_guard(env)
-    guard.change(network.id, network.overlay.port, vnis, nodes)
-    await _run_or_rebuild(env, guard, guard.rebuild())
+    tunnel_filter = env.state.tunnel_filter = _new_filter(env)
+    tunnel_filter.change(network.id, network.overlay.port, vnis, nodes)
+    await _run_or_rebuild(env, tunnel_filter, tunnel_filter.rebuild())
 
 
-async def unguard_tunnels(env: OverlayEnv, network_id: str) -> None:
-    """Remove a network whose tunnels are closed from the guard. Errors: Internal."""
-    guard = env.state.guard
-    if guard is None:
+async def clear_tunnel_senders(env: OverlayEnv, network_id: str) -> None:
+    """Remove a network from the filter after its tunnels were closed. Errors: Internal."""
+    tunnel_filter = env.state.tunnel_filter
+    if tunnel_filter is None:
         return
-    text = guard.release(network_id)
-    if guard.is_empty:
-        env.state.guard = None
-        text = guard.removal()
-    await _run_or_rebuild(env, guard, text)
+    script = tunnel_filter.remove_network(network_id)
+    if tunnel_filter.is_empty:
+        env.state.tunnel_filter = None
+        script = tunnel_filter.delete_table()
+    await _run_or_rebuild(env, tunnel_filter, script)
 
 
-async def sweep_guard(env: OverlayEnv) -> None:
-    """After a daemon start without overlay networks, remove the guard. Errors: Internal."""
-    if env.state.guard is None:
-        await env.nft.run("host", HOST, _new_guard(env).removal())
+async def remove_stale_tunnel_filter(env: OverlayEnv) -> None:
+    """At daemon startup, delete the table if no overlay network is in use. Errors: Internal."""
+    if env.state.tunnel_filter is None:
+        await env.nft.run("host", HOST, _new_filter(env).delete_table())
 
 
-async def examine_guard(env: OverlayEnv) -> list[str]:
-    """Return a line for each difference between the kernel's table and the desired one.
+async def diff_tunnel_filter(env: OverlayEnv) -> list[str]:
+    """Return one message for each difference between the actual and the desired filter.
 
     Errors:  Internal.
     """
-    guard = env.state.guard or _new_guard(env)
-    present = await env.nft.elements(HOST, guard.table)
-    lines = difference_lines(guard.elements, present)
+    tunnel_filter = env.state.tunnel_filter or _new_filter(env)
+    present = await env.nft.elements(HOST, tunnel_filter.table)
+    lines = difference_lines(tunnel_filter.elements, present)
     sender_lines = [f"permitted tunnel senders: {line}" for line in lines]
     firewall_elements = await env.nft.elements(HOST, env.settings.current.firewall_table)
     expected = {f"tunnel_ports {port}" for port in tunnel_ports(env)}
@@ -71,16 +73,16 @@ def tunnel_ports(env: OverlayEnv) -> set[int]:
     return {network.overlay.port for network in env.store.all() if network.overlay is not None}
 
 
-async def _run_or_rebuild(env: OverlayEnv, guard: TunnelGuard, text: str) -> None:
-    if not text:
+async def _run_or_rebuild(env: OverlayEnv, tunnel_filter: TunnelFilter, script: str) -> None:
+    if not script:
         return
     try:
-        await env.nft.run("host", HOST, text)
+        await env.nft.run("host", HOST, script)
     except SkepError as error:
         log.warning("network.tunnel_guard_rebuilt", error=error.message)
-        text = guard.removal() if guard.is_empty else guard.rebuild()
-        await env.nft.run("host", HOST, text)
+        script = tunnel_filter.delete_table() if tunnel_filter.is_empty else tunnel_filter.rebuild()
+        await env.nft.run("host", HOST, script)
 
 
-def _new_guard(env: OverlayEnv) -> TunnelGuard:
-    return TunnelGuard(f"{env.settings.current.firewall_table}-tunnels")
+def _new_filter(env: OverlayEnv) -> TunnelFilter:
+    return TunnelFilter(f"{env.settings.current.firewall_table}-tunnels")

@@ -10,7 +10,7 @@ from engine.overlay.networks import set_members, set_services, set_targets
 
 
 async def apply_update(env: OverlayEnv, update: NetworkUpdate, node_id: str) -> None:
-    """Apply an update to a known network; `node_id` is this node's own.
+    """Apply an update to a known network. `node_id` is the id of this node.
 
     Members are added before the services that use them, and removed afterwards.
     Errors:  NoSuchNetwork, AddressMissing, Internal.
@@ -36,7 +36,7 @@ async def apply_update(env: OverlayEnv, update: NetworkUpdate, node_id: str) -> 
 
 
 async def _publish(env: OverlayEnv, update: NetworkUpdate, *, is_complete: bool) -> None:
-    """Publish the ports of changed services, from their current state."""
+    """Update the routing mesh for the services that the update changed."""
     ingress_addresses = next(
         (member.addresses for member in update.members if member.id == env.state.node_id), ()
     )

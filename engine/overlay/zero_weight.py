@@ -1,8 +1,8 @@
-"""Reset the connections to targets with weight 0: the side of a rollout that has no traffic.
+"""Reset connections to targets with weight 0: a rollout's canary or stable tasks without traffic.
 
-Clients that keep a connection would otherwise stay on a failed canary, or on the old version, for
-as long as its tasks are kept. Only connections by a virtual address or a published port are reset.
-A client of a task's own address chose that task: a preview, Prometheus, the gateway.
+Clients with long-lived connections would otherwise stay on a failed canary, or on the old version,
+for as long as those tasks run. Only connections through a VIP or a published port are reset. Direct
+connections to a task's IP (previews, Prometheus, the HTTP gateway) are left open.
 """
 
 from __future__ import annotations
@@ -19,32 +19,32 @@ from engine.overlay.state import Flow
 log = structlog.get_logger(__name__)
 
 GRACE_CALLS: Final = 5
-"""Requests in progress have this many calls of `reset_unweighted`, one a second, to finish."""
+"""The grace period for in-flight requests, in calls of `reset_zero_weight_connections` (1/s)."""
 
 
 def record_weights(
     env: OverlayEnv, network_id: str, removed: Iterable[str], weights: Iterable[Mapping[str, int]]
 ) -> None:
-    """Record the addresses of targets that left their services, and new weights by address."""
-    unweighted = env.state.unweighted
+    """Track the targets whose weight is 0, and stop tracking the `removed` addresses."""
+    ages = env.state.zero_weight_ages
     for address in removed:
-        unweighted.pop(Flow(network_id, address), None)
+        ages.pop(Flow(network_id, address), None)
     for targets in weights:
         for address, weight in targets.items():
             if not weight:
-                unweighted.setdefault(Flow(network_id, address), 0)
-            elif unweighted:
-                unweighted.pop(Flow(network_id, address), None)
+                ages.setdefault(Flow(network_id, address), 0)
+            elif ages:
+                ages.pop(Flow(network_id, address), None)
 
 
-async def reset_unweighted(env: OverlayEnv) -> None:
-    """Reset the connections to targets whose grace has just ended."""
-    due: dict[str, set[str]] = {}
-    for flow, age in env.state.unweighted.items():
-        env.state.unweighted[flow] = age + 1
+async def reset_zero_weight_connections(env: OverlayEnv) -> None:
+    """Reset the connections to targets whose grace period has just expired."""
+    expired: dict[str, set[str]] = {}
+    for flow, age in env.state.zero_weight_ages.items():
+        env.state.zero_weight_ages[flow] = age + 1
         if age == GRACE_CALLS:
-            due.setdefault(flow.network_id, set()).add(flow.address)
-    for network_id, addresses in due.items():
+            expired.setdefault(flow.network_id, set()).add(flow.address)
+    for network_id, addresses in expired.items():
         await _reset_on_network(env, network_id, addresses)
 
 

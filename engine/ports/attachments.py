@@ -9,7 +9,7 @@ from typing import Protocol
 
 @dataclass(frozen=True, slots=True)
 class AddressGrant:
-    """A network that the engine knows, and the container's bare addresses on it."""
+    """The addresses (without prefix length) that the managers assigned on one network."""
 
     network_id: str
     addresses: tuple[str, ...]
@@ -21,9 +21,9 @@ class Attachments(Protocol):
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str]
     ) -> AddressGrant | None:
-        """Reserve addresses on a network, by its id or name; return None if the cluster has none.
+        """Reserve addresses on a network by id or name; return None if it does not exist.
 
-        The caller may request bare addresses, one per family.
+        `addresses` are optional static addresses, at most one per IP version.
 
         Errors:  SkepError if the network is not attachable or full, or no manager answers.
         """
@@ -34,7 +34,7 @@ class Attachments(Protocol):
 
 
 class NoAttachments:
-    """Implements `Attachments` without a cluster."""
+    """A no-op `Attachments` for nodes that are not in a swarm."""
 
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str]

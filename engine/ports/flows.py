@@ -1,4 +1,4 @@
-"""Connection tracking in the namespaces of networks."""
+"""The interface for deleting conntrack entries (flows) in network namespaces."""
 
 from __future__ import annotations
 
@@ -10,10 +10,12 @@ from api.errors import SkepError
 
 
 class FlowKind(Flag):
-    """Kinds of flows to delete. Streams are included only if their address was translated.
+    """The kinds of flows to delete. Flows other than UDP are only deleted if DNAT was applied.
 
-    UNANSWERED streams have had no reply so far. STUCK streams have had no reply for a while, to
-    their SYN or to retransmitted data.
+    DATAGRAMS:   UDP flows.
+    UNANSWERED:  connections that have not received any reply yet.
+    STUCK:       connections whose SYN or retransmitted data has timed out without a reply.
+    STREAMS:     all connections.
     """
 
     DATAGRAMS = auto()
@@ -33,13 +35,13 @@ class TrackedFlows(Protocol):
         kinds: FlowKind,
         port: int = 0,
         *,
-        by_sockets: bool = False,
+        skip_idle: bool = False,
     ) -> dict[str, SkepError]:
         """Delete flows to these addresses; their next packets are balanced again or refused.
 
-        A port other than 0 limits this to flows to that port. `by_sockets` skips namespaces without
-        a socket that could send datagrams or is retransmitting, which is much cheaper than
-        listing flows. A deleted namespace has no flows. Returns the errors by namespace.
+        A nonzero `port` restricts the deletion to flows to that port. `skip_idle` avoids the costly
+        conntrack dump in namespaces that have neither a UDP socket nor new TCP retransmissions.
+        Deleted namespaces are ignored. Returns the errors by namespace.
         """
         ...
 

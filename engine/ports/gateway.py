@@ -1,4 +1,4 @@
-"""The port to the node's HTTP gateway, which is imported on first use."""
+"""The interface to the node's HTTP gateway, whose implementation is imported on first use."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from api.types.overlay import OverlayUpdate
 
 
 class NodeGateway(Protocol):
-    """Serves the HTTP routes of overlay networks. Failures become the report's problem."""
+    """Serves the HTTP routes of overlay networks. Failures are returned by `report`."""
 
     async def adopt(self) -> None:
         """Supervise the proxy that an earlier daemon left running, and keep its routes."""
 
     async def prepare(self, update: OverlayUpdate) -> None:
-        """Apply the urgent part of an update, before the networks get it."""
+        """Apply the latency-sensitive part of an update, before the overlay networks apply it."""
 
     async def apply(self, update: OverlayUpdate) -> None:
-        """Apply an update, after the networks got it."""
+        """Apply an update after the overlay networks have applied it."""
 
     async def repair(self) -> None:
-        """Retry failed steps that are due. Call it every few seconds."""
+        """Retry failed steps whose backoff has expired. Call this every few seconds."""
 
     async def steer(self, container_id: str) -> None:
         """Redirect a sandbox's HTTP connections to the gateway. Errors: Internal."""
@@ -37,8 +37,8 @@ class NodeGateway(Protocol):
         """Return counts and problems; None while this node needs no gateway."""
         ...
 
-    async def examine(self) -> list[str]:
-        """Return a line for each problem, and each difference in the kernel. Errors: Internal."""
+    async def diagnose(self) -> list[str]:
+        """Return one message per problem and per difference in nftables. Errors: Internal."""
         ...
 
     async def detach(self) -> None:

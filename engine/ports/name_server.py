@@ -23,7 +23,7 @@ class NameServers(Protocol):
     ) -> None:
         """Serve DNS in a namespace, replacing an earlier server there.
 
-        Atomic, cancelled calls included. Errors: Internal.
+        On failure or cancellation, no socket is left open. Errors: Internal.
         """
 
     def close(self, key: str) -> None:

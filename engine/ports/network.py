@@ -1,4 +1,4 @@
-"""Links (netlink, network namespaces), the firewall (nftables) and host port reservations.
+"""Interfaces for links (netlink, namespaces), the firewall (nftables) and host port reservations.
 
 Every call is atomic: if it raises or is cancelled, it has stopped and left nothing behind.
 """
@@ -15,16 +15,21 @@ from engine.core.runtime.id_maps import IdMaps
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LinkSpec:
-    """An interface `name` inside a namespace, and its bridge or parent.
+    """The specification of a network interface (link) inside a container's namespace.
 
-    With `kind` "veth", it is a pair whose `host_name` is a port of `bridge`. With "macvlan" or
-    "ipvlan", it is a subinterface of the host's `parent` in a `mode`, with no end on the host.
-    `addresses` are in CIDR form, `gateways` bare; without an IPv6 address, IPv6 is off on the link.
-    `mtu` 0 is the parent's. `bridge_namespace` is the path of an overlay network's namespace, whose
-    bridge forwards by MAC only, or "" for the host's. `onlink_subnets` are directly connected
-    subnets, in CIDR form, in addition to the subnets of the addresses.
-    `is_isolated` forbids traffic to other isolated ports of the bridge. `group` is the interface
-    group of the host's end, 0 for none. `sysctls` are (path under /proc/sys, value).
+    name:              the interface name inside the namespace.
+    kind:              "veth", "macvlan" or "ipvlan".
+    host_name, bridge: for a veth, the name of its host end and the bridge to attach that end to.
+    bridge_namespace:  the path of the overlay namespace that contains the bridge, which forwards by
+                       static FDB entries only; "" for a bridge on the host.
+    parent, mode:      for macvlan and ipvlan, the parent interface and the mode.
+    mtu:               0 inherits the parent's MTU.
+    addresses:         in CIDR form. IPv6 is disabled on the link if it has no IPv6 address.
+    gateways:          the default gateways, without prefix length.
+    onlink_subnets:    additional directly connected subnets, in CIDR form.
+    is_isolated:       blocks traffic to other isolated ports of the bridge.
+    group:             the interface group of the host end, 0 for none.
+    sysctls:           pairs of (path under /proc/sys, value).
     """
 
     host_name: str
@@ -64,9 +69,11 @@ class DefaultRoute:
 
 @dataclass(frozen=True, slots=True)
 class UserNamespace:
-    """The owner of a network namespace: a new user namespace with these maps, or one at `path`.
+    """The user namespace that owns a network namespace.
 
-    Its root can configure the network, and mount /sys.
+    It is the existing namespace at `path` if that is set, or else a new one with the ID maps `ids`.
+
+    Root in this user namespace can configure the network and mount /sys.
     """
 
     ids: IdMaps
@@ -90,7 +97,7 @@ class Links(Protocol):
     async def close_namespace(self, key: str, host_names: Sequence[str]) -> None:
         """Delete a namespace, if it exists, with its links and its user namespace.
 
-        Returns when they are gone.
+        Waits until the kernel has removed the links.
         """
 
     async def attach(self, key: str, link: LinkSpec) -> None:
@@ -103,13 +110,13 @@ class Links(Protocol):
         """Replace a namespace's default routes by these, one per family. Errors: Internal."""
 
     async def route_by_source(self, key: str, routes: Mapping[str, DefaultRoute]) -> None:
-        """Send all packets from these addresses of a namespace by these routes. Errors: Internal.
+        """Add a policy route in the namespace for each source address. Errors: Internal.
 
         Idempotent. Does nothing on a kernel without routing rules.
         """
 
     async def ensure_parent(self, name: str) -> bool:
-        """Create the parent "eth0.10", a VLAN of eth0, or a dummy if its name is "dm-...".
+        """Create a parent interface: a VLAN for a name like "eth0.10", or a dummy for "dm-...".
 
         Returns False if the interface exists. Errors: Internal; InvalidArgument for other names.
         """
@@ -120,8 +127,8 @@ class Links(Protocol):
     async def ensure_bridge(self, spec: BridgeSpec) -> None:
         """Create the bridge, or configure the existing one.
 
-        A bridge whose MAC differs from the spec's belongs to another program: it gets missing
-        addresses, and keeps all of its own.
+        A bridge whose MAC differs from the spec's belongs to another program: missing addresses
+        are added to it, and its existing addresses are kept.
         Errors:  Internal; InvalidArgument if an interface of another kind has the name.
         """
 
@@ -129,7 +136,7 @@ class Links(Protocol):
         """Remove the bridge that was created for a spec, if it exists. Errors: Internal."""
 
     async def narrow_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
-        """Route only these IPv4 addresses to a bridge of ours; without any, its whole subnets.
+        """Route only these IPv4 addresses to our bridge, or its subnets if `addresses` is empty.
 
         Calls apply in order. Errors: Internal.
         """
@@ -139,7 +146,7 @@ class Links(Protocol):
         ...
 
     async def is_forwarding(self, version: int) -> bool:
-        """Return whether the kernel routes between the host's interfaces, by IP 4 or 6."""
+        """Return whether IP forwarding is enabled on the host for this IP version (4 or 6)."""
         ...
 
     async def virtual_uplinks(self) -> set[str]:
@@ -147,7 +154,7 @@ class Links(Protocol):
         ...
 
     async def enable_forwarding(self, *, ipv6: bool, key: str = "") -> None:
-        """Switch IP forwarding on, for the host or for an open namespace.
+        """Enable IP forwarding on the host, or in the namespace `key`.
 
         Interfaces of the host that accept IPv6 router advertisements continue to do so.
 
@@ -155,7 +162,7 @@ class Links(Protocol):
         """
 
     async def adopt(self, link: LinkSpec) -> bool:
-        """Add an existing host end to its bridge again; return False if there is none."""
+        """Reattach a veth's host end to its bridge; return False if the veth does not exist."""
 
     async def host_subnets(self, exclude: Collection[str] = ()) -> list[str]:
         """Return the subnets of the host's interfaces and routes, except of links in `exclude`."""
@@ -192,23 +199,26 @@ class Firewall(Protocol):
 
     @property
     def isolates_ports(self) -> bool:
-        """Whether the firewall keeps the ports of `ISOLATED_GROUP` apart."""
+        """Whether the firewall blocks traffic between the bridge ports in `ISOLATED_GROUP`."""
         ...
 
     async def isolate_ports(self) -> None:
-        """Keep the ports of `ISOLATED_GROUP` apart, if possible, until `end_isolation`."""
+        """Block traffic between the bridge ports in `ISOLATED_GROUP`, if the kernel supports it."""
 
     async def end_isolation(self) -> None:
         """Undo `isolate_ports`. Idempotent."""
 
     async def masquerade_clients(self, clients: Set[MasqueradedClients]) -> None:
-        """Masquerade exactly these clients, now or from the first `rebuild`. Errors: Internal."""
+        """Replace the set of masqueraded clients. Errors: Internal.
 
-    async def guard_tunnels(self, ports: Collection[int]) -> None:
-        """Block containers from exactly these UDP ports of nodes. Errors: Internal."""
+        If the table does not exist yet, the change takes effect with the first `rebuild`.
+        """
+
+    async def block_tunnel_ports(self, ports: Collection[int]) -> None:
+        """Set the VXLAN ports that containers must not send to. Errors: Internal."""
 
     async def publish(self, publications: Sequence[Publication]) -> None:
-        """Make the ports reachable, all or none. Errors: Internal."""
+        """Publish the ports atomically. Errors: Internal."""
 
     async def block_routing(self, version: int, interfaces: Collection[str]) -> None:
         """Drop traffic of an IP version between interfaces, except for bridges and veths.

@@ -1,4 +1,4 @@
-"""Ports for overlay networks in the kernel, and for nftables in sandboxes.
+"""Interfaces for the kernel state of overlay networks, and for nftables in sandboxes.
 
 Every call is atomic: after an error or a cancellation, no work continues, and the kernel is as it
 was before the call.
@@ -67,25 +67,25 @@ class OverlayNamespaces(Protocol):
         ...
 
     async def change(self, key: str, change: TablesChange) -> None:
-        """Apply a change to the tables; entries to delete may be missing. Errors: Internal."""
+        """Update the tables. Deleting an absent entry is not an error. Errors: Internal."""
 
 
 class Encryption(Protocol):
-    """Encryption of tunnel packets between nodes, by the kernel."""
+    """IPsec encryption of VXLAN packets between nodes."""
 
     async def missing_support(self, version: int) -> str:
-        """Return the kernel feature that encryption over IPv4 or IPv6 lacks, "" for none."""
+        """Describe the kernel feature that is missing for IPsec on this IP version; "" if none."""
         ...
 
-    async def guard(self, vnis: Collection[int], ports: Collection[int]) -> None:
-        """Let packets of exactly these tunnels pass only if encrypted. Errors: Internal."""
+    async def require_encryption(self, vnis: Collection[int], ports: Collection[int]) -> None:
+        """Set the tunnels whose unencrypted packets are dropped. Errors: Internal."""
 
-    async def guarded_vnis(self) -> set[int]:
-        """Return the VXLAN ids of guarded tunnels. Errors: Internal."""
+    async def encrypted_vnis(self) -> set[int]:
+        """Return the VNIs of the tunnels that require encryption. Errors: Internal."""
         ...
 
     async def read_associations(self) -> esp.Associations:
-        """Return our states and policies. Errors: Internal."""
+        """Return our XFRM states and policies. Errors: Internal."""
         ...
 
     async def max_packets_sent(self) -> int:
@@ -93,7 +93,7 @@ class Encryption(Protocol):
         ...
 
     async def change(self, change: esp.AssociationsChange) -> None:
-        """Apply a change; entries to delete may be missing. Errors: Internal."""
+        """Apply a change. Deleting an absent entry is not an error. Errors: Internal."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,21 +102,21 @@ class NftTransaction:
 
     key: str
     namespace_path: str
-    text: str
+    script: str
 
 
 class NftRunner(Protocol):
     """Runs nftables commands in namespaces. Transactions of one sandbox run in call order."""
 
-    async def run(self, key: str, namespace_path: str, text: str) -> None:
-        """Run a transaction in the namespace. Errors: Internal; nothing has changed then."""
+    async def run(self, key: str, namespace_path: str, script: str) -> None:
+        """Run a transaction in the namespace. Errors: Internal; the table is unchanged."""
 
     async def run_all(self, transactions: Sequence[NftTransaction]) -> dict[str, SkepError]:
         """Run a transaction in each of several sandboxes; return the errors by key."""
         ...
 
     async def slots(self, namespace_path: str, table: str) -> dict[str, dict[str, int]]:
-        """Return the targets and their numbers of slots, by virtual address or published port.
+        """Return each target's number of map entries (its weight), by VIP or published port.
 
         A published port has the form "tcp . 80", and its targets "10.0.0.2 . 80". Returns {} if
         there is no such table. Errors: Internal.
@@ -136,7 +136,7 @@ class NftRunner(Protocol):
     async def counters(
         self, namespace_path: str, table: str, sets: Sequence[str]
     ) -> Mapping[str, Mapping[tuple[str, int], int]]:
-        """Return packet counts from a bridge's table, by set, then by address and port.
+        """Return the packet counts of a bridge-family table, by set name and (address, port).
 
         Skips missing sets. Errors: Internal.
         """
@@ -150,7 +150,7 @@ class HealthPorts(Protocol):
     """Host ports that report how many tasks of a service this node has."""
 
     async def set_counts(self, counts: Mapping[int, tuple[str, int]]) -> None:
-        """Serve exactly these ports, each with a service's name and its number of tasks here.
+        """Serve only these ports. `counts` maps a port to (service name, local task count).
 
         A port in use by another program is skipped, and tried again at the next call.
         """

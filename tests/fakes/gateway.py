@@ -102,7 +102,7 @@ class FakeTables(FakeNftRunner):
         failed: dict[str, SkepError] = {}
         for transaction in transactions:
             try:
-                await self.run(transaction.key, transaction.namespace_path, transaction.text)
+                await self.run(transaction.key, transaction.namespace_path, transaction.script)
             except SkepError as error:
                 failed[transaction.key] = error
         return failed

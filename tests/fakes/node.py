@@ -427,7 +427,7 @@ class _Firewall:
     async def masquerade_clients(self, clients: object) -> None:
         return
 
-    async def guard_tunnels(self, ports: object) -> None:
+    async def block_tunnel_ports(self, ports: object) -> None:
         return
 
     async def block_routing(self, version: int, interfaces: object) -> None:

@@ -126,13 +126,13 @@ class FakeEncryption:
         self.calls.append("missing_support")
         return self.missing
 
-    async def guard(self, vnis: Collection[int], ports: Collection[int]) -> None:
+    async def require_encryption(self, vnis: Collection[int], ports: Collection[int]) -> None:
         """Record the guarded VNIs."""
         del ports
         self.vnis = set(vnis)
         self.guards.append(self.vnis)
 
-    async def guarded_vnis(self) -> set[int]:
+    async def encrypted_vnis(self) -> set[int]:
         """Return the guarded VNIs."""
         return self.vnis
 
@@ -182,7 +182,7 @@ class FakeNftRunner:
     async def run_all(self, transactions: Sequence[NftTransaction]) -> dict[str, SkepError]:
         """Record the transactions."""
         for transaction in transactions:
-            await self.run(transaction.key, transaction.namespace_path, transaction.text)
+            await self.run(transaction.key, transaction.namespace_path, transaction.script)
         return {}
 
     async def slots(self, namespace_path: str, table: str) -> dict[str, dict[str, int]]:
@@ -231,10 +231,10 @@ class FakeFlows:
         kinds: FlowKind,
         port: int = 0,
         *,
-        by_sockets: bool = False,
+        skip_idle: bool = False,
     ) -> dict[str, SkepError]:
         """Record the requested deletions."""
-        del by_sockets
+        del skip_idle
         self.deleted += [
             (path, target, port, kinds) for path in namespace_paths for target in targets
         ]

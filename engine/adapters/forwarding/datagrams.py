@@ -1,7 +1,7 @@
 """Forward UDP datagrams of one published port to the container, and its replies back.
 
 Each client has its own socket to the container, so that replies can be matched. Idle sockets are
-closed after a while, as the kernel drops idle flows.
+closed after a timeout, like idle conntrack entries.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import time
 from functools import partial
 from selectors import EVENT_READ
 
-TYPE_CHECKING = False  # the module typing costs milliseconds
+TYPE_CHECKING = False  # avoids importing `typing`, which is slow to import
 if TYPE_CHECKING:
     from selectors import BaseSelector
     from typing import Any
@@ -27,7 +27,7 @@ _READ_BATCH = 64
 _BUFFER = memoryview(bytearray(64 << 10))
 # Source: ip(7) and ipv6(7), IP_PKTINFO and IPV6_PKTINFO; the former has no name in `socket`.
 _IP_PKTINFO = 8
-_INFO = {
+_PKTINFO_OPTIONS = {
     socket.AF_INET: (socket.IPPROTO_IP, _IP_PKTINFO, _IP_PKTINFO),
     socket.AF_INET6: (socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, socket.IPV6_PKTINFO),
 }
@@ -39,7 +39,7 @@ class DatagramClient:
     def __init__(self, server: socket.socket, reply_source: list[Any]) -> None:
         self.server = server
         self.reply_source = reply_source
-        self.last_s = time.monotonic()
+        self.last_active_s = time.monotonic()
 
 
 class DatagramPort:
@@ -57,7 +57,7 @@ class DatagramPort:
         self._listener = listener
         self._target = target
         self._clients: dict[Any, DatagramClient] = {}
-        self._level, option, self._kind = _INFO[listener.family]
+        self._level, option, self._cmsg_type = _PKTINFO_OPTIONS[listener.family]
         listener.setsockopt(self._level, option, 1)
         selector.register(listener, EVENT_READ, self._on_datagram)
 
@@ -66,11 +66,11 @@ class DatagramPort:
         return False
 
     def sweep(self) -> None:
-        """Close the sockets of clients that have been inactive for long."""
-        before_s = time.monotonic() - _IDLE_TIMEOUT_S
+        """Close the sockets of clients that have been idle for `_IDLE_TIMEOUT_S`."""
+        cutoff_s = time.monotonic() - _IDLE_TIMEOUT_S
         while self._clients:
             address, client = next(iter(self._clients.items()))
-            if client.last_s > before_s:
+            if client.last_active_s > cutoff_s:
                 return
             self._close_client(address)
 
@@ -92,7 +92,7 @@ class DatagramPort:
             except OSError:
                 return
             with contextlib.suppress(OSError):
-                # Otherwise the datagram is lost, for example if too many are queued.
+                # On error, for example if the send buffer is full, the datagram is dropped.
                 if address not in self._clients:
                     self._clients[address] = self._new_client(address, ancillary)
                 self._touch(address).server.send(_BUFFER[:count])
@@ -100,7 +100,7 @@ class DatagramPort:
     def _touch(self, address: Any) -> DatagramClient:
         """Return a client, and mark it as the most recently active."""
         client = self._clients[address] = self._clients.pop(address)
-        client.last_s = time.monotonic()
+        client.last_active_s = time.monotonic()
         return client
 
     def _new_client(self, address: Any, ancillary: list[Any]) -> DatagramClient:
@@ -118,15 +118,20 @@ class DatagramPort:
             server.close()
             raise
         return DatagramClient(
-            server, [self._source(item[2]) for item in ancillary if item[1] == self._kind]
+            server,
+            [
+                self._build_reply_pktinfo(item[2])
+                for item in ancillary
+                if item[1] == self._cmsg_type
+            ],
         )
 
-    def _source(self, info: bytes) -> tuple[int, int, bytes]:
+    def _build_reply_pktinfo(self, info: bytes) -> tuple[int, int, bytes]:
         """Return the ancillary data that sends replies from the address that the client used."""
         if self._listener.family == socket.AF_INET:
-            return self._level, self._kind, struct.pack("=i4s4x", 0, info[8:12])
+            return self._level, self._cmsg_type, struct.pack("=i4s4x", 0, info[8:12])
         is_link_local = info[0] == 0xFE and info[1] & 0xC0 == 0x80
-        return self._level, self._kind, info if is_link_local else info[:16] + bytes(4)
+        return self._level, self._cmsg_type, info if is_link_local else info[:16] + bytes(4)
 
     def _on_reply(self, address: Any, _: int) -> None:
         client = self._touch(address)

@@ -1,4 +1,4 @@
-"""The number of descriptors left for connections and clients of all forwarded ports."""
+"""Limit the file descriptors that the userland proxy uses for client connections."""
 
 from __future__ import annotations
 
@@ -6,18 +6,18 @@ _RESERVED = 64
 
 
 class FdBudget:
-    """The process's file descriptors; a quarter is reserved for listeners from the daemon."""
+    """Counts available descriptors. A quarter of the limit is kept for listening sockets."""
 
     def __init__(self, descriptors: int) -> None:
-        self._left = (descriptors - _RESERVED) * 3 // 4
+        self._available = (descriptors - _RESERVED) * 3 // 4
 
     def acquire(self, count: int) -> bool:
         """Reserve descriptors; return False if too few are left."""
-        if self._left < count:
+        if self._available < count:
             return False
-        self._left -= count
+        self._available -= count
         return True
 
     def release(self, count: int) -> None:
         """Release reserved descriptors."""
-        self._left += count
+        self._available += count

@@ -1,7 +1,7 @@
 """Forward the TCP connections of one published port to the container.
 
-Nothing is buffered here: bytes stay in the kernel's buffer until the other side has accepted them.
-So a side that does not read makes the other one wait, as on a single connection, without a cost in
+The proxy has no per-connection buffer. It reads with MSG_PEEK and consumes only the bytes that the
+other socket has accepted. A slow reader therefore applies backpressure to the sender, at no cost in
 memory.
 """
 
@@ -14,18 +14,18 @@ import time
 from functools import partial
 from selectors import EVENT_READ, EVENT_WRITE
 
-TYPE_CHECKING = False  # the module typing costs milliseconds
+TYPE_CHECKING = False  # avoids importing `typing`, which is slow to import
 if TYPE_CHECKING:
     from selectors import BaseSelector
 
     from engine.adapters.forwarding.fd_budget import FdBudget
 
 MAX_CONNECTIONS = 4096
-_ENDS = 2
+_FDS_PER_CONNECTION = 2
 _ACCEPT_BATCH = 64
 _BUFFER = memoryview(bytearray(128 << 10))
-_RESET = struct.pack("ii", 1, 0)
-_PAUSE_S = 0.01
+_LINGER_RESET = struct.pack("ii", 1, 0)
+_ACCEPT_RETRY_S = 0.01
 # Keep-alive: idle seconds before the first probe, seconds between probes, number of probes.
 _OPTIONS = (
     (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
@@ -86,21 +86,23 @@ class StreamPort:
                 continue
             except OSError:
                 # No descriptor or memory is left, and the client still waits: do not spin.
-                time.sleep(_PAUSE_S)
+                time.sleep(_ACCEPT_RETRY_S)
                 return
-            if len(self.streams) >= MAX_CONNECTIONS or not self._budget.acquire(_ENDS):
-                _close_by_reset(client)
+            if len(self.streams) >= MAX_CONNECTIONS or not self._budget.acquire(
+                _FDS_PER_CONNECTION
+            ):
+                _close_with_reset(client)
                 continue
             try:
                 self.streams.add(ProxiedConnection(self, client, self._target))
             except OSError:
-                self._budget.release(_ENDS)
-                _close_by_reset(client)
+                self._budget.release(_FDS_PER_CONNECTION)
+                _close_with_reset(client)
 
-    def forget(self, stream: ProxiedConnection) -> None:
+    def remove_connection(self, stream: ProxiedConnection) -> None:
         """Remove a closing connection."""
         self.streams.discard(stream)
-        self._budget.release(_ENDS)
+        self._budget.release(_FDS_PER_CONNECTION)
 
 
 class ProxiedConnection:
@@ -111,8 +113,8 @@ class ProxiedConnection:
         server = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         self._port = port
         self._ends = client, server
-        # For each end as a sender: whether the other end is blocked, and whether the data has
-        # ended.
+        # For each end: whether its data waits for the other end to become writable, and whether it
+        # has reached EOF.
         self._is_blocked = [False, False]
         self._is_eof = [False, False]
         try:
@@ -123,7 +125,7 @@ class ProxiedConnection:
             server.setsockopt(socket.IPPROTO_TCP, socket.TCP_SYNCNT, _SYN_RETRIES)
             with contextlib.suppress(BlockingIOError):
                 server.connect(target)
-            port.selector.register(server, EVENT_WRITE, self._connected)
+            port.selector.register(server, EVENT_WRITE, self._on_connected)
         except OSError:
             server.close()
             raise
@@ -132,16 +134,16 @@ class ProxiedConnection:
         """Reset both connections."""
         self._unregister()
         for sock in self._ends:
-            _close_by_reset(sock)
+            _close_with_reset(sock)
 
-    def _connected(self, _: int) -> None:
+    def _on_connected(self, _: int) -> None:
         self._port.selector.unregister(self._ends[1])
         if self._ends[1].getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             self.reset()
         else:
-            self._watch()
+            self._update_events()
 
-    def _serve(self, end: int, events: int) -> None:
+    def _on_ready(self, end: int, events: int) -> None:
         try:
             if events & EVENT_READ and not self._is_eof[end]:
                 self._forward(end)
@@ -155,7 +157,7 @@ class ProxiedConnection:
             for sock in self._ends:
                 sock.close()
         else:
-            self._watch()
+            self._update_events()
 
     def _forward(self, end: int) -> None:
         """Forward data from an end, as much as the other one accepts. Errors: OSError."""
@@ -177,8 +179,8 @@ class ProxiedConnection:
         if sent and source.recv_into(_BUFFER, sent, socket.MSG_TRUNC) != sent:
             raise OSError("the kernel's buffer has lost data")
 
-    def _watch(self) -> None:
-        """Register for the next event: bytes to read, or room to write."""
+    def _update_events(self) -> None:
+        """Update the selector events of both sockets to match the connection's state."""
         selector = self._port.selector
         registered = selector.get_map()
         for end, sock in enumerate(self._ends):
@@ -186,20 +188,20 @@ class ProxiedConnection:
             events = EVENT_READ * may_read | EVENT_WRITE * self._is_blocked[1 - end]
             if sock not in registered:
                 if events:
-                    selector.register(sock, events, partial(self._serve, end))
+                    selector.register(sock, events, partial(self._on_ready, end))
             elif not events:
                 selector.unregister(sock)
             elif selector.get_key(sock).events != events:
-                selector.modify(sock, events, partial(self._serve, end))
+                selector.modify(sock, events, partial(self._on_ready, end))
 
     def _unregister(self) -> None:
-        self._port.forget(self)
+        self._port.remove_connection(self)
         registered = self._port.selector.get_map()
         for sock in self._ends:
             if sock in registered:
                 self._port.selector.unregister(sock)
 
 
-def _close_by_reset(connection: socket.socket) -> None:
-    connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
+def _close_with_reset(connection: socket.socket) -> None:
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _LINGER_RESET)
     connection.close()

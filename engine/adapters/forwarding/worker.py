@@ -1,9 +1,10 @@
-"""The forwarding process: the worker `forwarding FD`, FD being a seqpacket socket to the daemon.
+"""The userland proxy process, run as `forwarding FD`. FD is a seqpacket socket to the daemon.
 
-The daemon sends one message at a time; the descriptor of a bound socket comes with each `lead`:
+The daemon sends one command at a time. The forward command (`lead`) passes a bound socket with
+SCM_RIGHTS:
   lead KEY tcp|udp ADDRESS PORT   forward the socket's traffic to a container's address and port
   drop KEY                        close the socket and its connections
-Each is acknowledged when it is done. When the daemon exits, the listening sockets are closed
+Each command is acknowledged on completion. When the daemon exits, the listening sockets are closed
 immediately, so that the next daemon can bind the ports; open TCP connections continue.
 """
 
@@ -20,18 +21,19 @@ from engine.adapters.forwarding.datagrams import DatagramPort
 from engine.adapters.forwarding.fd_budget import FdBudget
 from engine.adapters.forwarding.streams import StreamPort
 
-TYPE_CHECKING = False  # the module typing costs milliseconds
+TYPE_CHECKING = False  # avoids importing `typing`, which is slow to import
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-DONE = b"done"
+ACK = b"done"
+FORWARD_COMMAND = "lead"
 MESSAGE_BYTES = 256
-_SWEEP_S = 10.0
+_SWEEP_INTERVAL_S = 10.0
 _NOBODY = 65534
 
 
 class UserlandProxy:
-    """Ports by the daemon's keys, and the loop that serves them."""
+    """Serves the forwarded ports and the daemon's commands in a single selector loop."""
 
     def __init__(self, control: socket.socket, descriptors: int) -> None:
         self._control = control
@@ -43,16 +45,16 @@ class UserlandProxy:
 
     def run(self) -> None:
         """Serve until the daemon has exited and the last connection is closed."""
-        sweep_s = time.monotonic() + _SWEEP_S
+        next_sweep_s = time.monotonic() + _SWEEP_INTERVAL_S
         registered = self._selector.get_map()
         while self._has_daemon or any(port.is_busy() for port in self._ports.values()):
-            for key, events in self._selector.select(_SWEEP_S):
+            for key, events in self._selector.select(_SWEEP_INTERVAL_S):
                 # An earlier event of this round may have closed the socket.
                 if registered.get(key.fd) is key:
-                    serve: Callable[[int], None] = key.data
-                    serve(events)
-            if time.monotonic() > sweep_s:
-                sweep_s = time.monotonic() + _SWEEP_S
+                    callback: Callable[[int], None] = key.data
+                    callback(events)
+            if time.monotonic() > next_sweep_s:
+                next_sweep_s = time.monotonic() + _SWEEP_INTERVAL_S
                 for port in self._ports.values():
                     port.sweep()
 
@@ -65,28 +67,28 @@ class UserlandProxy:
             self._on_daemon_exit()
             return
         command, key, *rest = message.decode().split()
-        if command == "lead":
+        if command == FORWARD_COMMAND:
             self._add_port(key, socket.socket(fileno=descriptors[0]), *rest)
         elif key in self._ports:
             self._ports.pop(key).close()
         with contextlib.suppress(OSError):
-            self._control.send(DONE)
+            self._control.send(ACK)
 
     def _add_port(
         self, key: str, listener: socket.socket, protocol: str, address: str, port: str
     ) -> None:
         listener.settimeout(0)
-        kind = StreamPort if protocol == "tcp" else DatagramPort
-        self._ports[key] = kind(self._selector, self._budget, listener, (address, int(port)))
+        port_class = StreamPort if protocol == "tcp" else DatagramPort
+        self._ports[key] = port_class(self._selector, self._budget, listener, (address, int(port)))
 
     def _on_daemon_exit(self) -> None:
         for port in self._ports.values():
             port.close_listener()
         self._selector.unregister(self._control)
-        # The daemon may wait for this: its ports are free from here on.
+        # Closing the control socket signals to the daemon that the ports are free.
         self._control.close()
         self._has_daemon = False
-        # A reader of the daemon's output must not wait for the last connection to end.
+        # Release the inherited stdio, so that readers of the daemon's output get EOF now.
         devnull = os.open(os.devnull, os.O_RDWR)
         for number in range(3):
             os.dup2(devnull, number)

@@ -1,4 +1,4 @@
-"""The host's IPv4 routes to a bridge: to its whole subnet, or to single addresses."""
+"""Manage the host's IPv4 routes to a bridge: one subnet route, or a /32 route per container."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class BridgeRoutes:
         self._present.pop(spec, None)
 
     def narrow(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
-        """Route only these addresses to the bridge; without any, its subnets. Errors: OSError."""
+        """Route only these addresses to the bridge, or its subnets if empty. Errors: OSError."""
         interfaces = map(ip_interface, spec.addresses)
         subnets = [address.network for address in interfaces if isinstance(address, IPv4Interface)]
         if not subnets:

@@ -16,22 +16,22 @@ from engine.ports.network import BridgeSpec
 
 
 class NotABridge(InvalidArgument):
-    """An interface of another kind has the name of a network's bridge."""
+    """An interface with the bridge's name exists, but is not a bridge."""
 
     def __init__(self, name: str) -> None:
-        super().__init__(f"the interface {name} exists and is no bridge: choose another name")
+        super().__init__(f"the interface {name} exists and is not a bridge: choose another name")
 
 
 class HostBridges:
     """The host's bridges. All methods block, and raise NetworkFailed if the kernel refuses."""
 
-    def __init__(self, host: NetlinkSocket, *, guards_loopback: bool) -> None:
+    def __init__(self, host: NetlinkSocket, *, filters_loopback: bool) -> None:
         self._host = host
-        self._guards_loopback = guards_loopback
+        self._filters_loopback = filters_loopback
         self._routes = BridgeRoutes(host)
 
     def narrow_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
-        """Route only these addresses to the bridge, if it exists; without any, its subnets."""
+        """Route only these addresses to the bridge, or its subnets if `addresses` is empty."""
         with translate_errors(f"set the routes to the bridge {spec.name}"):
             if exists(spec.name):
                 self._routes.narrow(spec, addresses)
@@ -57,10 +57,10 @@ class HostBridges:
             write_sysctl(f"net/ipv6/conf/{spec.name}/disable_ipv6", "0" if has_ipv6 else "1")
             write_sysctl(f"net/ipv6/conf/{spec.name}/accept_ra", "0")
             # Packets to ports published on 127.0.0.1 leave the host with that source address.
-            localnet = "1" if self._guards_loopback else "0"
+            localnet = "1" if self._filters_loopback else "0"
             write_sysctl(f"net/ipv4/conf/{spec.name}/route_localnet", localnet)
-            # The host's other addresses may be a container's here: the host neither answers ARP for
-            # them on the bridge, nor sends ARP from them.
+            # A container may have the same IP as another host interface, so restrict ARP replies
+            # and requests on the bridge to the bridge's own addresses.
             write_sysctl(f"net/ipv4/conf/{spec.name}/arp_ignore", "1")
             write_sysctl(f"net/ipv4/conf/{spec.name}/arp_announce", "2")
             self._set_addresses(index, spec)
@@ -70,13 +70,13 @@ class HostBridges:
         return all_links.get(spec.name, netlink.LinkInfo(0, spec.name, 0))
 
     def _use_foreign_bridge(self, index: int, spec: BridgeSpec) -> None:
-        """Use an existing foreign bridge, which may carry the host's own connection."""
+        """Use a bridge that we did not create. It may be the host's uplink, so remove nothing."""
         present = {address for owner, address in netlink.addresses(self._host) if owner == index}
         missing = set(spec.addresses) - present
         self._host.send(
             netlink.set_up(index), *(netlink.add_address(index, address) for address in missing)
         )
-        if self._guards_loopback:
+        if self._filters_loopback:
             write_sysctl(f"net/ipv4/conf/{spec.name}/route_localnet", "1")
 
     def remove(self, spec: BridgeSpec) -> None:

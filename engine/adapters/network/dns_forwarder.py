@@ -31,16 +31,19 @@ _MAX_MESSAGE_BYTES = 65535
 class DnsForwarder:
     """Queries upstream servers in order, from the host's network namespace, until one answers.
 
-    Each query has its own socket, and so a random port, and a random id, against spoofing.
+    To resist spoofing, each query uses a random id and its own socket with a random source port.
     """
 
     def __init__(self) -> None:
         self._limit = asyncio.Semaphore(_MAX_CONCURRENT)
 
     async def forward(self, packet: bytes, servers: Sequence[str], *, over_tcp: bool) -> bytes:
-        """Return the answer of the first server that has one; SERVFAIL when none has."""
+        """Return the first response that is not SERVFAIL or REFUSED.
+
+        Otherwise return the last response, or SERVFAIL if no server responded.
+        """
         query = with_id(packet, secrets.randbits(16))
-        last = b""
+        last_reply = b""
         async with self._limit:
             for server in servers[:_MAX_SERVERS]:
                 try:
@@ -49,10 +52,14 @@ class DnsForwarder:
                 except (OSError, EOFError, TimeoutError) as error:
                     log.debug("dns.server_silent", server=server, reason=str(error))
                     continue
-                last = reply
+                last_reply = reply
                 if rcode_of(reply) not in {SERVFAIL, REFUSED}:
                     break
-        return with_id(last, int.from_bytes(packet[:2])) if last else error_response(packet)
+        return (
+            with_id(last_reply, int.from_bytes(packet[:2]))
+            if last_reply
+            else error_response(packet)
+        )
 
 
 async def _query_udp(server: str, query: bytes) -> bytes:
@@ -90,5 +97,5 @@ async def _query_tcp(server: str, query: bytes) -> bytes:
     finally:
         writer.close()
     if not is_answer_to(reply, query):
-        raise EOFError("the answer was to another question")
+        raise EOFError("the response does not match the query")
     return reply

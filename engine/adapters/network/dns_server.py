@@ -1,7 +1,7 @@
-"""Containers' resolvers: sockets inside their network namespaces, served by this process.
+"""The embedded DNS server: sockets inside containers' network namespaces, served by the daemon.
 
-The sockets listen on another port, and a rule in the namespace redirects port 53 to it: so a
-container can run its own name server on port 53 of all its addresses.
+The sockets listen on a high port, and a DNAT rule in the namespace redirects 127.0.0.11:53 to them.
+This leaves port 53 free, so a container can run its own name server on the wildcard address.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _MAX_UDP_BYTES = 4096
 _MAX_CONNECTIONS = 64
 _IDLE_TIMEOUT_S = 10.0
 _MAX_FORWARDED = 256
-_FIRST_PORT, _PORTS = 33000, 27000
+_FIRST_PORT, _PORT_COUNT = 33000, 27000
 
 _TABLE = """
 add table ip skep-dns
@@ -59,8 +59,8 @@ class NameServerFailed(Internal):
 
 @dataclass(slots=True)
 class _Resolver:
-    datagrams: socket.socket
-    stream: socket.socket
+    udp_socket: socket.socket
+    tcp_socket: socket.socket
     handler: QueryHandler
     upstreams: Callable[[], Sequence[str]]
     tasks: set[asyncio.Task[None]]
@@ -89,7 +89,7 @@ class DnsServers:
             resolver = _Resolver(sockets[0], sockets[1], handler, upstreams, set())
             resolver.server = await asyncio.start_server(
                 lambda reader, writer: self._serve_connection(resolver, reader, writer),
-                sock=resolver.stream,
+                sock=resolver.tcp_socket,
             )
         except OSError as error:
             _close_all(sockets)
@@ -99,22 +99,22 @@ class DnsServers:
             raise
         self._resolvers[key] = resolver
         loop = asyncio.get_running_loop()
-        loop.add_reader(resolver.datagrams, self._receive, resolver, loop)
+        loop.add_reader(resolver.udp_socket, self._receive, resolver, loop)
 
     def close(self, key: str) -> None:
         """Stop serving DNS in a namespace. Idempotent."""
         resolver = self._resolvers.pop(key, None)
         if resolver is None:
             return
-        asyncio.get_running_loop().remove_reader(resolver.datagrams)
-        resolver.datagrams.close()
+        asyncio.get_running_loop().remove_reader(resolver.udp_socket)
+        resolver.udp_socket.close()
         if resolver.server is not None:
             resolver.server.close()
         for task in resolver.tasks:
             task.cancel()
 
     async def probe(self, namespace_path: str) -> list[str]:
-        """Return the protocols on which a namespace's resolver is silent. Errors: Internal."""
+        """Return the protocols on which the resolver does not reply. Errors: Internal."""
         return await in_own_thread(lambda: probe_resolver(Path(namespace_path)))
 
     def close_all(self) -> None:
@@ -125,7 +125,7 @@ class DnsServers:
     def _receive(self, resolver: _Resolver, loop: asyncio.AbstractEventLoop) -> None:
         for _ in range(_READ_BATCH):
             try:
-                packet, sender = resolver.datagrams.recvfrom(_MAX_UDP_BYTES)
+                packet, sender = resolver.udp_socket.recvfrom(_MAX_UDP_BYTES)
             except OSError:
                 # No more datagrams, or the ICMP error of an earlier answer to a closed port.
                 return
@@ -180,24 +180,24 @@ class DnsServers:
 
 def _send(resolver: _Resolver, reply: bytes, sender: Any) -> None:
     try:
-        resolver.datagrams.sendto(reply, sender)
+        resolver.udp_socket.sendto(reply, sender)
     except OSError as error:
-        # The client or its whole namespace is gone, or its buffer is full: it retries.
+        # The client or its namespace no longer exists, or its buffer is full and it will retry.
         log.debug("dns.answer_lost", reason=str(error))
 
 
 def _listen(namespace: Path, sockets: list[socket.socket]) -> None:
     enter_network(namespace)
-    # The same ports after a restart of the daemon: the kernel still redirects open flows
-    # of containers to them.
-    first = _FIRST_PORT + zlib.crc32(os.fsencode(namespace.name)) % _PORTS
+    # Derive the port from the namespace's name, so that it is stable across daemon restarts:
+    # existing conntrack entries still redirect to the old port.
+    preferred_port = _FIRST_PORT + zlib.crc32(os.fsencode(namespace.name)) % _PORT_COUNT
     for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
         listener = socket.socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK)
         sockets.append(listener)
         if kind == socket.SOCK_STREAM:
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
-            listener.bind((ADDRESS, first))
+            listener.bind((ADDRESS, preferred_port))
         except OSError:
             listener.bind((ADDRESS, 0))
     sockets[1].listen(_MAX_CONNECTIONS)

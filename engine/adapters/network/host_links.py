@@ -11,7 +11,7 @@ from api.errors import Internal
 from engine.adapters.network import netlink
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkSocket
 
-_GONE = {errno.ENODEV, errno.ENOENT}
+_NOT_FOUND_ERRNOS = {errno.ENODEV, errno.ENOENT}
 _MODULES = {"vlan": "8021q"}
 
 
@@ -23,7 +23,7 @@ class NetworkFailed(Internal):
 
 
 class LinkKindUnsupported(Internal):
-    """The kernel has no such kind of interface."""
+    """The kernel does not support this link type."""
 
     def __init__(self, kind: str) -> None:
         super().__init__(
@@ -33,7 +33,7 @@ class LinkKindUnsupported(Internal):
 
 
 def exists(name: str) -> bool:
-    """Return whether the thread's network namespace has an interface."""
+    """Return whether an interface with this name exists in the thread's network namespace."""
     try:
         socket.if_nametoindex(name)
     except OSError:
@@ -47,7 +47,7 @@ def delete(connection: NetlinkSocket, name: str) -> None:
         try:
             connection.send(netlink.delete_link(name))
         except NetlinkError as error:
-            if error.errno not in _GONE:
+            if error.errno not in _NOT_FOUND_ERRNOS:
                 raise
 
 
@@ -64,7 +64,7 @@ def require_link_kind(kind: str) -> Iterator[None]:
 
 @contextmanager
 def translate_errors(action: str) -> Iterator[None]:
-    """Translate errors of the kernel. Errors: NetworkFailed."""
+    """Convert an OSError into NetworkFailed, with `action` in the message."""
     try:
         yield
     except OSError as error:

@@ -29,7 +29,7 @@ class BoundPorts:
         self._forwarder = PortForwarder()
         # The target of each port, and the forwarder's key for it.
         self._proxied: dict[_Key, tuple[tuple[str, int], int]] = {}
-        # Sockets that the forwarder still has for a moment, by its key.
+        # Released ports whose socket the userland proxy has not closed yet, by forwarder key.
         self._closing: dict[int, tuple[str, int]] = {}
 
     def reserve(self, protocol: str, host_ip: str, port: int) -> None:
@@ -68,7 +68,7 @@ class BoundPorts:
         if key in self._proxied:
             proxy_key = self._proxied.pop(key)[1]
             self._closing[proxy_key] = protocol, port
-            # The forwarder still has the socket for a moment: it must not block the port.
+            # The userland proxy closes its copy asynchronously; allow the port to be rebound now.
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             with suppress(OSError):
                 sock.shutdown(socket.SHUT_RDWR)
@@ -93,7 +93,7 @@ def _bind_socket(
 ) -> socket.socket | None:
     """Return a bound socket; None for a protocol that this kernel lacks (sctp module).
 
-    It `may_share` the port with sockets that allow that and do not listen.
+    With `may_share`, a failed bind is retried with SO_REUSEADDR.
     """
     family = socket.AF_INET6 if ":" in host_ip else socket.AF_INET
     try:
@@ -121,7 +121,7 @@ def _bind(sock: socket.socket, host_ip: str, port: int, *, may_share: bool) -> N
         if error.errno != errno.EADDRINUSE or not may_share:
             raise
         # Perhaps only old connections, in TIME_WAIT or still forwarded, block the port. The
-        # option is cleared afterwards, so that no other program can listen by the same means.
+        # option is cleared afterwards, so that no other program can bind the port the same way.
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         sock.bind((host_ip, port))
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)

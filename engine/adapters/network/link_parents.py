@@ -1,4 +1,4 @@
-"""Parents of macvlan and ipvlan links: VLANs, dummies and the host's own interfaces."""
+"""Create macvlan and ipvlan subinterfaces, and their VLAN or dummy parent interfaces."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from engine.adapters.network.netlink_socket import NetlinkMessage, NetlinkSocket
 from engine.core.networks.link_names import DUMMY_PREFIX
 from engine.ports.network import LinkSpec
 
-_LAST_VLAN = 4094
+_MAX_VLAN_ID = 4094
 
 
 def ensure_parent(host: NetlinkSocket, name: str) -> bool:
-    """Create a parent; return False if it exists.
+    """Create a parent interface; return False if it already exists.
 
-    Errors:  NetworkFailed, LinkKindUnsupported, InvalidArgument (neither a dummy's name nor a
-             VLAN's).
+    Errors:  NetworkFailed, LinkKindUnsupported, InvalidArgument if the name denotes neither a
+             dummy nor a VLAN interface.
     """
     if exists(name):
         return False
-    with translate_errors(f"make the parent interface {name}"):
+    with translate_errors(f"create the parent interface {name}"):
         kind, message = _parent_message(host, name)
         with require_link_kind(kind):
             host.send(message)
@@ -52,10 +52,10 @@ def _parent_message(host: NetlinkSocket, name: str) -> tuple[str, NetlinkMessage
     """Return the kind of a new parent, and the message that creates it."""
     if name.startswith(DUMMY_PREFIX):
         return "dummy", netlink.add_dummy(name)
-    parent, _, number = name.rpartition(".")
-    is_vlan = number.isascii() and number.isdigit() and 1 <= int(number) <= _LAST_VLAN
+    parent, _, vlan_id = name.rpartition(".")
+    is_vlan = vlan_id.isascii() and vlan_id.isdigit() and 1 <= int(vlan_id) <= _MAX_VLAN_ID
     if not parent or not is_vlan:
         raise InvalidArgument(f"parent interface {name} was not found on the host")
     if not exists(parent):
         raise InvalidArgument(f"parent interface {parent} was not found on the host")
-    return "vlan", netlink.add_vlan(name, host.index_of(parent), int(number))
+    return "vlan", netlink.add_vlan(name, host.index_of(parent), int(vlan_id))

@@ -1,4 +1,4 @@
-"""Sandboxes and bridges in the kernel."""
+"""Manage network namespaces, veth pairs, bridges and routes through netlink."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from engine.ports.network import BridgeSpec, DefaultRoute, LinkSpec, UserNamespa
 
 T = TypeVar("T")
 
-_GONE = {errno.ENODEV, errno.ENOENT}
+_NOT_FOUND_ERRNOS = {errno.ENODEV, errno.ENOENT}
 _MAX_THREADS = 8
 _GUEST_PORT_KINDS = frozenset({"veth", "tun"})
 _LINK_REMOVAL_TIMEOUT_S = 3.0
@@ -35,19 +35,19 @@ _FORWARDING = {4: "net/ipv4/ip_forward", 6: "net/ipv6/conf/all/forwarding"}
 
 
 class KernelLinks:
-    """Implements `Links`. `directory` has the mounts of network namespaces, one file each, by key.
+    """Implements `Links`.
 
-    User namespaces are mounted beside it, in `userns`. Ports published on 127.0.0.1 are routed to
-    bridges only if the firewall `guards_loopback`: otherwise containers could reach the host's
-    loopback addresses.
+    Each network namespace is bind-mounted at `directory`/KEY, and user namespaces in the sibling
+    directory `userns`. `filters_loopback` means that the firewall blocks containers from
+    127.0.0.0/8. Only then is `route_localnet` enabled, which ports published on 127.0.0.1 need.
     """
 
-    def __init__(self, directory: Path, *, guards_loopback: bool = True) -> None:
+    def __init__(self, directory: Path, *, filters_loopback: bool = True) -> None:
         self._directory = directory
-        self._users = directory.with_name("userns")
+        self._userns_directory = directory.with_name("userns")
         self._host = NetlinkSocket()
-        self._bridges = HostBridges(self._host, guards_loopback=guards_loopback)
-        self._routing = asyncio.Lock()
+        self._bridges = HostBridges(self._host, filters_loopback=filters_loopback)
+        self._routes_lock = asyncio.Lock()
         self._threads = asyncio.Semaphore(_MAX_THREADS)
 
     def namespace_path(self, key: str) -> str:
@@ -56,7 +56,7 @@ class KernelLinks:
 
     def user_namespace_path(self, key: str) -> str:
         """Return the path of the user namespace created with a network namespace, if any."""
-        return str(self._users / key)
+        return str(self._userns_directory / key)
 
     async def open_namespace(
         self, key: str, links: Sequence[LinkSpec], owner: UserNamespace | None = None
@@ -65,9 +65,9 @@ class KernelLinks:
         await self._run(lambda: self._open(key, links, owner))
 
     async def close_namespace(self, key: str, host_names: Sequence[str]) -> None:
-        """Delete a namespace and its links, if it exists; return when they are gone."""
+        """Delete a namespace, if it exists, and wait until its links have been removed."""
         await self._run(lambda: self._unmount(key))
-        # The kernel deletes the links with the namespace, many together at little cost;
+        # The kernel deletes a namespace's links asynchronously, in cheap batches;
         # deleting each explicitly would block all netlink users for 20 ms.
         for host_name in host_names:
             if not await _wait_until_removed(host_name):
@@ -85,15 +85,18 @@ class KernelLinks:
             await self._run(lambda: _delete_inside(self._directory / key, link.name))
 
     async def set_default_routes(self, key: str, routes: Sequence[DefaultRoute]) -> None:
-        """Give a namespace these default routes and no others. Errors: Internal."""
+        """Replace a namespace's default routes. Errors: Internal."""
         await self._run(lambda: set_default_routes(self._directory / key, routes))
 
     async def route_by_source(self, key: str, routes: Mapping[str, DefaultRoute]) -> None:
-        """Send all packets from these addresses by these routes. Errors: Internal."""
+        """Add a policy route for each source address in `routes`. Errors: Internal."""
         await self._run(lambda: route_by_source(self._directory / key, routes))
 
     async def ensure_parent(self, name: str) -> bool:
-        """Create a parent; return False if it exists. Errors: Internal, InvalidArgument."""
+        """Create a parent interface; return False if it exists.
+
+        Errors:  Internal, InvalidArgument.
+        """
         return await self._run(lambda: ensure_parent(self._host, name))
 
     async def detach(self, host_name: str) -> None:
@@ -109,11 +112,11 @@ class KernelLinks:
         await self._run(lambda: self._bridges.remove(spec))
 
     async def narrow_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
-        """Route only these IPv4 addresses to a bridge of ours; without any, its whole subnets.
+        """Route only these IPv4 addresses to our bridge, or its subnets if `addresses` is empty.
 
         Calls apply in order. Errors: Internal.
         """
-        async with self._routing:
+        async with self._routes_lock:
             await self._run(lambda: self._bridges.narrow_routes(spec, addresses))
 
     def has_ipv6(self) -> bool:
@@ -127,17 +130,17 @@ class KernelLinks:
     async def virtual_uplinks(self) -> set[str]:
         """Return bridges with a physical interface, and veths with an address. Errors: Internal.
 
-        These lead to the host's own networks.
+        These are uplinks to the host's own networks.
         """
         return await self._run(self._virtual_uplinks)
 
     async def enable_forwarding(self, *, ipv6: bool, key: str = "") -> None:
-        """Switch IP forwarding on. Errors: Internal."""
+        """Enable IP forwarding on the host, or in the namespace `key`. Errors: Internal."""
         path = self._directory / key if key else None
         await self._run(lambda: _enable_forwarding(path, ipv6=ipv6))
 
     async def adopt(self, link: LinkSpec) -> bool:
-        """Add an existing host end to its bridge again; return False if there is none."""
+        """Reattach a veth's host end to its bridge; return False if the veth does not exist."""
         return await self._run(lambda: self._adopt(link))
 
     async def host_subnets(self, exclude: Collection[str] = ()) -> list[str]:
@@ -151,7 +154,10 @@ class KernelLinks:
     async def namespaces(self) -> set[str]:
         """Return the keys of the namespaces on disk."""
         return await self._run(
-            lambda: {*namespaces.list_pinned(self._directory), *namespaces.list_pinned(self._users)}
+            lambda: {
+                *namespaces.list_pinned(self._directory),
+                *namespaces.list_pinned(self._userns_directory),
+            }
         )
 
     async def has_namespace(self, key: str) -> bool:
@@ -172,17 +178,17 @@ class KernelLinks:
 
     def _open(self, key: str, links: Sequence[LinkSpec], owner: UserNamespace | None) -> None:
         path = self._directory / key
-        with translate_errors("make the network namespace"):
+        with translate_errors("create the network namespace"):
             if owner is None:
                 unshare_network(path)
             else:
-                create_namespaces(path, self._users / key, owner)
+                create_namespaces(path, self._userns_directory / key, owner)
         created: list[str] = []
         try:
             with translate_errors("set up the container's network"):
                 if owner is not None:
                     enter_network(path)
-                # Opened after the move, so it belongs to the new namespace.
+                # Opened after the thread has switched namespaces, so it belongs to the new one.
                 inside = NetlinkSocket()
                 try:
                     inside.send(netlink.set_up(1))
@@ -210,7 +216,7 @@ class KernelLinks:
                 inside.close()
 
     def _create_link(self, path: Path, inside: NetlinkSocket, link: LinkSpec) -> None:
-        """Create the link on the host and configure its inner end, from inside the namespace."""
+        """Create a link and configure its container end. The thread must be in the namespace."""
         if link.kind == "veth":
             self._create_veth(path, link)
         else:
@@ -233,7 +239,7 @@ class KernelLinks:
 
     def _configure(self, inside: NetlinkSocket, link: LinkSpec) -> None:
         has_ipv6 = any(ip_interface(address).version == 6 for address in link.addresses)
-        # Set before the link is up, so that the kernel configures no address and accepts no router.
+        # Set before the link is up, to disable SLAAC and router advertisements.
         for name, value in (
             ("disable_ipv6", "0" if has_ipv6 else "1"),
             ("accept_ra", "0"),
@@ -255,15 +261,15 @@ class KernelLinks:
     def _unmount(self, key: str) -> None:
         with translate_errors("remove the network namespace"):
             unpin_namespace(self._directory / key)
-            unpin_namespace(self._users / key)
+            unpin_namespace(self._userns_directory / key)
 
     def _adopt(self, link: LinkSpec) -> bool:
-        with translate_errors(f"put {link.host_name} back on {link.bridge}"):
+        with translate_errors(f"reattach {link.host_name} to {link.bridge}"):
             bridge = self._host.index_of(link.bridge)
             try:
                 self._host.send(netlink.set_master(link.host_name, bridge), *_port_settings(link))
             except NetlinkError as error:
-                if error.errno not in _GONE:
+                if error.errno not in _NOT_FOUND_ERRNOS:
                     raise
                 return False
             return True
@@ -314,7 +320,7 @@ class KernelLinks:
 
 
 def _port_settings(link: LinkSpec) -> list[NetlinkMessage]:
-    # The group comes first: it may replace the isolation of a port that is in use.
+    # Set the group first, so that a live port stays isolated while its `isolated` flag is cleared.
     group = [netlink.set_group(link.host_name, link.group)] if link.group else []
     # Hairpin: with bridge netfilter, a container's packets to its own published port return through
     # the same port of the bridge.
@@ -342,7 +348,7 @@ async def _wait_until_removed(host_name: str) -> bool:
 
 
 def _enable_forwarding(path: Path | None, *, ipv6: bool) -> None:
-    with translate_errors("let the kernel forward packets"):
+    with translate_errors("enable IP forwarding"):
         if path is not None:
             enter_network(path)
         write_sysctl(_FORWARDING[4], "1")

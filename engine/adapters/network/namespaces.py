@@ -1,4 +1,4 @@
-"""Network namespaces mounted in a directory: list them, and open a netlink socket inside."""
+"""List bind-mounted (pinned) network namespaces, and open netlink sockets inside them."""
 
 from __future__ import annotations
 

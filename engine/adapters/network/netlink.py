@@ -1,7 +1,7 @@
 """Route netlink (rtnetlink): the messages for links, addresses and routes.
 
-Messages are packed here and not by a library: a library for all of netlink costs the daemon
-20 MB and 0.2 s at start, and opening a sandbox needs seven messages.
+The messages are packed by hand because a full netlink library would cost the daemon 20 MB and 0.2 s
+at startup, while opening a sandbox needs only seven messages.
 Source:  linux/rtnetlink.h, linux/if_link.h, linux/if_addr.h; rtnetlink(7).
 """
 
@@ -38,7 +38,7 @@ _INFO_KIND, _INFO_DATA, _INFO_SLAVE_KIND, _INFO_SLAVE_DATA = 1, 2, 4, 5
 _VETH_INFO_PEER = 1
 _VLAN_ID = 1
 # By kind and mode: the attribute and its value. Source: linux/if_link.h
-_CHILD_MODES = {
+_SUBINTERFACE_MODES = {
     "macvlan": {
         mode: (1, struct.pack("=I", code))
         for mode, code in {"private": 1, "vepa": 2, "bridge": 4, "passthru": 8}.items()
@@ -73,7 +73,7 @@ class LinkInfo:
 
 
 def add_bridge(name: str, mac: str, mtu: int) -> NetlinkMessage:
-    """Create a bridge, up. Without a MAC given here, it would change with the ports."""
+    """Create a bridge and set it up. A fixed MAC keeps it from changing as ports are added."""
     kind = attribute(_INFO_KIND, b"bridge")
     body = (
         LINK.pack(0, 0, 0, _IFF_UP, _IFF_UP)
@@ -88,15 +88,20 @@ def add_bridge(name: str, mac: str, mtu: int) -> NetlinkMessage:
 def add_veth(
     name: str, bridge_index: int, peer: str, peer_mac: str, mtu: int, namespace_fd: int
 ) -> NetlinkMessage:
-    """Create a pair: `name` here, up, a port of the bridge; `peer` in the namespace, down."""
-    end = (
+    """Create a veth pair.
+
+    `name` is added to the bridge and set up. `peer` is created in the namespace and stays down.
+    """
+    peer_attributes = (
         LINK.pack(0, 0, 0, 0, 0)
         + attribute(_IFLA_IFNAME, string(peer))
         + attribute(_IFLA_ADDRESS, mac_bytes(peer_mac))
         + attribute(_IFLA_MTU, u32(mtu))
         + attribute(_IFLA_NET_NS_FD, u32(namespace_fd))
     )
-    info = attribute(_INFO_KIND, b"veth") + attribute(_INFO_DATA, attribute(_VETH_INFO_PEER, end))
+    info = attribute(_INFO_KIND, b"veth") + attribute(
+        _INFO_DATA, attribute(_VETH_INFO_PEER, peer_attributes)
+    )
     body = (
         LINK.pack(0, 0, 0, _IFF_UP, _IFF_UP)
         + attribute(_IFLA_IFNAME, string(name))
@@ -110,11 +115,11 @@ def add_veth(
 def add_subinterface(
     kind: str, mode: str, parent_index: int, name: str, mac: str, mtu: int, namespace_fd: int
 ) -> NetlinkMessage:
-    """Create a macvlan or an ipvlan of a parent, down, in the namespace.
+    """Create a macvlan or ipvlan subinterface in the given namespace, and leave it down.
 
-    `mac` "" and `mtu` 0 are left to the kernel.
+    If `mac` is "" or `mtu` is 0, the kernel chooses the value.
     """
-    key, code = _CHILD_MODES[kind][mode]
+    key, code = _SUBINTERFACE_MODES[kind][mode]
     info = attribute(_INFO_KIND, kind.encode()) + attribute(_INFO_DATA, attribute(key, code))
     body = (
         LINK.pack(0, 0, 0, 0, 0)
@@ -128,9 +133,9 @@ def add_subinterface(
     return NetlinkMessage(NEW_LINK, _CREATE_FLAGS, body)
 
 
-def add_vlan(name: str, parent_index: int, number: int) -> NetlinkMessage:
-    """Create a VLAN of an interface, up."""
-    data = attribute(_VLAN_ID, struct.pack("=H", number))
+def add_vlan(name: str, parent_index: int, vlan_id: int) -> NetlinkMessage:
+    """Create a VLAN subinterface and set it up."""
+    data = attribute(_VLAN_ID, struct.pack("=H", vlan_id))
     info = attribute(_INFO_KIND, b"vlan") + attribute(_INFO_DATA, data)
     body = (
         LINK.pack(0, 0, 0, _IFF_UP, _IFF_UP)
@@ -142,7 +147,7 @@ def add_vlan(name: str, parent_index: int, number: int) -> NetlinkMessage:
 
 
 def add_dummy(name: str) -> NetlinkMessage:
-    """Create a dummy interface, up."""
+    """Create a dummy interface and set it up."""
     body = (
         LINK.pack(0, 0, 0, _IFF_UP, _IFF_UP)
         + attribute(_IFLA_IFNAME, string(name))
@@ -152,7 +157,7 @@ def add_dummy(name: str) -> NetlinkMessage:
 
 
 def set_port(name: str, *, hairpin: bool, isolated: bool) -> NetlinkMessage:
-    """Set how a bridge treats one of its ports."""
+    """Set the hairpin and isolated flags of a bridge port."""
     data = attribute(_BRPORT_MODE, bytes([hairpin])) + attribute(
         _BRPORT_ISOLATED, bytes([isolated])
     )
@@ -191,7 +196,7 @@ def set_master(name: str, bridge_index: int) -> NetlinkMessage:
 
 
 def delete_link(name: str) -> NetlinkMessage:
-    """Delete an interface, for a veth both ends."""
+    """Delete an interface. Deleting a veth removes both ends."""
     body = LINK.pack(0, 0, 0, 0, 0) + attribute(_IFLA_IFNAME, string(name))
     return NetlinkMessage(DELETE_LINK, _CHANGE_FLAGS, body)
 
@@ -209,18 +214,18 @@ def delete_address(index: int, address: str) -> NetlinkMessage:
 def add_default_route(index: int, gateway: str, table: int = _TABLE_MAIN) -> NetlinkMessage:
     """Add a default route to the gateway, over this interface."""
     family, packed = _family(gateway), ip_address(gateway).packed
-    head = struct.pack("=BBBBBBBBI", family, 0, 0, 0, table, _PROTOCOL_BOOT, 0, _TYPE_UNICAST, 0)
-    body = head + attribute(_RTA_GATEWAY, packed) + attribute(_RTA_OIF, u32(index))
+    header = struct.pack("=BBBBBBBBI", family, 0, 0, 0, table, _PROTOCOL_BOOT, 0, _TYPE_UNICAST, 0)
+    body = header + attribute(_RTA_GATEWAY, packed) + attribute(_RTA_OIF, u32(index))
     return NetlinkMessage(NEW_ROUTE, _CREATE_FLAGS, body)
 
 
 def add_source_rule(source: str, table: int) -> NetlinkMessage:
-    """Look up the routes of packets from an address in another table, before the main one."""
+    """Add a policy routing rule (`ip rule add from SOURCE table TABLE`)."""
     packed = ip_address(source).packed
-    head = struct.pack(
+    header = struct.pack(
         "=BBBBBBBBI", _family(source), 0, 8 * len(packed), 0, table, 0, 0, _RULE_TO_TABLE, 0
     )
-    body = head + attribute(_FRA_SRC, packed) + attribute(_FRA_PRIORITY, u32(table))
+    body = header + attribute(_FRA_SRC, packed) + attribute(_FRA_PRIORITY, u32(table))
     return NetlinkMessage(NEW_RULE, _CREATE_FLAGS, body)
 
 
@@ -228,11 +233,11 @@ def add_onlink_route(index: int, subnet: str) -> NetlinkMessage:
     """Add a route to a directly connected subnet, in CIDR form, over this interface."""
     network = ip_network(subnet)
     address = network.network_address
-    head = struct.pack(
+    header = struct.pack(
         "=BBBBBBBBI", _family(str(address)), network.prefixlen, 0, 0, _TABLE_MAIN, _PROTOCOL_BOOT,
         _SCOPE_LINK if network.version == 4 else 0, _TYPE_UNICAST, 0,
     )  # fmt: skip
-    body = head + attribute(_RTA_DST, address.packed) + attribute(_RTA_OIF, u32(index))
+    body = header + attribute(_RTA_DST, address.packed) + attribute(_RTA_OIF, u32(index))
     return NetlinkMessage(NEW_ROUTE, _CREATE_FLAGS, body)
 
 
@@ -240,18 +245,18 @@ def delete_route(index: int, subnet: str) -> NetlinkMessage:
     """Remove the route to a subnet, in CIDR form, over this interface."""
     network = ip_network(subnet)
     address = network.network_address
-    head = struct.pack(
+    header = struct.pack(
         "=BBBBBBBBI", _family(str(address)), network.prefixlen, 0, 0, _TABLE_MAIN, 0,
         _ANY_SCOPE, 0, 0,
     )  # fmt: skip
-    body = head + attribute(_RTA_DST, address.packed) + attribute(_RTA_OIF, u32(index))
+    body = header + attribute(_RTA_DST, address.packed) + attribute(_RTA_OIF, u32(index))
     return NetlinkMessage(DELETE_ROUTE, _CHANGE_FLAGS, body)
 
 
 def delete_default_route(family: int) -> NetlinkMessage:
     """Remove the first default route of a family, AF_INET or AF_INET6."""
-    head = struct.pack("=BBBBBBBBI", family, 0, 0, 0, _TABLE_MAIN, 0, 0, 0, 0)
-    return NetlinkMessage(DELETE_ROUTE, _CHANGE_FLAGS, head)
+    header = struct.pack("=BBBBBBBBI", family, 0, 0, 0, _TABLE_MAIN, 0, 0, 0, 0)
+    return NetlinkMessage(DELETE_ROUTE, _CHANGE_FLAGS, header)
 
 
 def links(connection: NetlinkSocket) -> list[LinkInfo]:
@@ -282,7 +287,7 @@ def addresses(connection: NetlinkSocket) -> list[tuple[int, str]]:
 
 
 def routes(connection: NetlinkSocket) -> list[tuple[int, str]]:
-    """Return (interface index, destination in CIDR form) of the main table, default left out."""
+    """Return (interface index, destination CIDR) for the main table's non-default routes."""
     rows = []
     for payload in connection.dump(GET_ROUTE, struct.pack("=BBBBBBBBI", *[0] * 9)):
         prefix, table = payload[1], payload[4]
@@ -297,10 +302,10 @@ def _address_body(index: int, address: str) -> bytes:
     interface = ip_interface(address)
     packed = interface.ip.packed
     flags = _IFA_FLAG_PERMANENT if interface.version == 4 else _IFA_FLAG_NODAD
-    head = struct.pack(
+    header = struct.pack(
         "=BBBBI", _family(str(interface.ip)), interface.network.prefixlen, flags, 0, index
     )
-    return head + attribute(_IFA_LOCAL, packed) + attribute(_IFA_ADDRESS, packed)
+    return header + attribute(_IFA_LOCAL, packed) + attribute(_IFA_ADDRESS, packed)
 
 
 def _family(address: str) -> int:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator
 
-# ifinfomsg: family and type 0, index, flags, mask of the flags that count.
+# struct ifinfomsg: family, device type, interface index, flags, change mask.
 LINK = struct.Struct("=BxHiII")
 
 
@@ -16,7 +16,7 @@ def attribute(kind: int, payload: bytes) -> bytes:
 
 
 def attributes(payload: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield (kind, payload) of each attribute, without the flags that some kinds carry."""
+    """Yield (type, payload) for each attribute, with the NLA_F_* bits cleared from the type."""
     offset = 0
     while offset + 4 <= len(payload):
         length, kind = struct.unpack_from("=HH", payload, offset)
@@ -27,15 +27,15 @@ def attributes(payload: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def string(text: str) -> bytes:
-    """Return a text, terminated by NUL."""
+    """Encode a NUL-terminated string."""
     return text.encode() + b"\0"
 
 
 def mac_bytes(text: str) -> bytes:
-    """Return the six bytes of a MAC address with colons."""
+    """Convert a colon-separated MAC address to its six bytes."""
     return bytes.fromhex(text.replace(":", ""))
 
 
 def u32(number: int) -> bytes:
-    """Return a number in four bytes, in the machine's order."""
+    """Encode an unsigned 32-bit integer in native byte order."""
     return struct.pack("=I", number)

@@ -24,7 +24,7 @@ from engine.adapters.network.netlink_attributes import (
 from engine.adapters.network.netlink_socket import GET_LINK, NetlinkMessage, NetlinkSocket
 from engine.core.overlay.overlay import Key
 
-GONE = frozenset({errno.ENOENT, errno.ESRCH, errno.ENODEV})
+NOT_FOUND_ERRNOS = frozenset({errno.ENOENT, errno.ESRCH, errno.ENODEV})
 """The kernel's errors for the deletion of missing entries."""
 
 NEW_NEIGHBOUR, DELETE_NEIGHBOUR, GET_NEIGHBOUR = 28, 29, 30
@@ -42,7 +42,7 @@ _AF_BRIDGE = 7
 _NDA_DST, _NDA_LLADDR = 1, 2
 _NTF_SELF, _NTF_MASTER = 0x02, 0x04
 _NUD_REACHABLE, _NUD_NOARP, _NUD_PERMANENT = 0x02, 0x40, 0x80
-# For the bridge this is a static entry, for the tunnel a valid one; neither ages.
+# The bridge treats this state as static and the VXLAN device as valid, so the entry never expires.
 _STATIC = _NUD_NOARP | _NUD_REACHABLE
 _IP_FAMILIES = (socket.AF_INET, socket.AF_INET6)
 
@@ -60,7 +60,10 @@ class TunnelInfo(Struct, frozen=True):
 def add_vxlan(
     name: str, vni: int, local: str, port: int, mtu: int, namespace_fd: int
 ) -> NetlinkMessage:
-    """Create a VXLAN device, down, in the namespace; its packets use the caller's namespace."""
+    """Create a VXLAN device in the given namespace, and leave it down.
+
+    Its UDP socket stays in the caller's namespace.
+    """
     address = ip_address(local)
     data = (
         attribute(_VXLAN_ID, u32(vni))
@@ -81,7 +84,7 @@ def add_vxlan(
 
 
 def add_bridge_port(name: str, bridge_index: int) -> list[NetlinkMessage]:
-    """Add a link to the bridge, up, without learning and without unknown unicast."""
+    """Add a link to the bridge and set it up, with learning and unicast flooding disabled."""
     data = attribute(_BRPORT_LEARNING, b"\0") + attribute(_BRPORT_UNICAST_FLOOD, b"\0")
     info = attribute(_INFO_SLAVE_KIND, b"bridge") + attribute(_INFO_SLAVE_DATA, data)
     body = (
@@ -105,7 +108,7 @@ def disable_snooping(bridge: str) -> NetlinkMessage:
 
 
 def forward_to_node(tunnel_index: int, mac: str, node: str) -> list[NetlinkMessage]:
-    """Send frames for this MAC into the tunnel, and through it to the node's address."""
+    """Add the FDB entries that send frames for this MAC through the tunnel to a node."""
     return [
         _fdb_entry(tunnel_index, _STATIC, _NTF_SELF, mac, node),
         forward_to_port(tunnel_index, mac),
@@ -113,7 +116,7 @@ def forward_to_node(tunnel_index: int, mac: str, node: str) -> list[NetlinkMessa
 
 
 def forward_to_port(port_index: int, mac: str) -> NetlinkMessage:
-    """Send frames for this MAC to this port of its bridge."""
+    """Add a static FDB entry for this MAC on a bridge port."""
     return _fdb_entry(port_index, _STATIC, _NTF_MASTER, mac)
 
 
@@ -132,13 +135,15 @@ def delete_forwarding(tunnel_index: int, mac: str) -> list[NetlinkMessage]:
 
 def set_neighbour(tunnel_index: int, address: str, mac: str) -> NetlinkMessage:
     """Have the tunnel answer ARP and neighbour discovery for an address."""
-    body = _neighbour_head(tunnel_index, address) + attribute(_NDA_LLADDR, mac_bytes(mac))
+    body = _neighbour_header(tunnel_index, address) + attribute(_NDA_LLADDR, mac_bytes(mac))
     return NetlinkMessage(NEW_NEIGHBOUR, _REQUEST | _ACK | _CREATE | _REPLACE, body)
 
 
 def delete_neighbour(tunnel_index: int, address: str) -> NetlinkMessage:
     """Undo `set_neighbour`."""
-    return NetlinkMessage(DELETE_NEIGHBOUR, _REQUEST | _ACK, _neighbour_head(tunnel_index, address))
+    return NetlinkMessage(
+        DELETE_NEIGHBOUR, _REQUEST | _ACK, _neighbour_header(tunnel_index, address)
+    )
 
 
 def tunnels(connection: NetlinkSocket) -> list[TunnelInfo]:
@@ -164,7 +169,7 @@ def tunnels(connection: NetlinkSocket) -> list[TunnelInfo]:
 
 
 def forwarding(connection: NetlinkSocket) -> dict[tuple[int, str], str]:
-    """Return the node by (index of the tunnel, MAC)."""
+    """Return the FDB as a map from (tunnel index, MAC) to the remote node's address."""
     entries = {}
     head = LINK.pack(0, 0, 0, 0, 0).replace(b"\0", bytes([_AF_BRIDGE]), 1)
     for payload in connection.dump(GET_NEIGHBOUR, head):
@@ -175,7 +180,7 @@ def forwarding(connection: NetlinkSocket) -> dict[tuple[int, str], str]:
 
 
 def neighbours(connection: NetlinkSocket) -> dict[tuple[int, str], str]:
-    """Return the MAC by (index of the tunnel, address), without learned entries."""
+    """Return the permanent neighbour entries as a map from (tunnel index, IP) to MAC."""
     entries = {}
     for family in _IP_FAMILIES:
         head = _NEIGHBOUR.pack(family, 0, 0, 0, 0)
@@ -202,7 +207,7 @@ def _fdb_entry(index: int, state: int, flags: int, mac: str, node: str = "") -> 
     return NetlinkMessage(NEW_NEIGHBOUR, _REQUEST | _ACK | _CREATE | _REPLACE, body)
 
 
-def _neighbour_head(index: int, address: str) -> bytes:
+def _neighbour_header(index: int, address: str) -> bytes:
     parsed = ip_address(address)
     family = socket.AF_INET if parsed.version == 4 else socket.AF_INET6
     head = _NEIGHBOUR.pack(family, index, _NUD_PERMANENT, 0, 0)

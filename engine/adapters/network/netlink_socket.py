@@ -30,7 +30,7 @@ _HEADER = struct.Struct("=IHHII")
 
 @dataclass(frozen=True, slots=True)
 class NetlinkMessage:
-    """One request: its type, its flags, its body."""
+    """A netlink request with its message type, flags and payload."""
 
     kind: int
     flags: int
@@ -38,11 +38,11 @@ class NetlinkMessage:
 
 
 class NetlinkError(OSError):
-    """The kernel refused a message; the text has the kernel's own explanation."""
+    """The kernel rejected a message. The text includes its extended ACK message, if any."""
 
 
 class NetlinkSocket:
-    """A socket of the network namespace in which it was created; thread-safe."""
+    """A thread-safe netlink socket, bound to the network namespace in which it was created."""
 
     def __init__(self, protocol: int = socket.NETLINK_ROUTE) -> None:
         self._lock = threading.Lock()
@@ -57,8 +57,8 @@ class NetlinkSocket:
     def send(self, *messages: NetlinkMessage, ignore: Collection[int] = ()) -> None:
         """Send messages together; return when the kernel has processed all of them, in order.
 
-        Errors:  NetlinkError of the first that failed, except with an errno in `ignore`; later ones
-                 succeed or fail independently.
+        Errors:  NetlinkError for the first failed message whose errno is not in `ignore`. The
+                 kernel still processes the messages after a failed one.
         """
         with self._lock:
             first = self._sequence + 1
@@ -110,7 +110,7 @@ class NetlinkSocket:
         while missing:
             for reply_type, flags, sequence, payload in _split(self._socket.recv(1 << 16)):
                 if reply_type != _ERROR or not first <= sequence <= last:
-                    continue  # the rest of an exchange that timed out
+                    continue  # a late reply to an earlier request that timed out
                 missing -= 1
                 code = -struct.unpack_from("=i", payload)[0]
                 if code and code not in ignore and failure is None:
@@ -134,7 +134,7 @@ def _split(packet: bytes) -> Iterator[tuple[int, int, int, bytes]]:
 
 
 def _extended_ack(payload: bytes, flags: int) -> bytes:
-    """Return the kernel's explanation that may follow an error."""
+    """Return the extended ACK message (NLMSGERR_ATTR_MSG) of an error, or b""."""
     if not flags & 0x200:  # NLM_F_ACK_TLVS
         return b""
     capped = bool(flags & 0x100)  # NLM_F_CAPPED: the request is echoed as a header only

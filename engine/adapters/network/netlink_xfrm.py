@@ -24,16 +24,16 @@ _TEMPLATE, _REPLAY, _AEAD, _MARK = 5, 10, 18, 21
 _TRANSPORT, _OUT, _ALLOW = 0, 1, 0
 _ANY_ALGORITHM = 0xFFFFFFFF
 _CIPHER = b"rfc4106(gcm(aes))"
-_CHECK_BITS = 128
+_ICV_BITS = 128
 
 _ADDRESS_BYTES = 16
-# Ports with masks, family, lengths of prefixes, protocol, interface, user.
+# xfrm_selector after its addresses: ports and masks, family, prefix lengths, proto, ifindex, uid.
 _SELECTOR = struct.Struct(">HHHH")
 _SELECTOR_TAIL = struct.Struct("=HBBBxxxiI")
 _SELECTOR_BYTES = 2 * _ADDRESS_BYTES + _SELECTOR.size + _SELECTOR_TAIL.size
-# No limits in bytes or packets (all ones), none in time (zero); then nothing counted yet.
+# xfrm_lifetime_cfg: unlimited bytes and packets (all ones), and no time limits (zero).
 _LIFETIME = b"\xff" * 32 + bytes(32)
-_COUNTED = bytes(32)
+_CURRENT_LIFETIME = bytes(32)
 _STATISTICS = bytes(12)
 # Sequence number, request id, family, mode, replay window, flags, and padding.
 _STATE_TAIL = struct.Struct("=IIHBBB7x")
@@ -48,7 +48,7 @@ _POLICY_TAIL_OFFSET = _POLICY_BYTES - _POLICY_TAIL.size
 
 
 def add_state(key: StateKey, secret: bytes) -> NetlinkMessage:
-    """Create a state, without a replay window: a restarted peer counts from 1 again."""
+    """Create an XFRM state. It has no replay window, since a restarted peer restarts at 1."""
     return NetlinkMessage(_NEW_STATE, _REQUEST | _ACK | _CREATE | _EXCLUSIVE, _state(key, secret))
 
 
@@ -71,7 +71,7 @@ def set_policy(path: Path, spi: int) -> NetlinkMessage:
     body = (
         _selector(path)
         + _LIFETIME
-        + _COUNTED
+        + _CURRENT_LIFETIME
         + _POLICY_TAIL.pack(0, 0, _OUT, _ALLOW, 0, 0)
         + attribute(_TEMPLATE, _template(source, target, spi))
         + _mark()
@@ -86,7 +86,7 @@ def delete_policy(path: Path) -> NetlinkMessage:
 
 
 def states(connection: NetlinkSocket) -> Iterator[tuple[StateKey, bytes]]:
-    """Yield our states and their keys, b"" while one is requested."""
+    """Yield our XFRM states with their keys. The key is b"" for an acquire state."""
     for payload in connection.dump(_GET_STATE, b""):
         _, request_id, family, *_ = _STATE_TAIL.unpack_from(payload, _STATE_TAIL_OFFSET)
         spi, protocol = struct.unpack_from(">IB", payload, _STATE_ID_OFFSET + _ADDRESS_BYTES)
@@ -110,7 +110,7 @@ def max_packets_sent(connection: NetlinkSocket) -> int:
 
 
 def policies(connection: NetlinkSocket) -> Iterator[tuple[Path, int]]:
-    """Yield our policies, and the index of each one's state."""
+    """Yield our XFRM policies, each with the SPI of its state."""
     for payload in connection.dump(_GET_POLICY, b""):
         template = dict(attributes(payload[_POLICY_BYTES:])).get(_TEMPLATE, b"")
         direction = _POLICY_TAIL.unpack_from(payload, _POLICY_TAIL_OFFSET)[2]
@@ -128,13 +128,13 @@ def policies(connection: NetlinkSocket) -> Iterator[tuple[Path, int]]:
 def _state(key: StateKey, secret: bytes) -> bytes:
     source, target, spi = key
     family = _family(target)
-    cipher = _CIPHER.ljust(64, b"\0") + struct.pack("=II", len(secret) * 8, _CHECK_BITS) + secret
+    cipher = _CIPHER.ljust(64, b"\0") + struct.pack("=II", len(secret) * 8, _ICV_BITS) + secret
     return (
         _any_selector(family)
         + _id(target, spi)
         + _packed(source)
         + _LIFETIME
-        + _COUNTED
+        + _CURRENT_LIFETIME
         + _STATISTICS
         + _STATE_TAIL.pack(0, REQUEST_ID, family, _TRANSPORT, 0, 0)
         + attribute(_AEAD, cipher)

@@ -1,4 +1,4 @@
-"""Namespaces kept alive by bind mounts; network namespaces entered by threads."""
+"""Create and enter network namespaces, and keep them alive (pinned) with bind mounts."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ from process.linux import mount
 
 def unshare_network(path: Path) -> None:
     """Move the calling thread into a new namespace and mount that at `path`. Errors: OSError."""
-    with _place_for(path):
-        with _name_error("unshare", path):
+    with _create_mount_point(path):
+        with _annotate_error("unshare", path):
             linux.unshare(linux.CLONE_NEWNET)
         _pin("/proc/thread-self/ns/net", path)
 
 
 def pin_namespace(source: str, path: Path) -> None:
-    """Mount a namespace's file of /proc at `path`, so that it lives on. Errors: OSError."""
-    with _place_for(path):
+    """Bind-mount a /proc namespace file at `path` to keep it alive. Errors: OSError."""
+    with _create_mount_point(path):
         _pin(source, path)
 
 
 @contextmanager
-def _place_for(path: Path) -> Iterator[None]:
+def _create_mount_point(path: Path) -> Iterator[None]:
     """Create the file to mount on; delete it again if the block fails."""
     path.parent.mkdir(mode=0o711, parents=True, exist_ok=True)
     os.close(os.open(path, os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o444))
@@ -39,12 +39,12 @@ def _place_for(path: Path) -> Iterator[None]:
 
 
 def _pin(source: str, path: Path) -> None:
-    with _name_error("mount", path):
+    with _annotate_error("mount", path):
         mount(source, path, None, linux.MS_BIND, None)
 
 
 def is_pinned(path: Path) -> bool:
-    """Return whether a namespace is mounted at `path`; after a reboot only the file is left."""
+    """Return whether a namespace is mounted at `path`. A reboot leaves only the empty file."""
     try:
         return path.stat().st_dev != path.parent.stat().st_dev
     except FileNotFoundError:
@@ -55,7 +55,7 @@ def enter_network(path: Path) -> None:
     """Move the calling thread into the namespace mounted at `path`. Errors: OSError."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        with _name_error("setns", path):
+        with _annotate_error("setns", path):
             linux.setns(descriptor, linux.CLONE_NEWNET)
     finally:
         os.close(descriptor)
@@ -68,7 +68,7 @@ def unpin_namespace(path: Path) -> None:
 
 
 @contextmanager
-def _name_error(call: str, path: Path) -> Iterator[None]:
+def _annotate_error(call: str, path: Path) -> Iterator[None]:
     """Add the system call and the namespace's path to an OSError."""
     try:
         yield

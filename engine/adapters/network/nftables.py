@@ -1,4 +1,4 @@
-"""The firewall through libnftables, in this process."""
+"""The firewall implementation, which calls libnftables in-process through ctypes."""
 
 from __future__ import annotations
 
@@ -20,22 +20,22 @@ from engine.core.networks.firewall import (
     MasqueradedClients,
     NetworkRules,
     Publication,
-    add_network_text,
-    clients_text,
+    add_network_script,
+    clients_script,
     is_translated,
-    publish_text,
-    remove_network_text,
-    tunnel_ports_text,
-    unpublish_text,
+    publish_script,
+    remove_network_script,
+    tunnel_ports_script,
+    unpublish_script,
 )
 from engine.core.networks.foreign_firewall import (
-    add_accept_rules_text,
+    add_accept_rules_script,
     is_foreign_table,
-    remove_accept_rules_text,
+    remove_accept_rules_script,
 )
-from engine.core.networks.nft_batch import delete_table_text
-from engine.core.networks.port_isolation import isolation_removal_text, isolation_text
-from engine.core.networks.routing_filter import allow_routing_text, block_routing_text
+from engine.core.networks.nft_batch import delete_table_script
+from engine.core.networks.port_isolation import isolation_removal_script, isolation_script
+from engine.core.networks.routing_filter import allow_routing_script, block_routing_script
 from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
@@ -54,7 +54,7 @@ class FirewallFailed(Internal):
 
 
 class ForeignTable(Conflict):
-    """Another program has a table with the name of ours."""
+    """Another program already owns a table with our table's name."""
 
     def __init__(self, table: str) -> None:
         super().__init__(
@@ -64,14 +64,14 @@ class ForeignTable(Conflict):
 
 
 class Nftables:
-    """Implements `Firewall` with one table of the family inet, and rules in others' chains.
+    """Implements `Firewall` with one `inet` table, plus accept rules in foreign chains.
 
     One thread makes all changes: libnftables' context is not thread-safe, and order matters. When
     other programs change the ruleset, it checks their chains again, and restores flushed tables.
     """
 
     def __init__(self, table: str, families: Collection[int] = FAMILIES) -> None:
-        """Packets of IP versions that are not in `families` pass untouched."""
+        """Create the firewall. IP versions that are not in `families` are not filtered."""
         self._table = table
         self._families = families
         self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="nftables")
@@ -91,7 +91,7 @@ class Nftables:
         """
         await self._run(self._check_not_foreign)
         await self._change(
-            self._content.text(networks, publications, tunnel_ports),
+            self._content.rebuild_script(networks, publications, tunnel_ports),
             lambda: self._content.replace(networks, publications, tunnel_ports),
         )
         if self._watch is None:
@@ -117,23 +117,23 @@ class Nftables:
 
     async def add_network(self, rules: NetworkRules) -> None:
         """Add the rules of a network. Errors: Internal."""
-        text = add_network_text(self._table, rules)
-        await self._change(text, lambda: self._content.add_network(rules))
+        script = add_network_script(self._table, rules)
+        await self._change(script, lambda: self._content.add_network(rules))
         await self._run(self._reconcile)
 
     async def remove_network(self, rules: NetworkRules) -> None:
         """Remove the rules of a network, if they exist. Errors: Internal."""
         await self._run(self._content.remove_network, rules)
-        await self._run(self._apply_removal, remove_network_text(self._table, rules))
+        await self._run(self._apply_removal, remove_network_script(self._table, rules))
         await self._run(self._remove_accept_rules, rules.bridge)
 
     @property
     def isolates_ports(self) -> bool:
-        """Whether the firewall keeps the ports of `ISOLATED_GROUP` apart."""
+        """Whether the firewall blocks traffic between the bridge ports in `ISOLATED_GROUP`."""
         return self._content.isolates_ports
 
     async def isolate_ports(self) -> None:
-        """Keep the ports of `ISOLATED_GROUP` apart, if possible, until `end_isolation`."""
+        """Block traffic between the bridge ports in `ISOLATED_GROUP`, if the kernel supports it."""
         await self._run(self._isolate_ports)
 
     async def end_isolation(self) -> None:
@@ -141,20 +141,23 @@ class Nftables:
         await self._run(self._end_isolation)
 
     async def masquerade_clients(self, clients: Set[MasqueradedClients]) -> None:
-        """Masquerade exactly these clients, now or from the first `rebuild`. Errors: Internal."""
+        """Replace the set of masqueraded clients. Errors: Internal.
+
+        If the table does not exist yet, the change takes effect with the first `rebuild`.
+        """
         await self._run(self._masquerade_clients, frozenset(clients))
 
-    async def guard_tunnels(self, ports: Collection[int]) -> None:
-        """Block containers from exactly these UDP ports of nodes. Errors: Internal."""
-        text = tunnel_ports_text(self._table, ports)
-        await self._change(text, lambda: self._content.guard_tunnels(ports))
+    async def block_tunnel_ports(self, ports: Collection[int]) -> None:
+        """Set the VXLAN ports that containers must not send to. Errors: Internal."""
+        script = tunnel_ports_script(self._table, ports)
+        await self._change(script, lambda: self._content.block_tunnel_ports(ports))
 
     async def publish(self, publications: Sequence[Publication]) -> None:
-        """Make the ports reachable, all or none. Errors: Internal."""
-        text = publish_text(self._table, publications)
-        if text:
+        """Publish the ports atomically. Errors: Internal."""
+        script = publish_script(self._table, publications)
+        if script:
             translated = filter(is_translated, publications)
-            await self._change(text, lambda: self._content.publish(translated))
+            await self._change(script, lambda: self._content.publish(translated))
 
     async def unpublish(self, publications: Sequence[Publication]) -> None:
         """Remove publications, if they exist. Errors: Internal."""
@@ -164,16 +167,16 @@ class Nftables:
 
     async def remove_table(self) -> None:
         """Remove the whole table, if it exists. Errors: Internal."""
-        await self._change(delete_table_text(self._table), self._forget_table)
+        await self._change(delete_table_script(self._table), self._record_table_removed)
         await self._run(self._end_isolation)
 
     async def block_routing(self, version: int, interfaces: Collection[str]) -> None:
         """Drop traffic between the host's own networks. Errors: Internal."""
-        await self._change(block_routing_text(self._table, version, interfaces), self._reconcile)
+        await self._change(block_routing_script(self._table, version, interfaces), self._reconcile)
 
     async def allow_routing(self) -> None:
         """Undo `block_routing`. Idempotent. Errors: Internal."""
-        await self._change(allow_routing_text(self._table), self._content.allow_routing)
+        await self._change(allow_routing_script(self._table), self._content.allow_routing)
 
     def close(self) -> None:
         """Finish pending changes and stop the threads."""
@@ -182,11 +185,11 @@ class Nftables:
             self._watch = None
         self._executor.shutdown(wait=True)
 
-    async def _change(self, text: str, on_applied: Callable[[], None]) -> None:
+    async def _change(self, script: str, on_applied: Callable[[], None]) -> None:
         """Apply a transaction, then call `on_applied` in the same thread."""
 
         def change() -> None:
-            self._apply(text)
+            self._apply(script)
             on_applied()
 
         await self._run(change)
@@ -203,7 +206,7 @@ class Nftables:
         if self._content.isolates_ports:
             return
         try:
-            self._apply(isolation_text(self._table))
+            self._apply(isolation_script(self._table))
         except FirewallFailed as error:
             log.warning(
                 "firewall.no_bridge_family",
@@ -217,35 +220,35 @@ class Nftables:
     def _end_isolation(self) -> None:
         self._content.isolates_ports = False
         with suppress(FirewallFailed):  # a kernel without the bridge family has no such table
-            self._apply(isolation_removal_text(self._table))
+            self._apply(isolation_removal_script(self._table))
 
     def _masquerade_clients(self, clients: frozenset[MasqueradedClients]) -> None:
-        text = clients_text(self._table, self._content.clients, clients)
-        if text and self._content.should_exist:
+        script = clients_script(self._table, self._content.clients, clients)
+        if script and self._content.should_exist:
             # After a flush by another program, the table is restored with the new clients.
-            self._apply_removal(text)
+            self._apply_removal(script)
         self._content.clients = clients
 
-    def _forget_table(self) -> None:
+    def _record_table_removed(self) -> None:
         self._content.should_exist = False
 
-    def _apply(self, text: str) -> None:
-        self._get_context().run(text)
+    def _apply(self, script: str) -> None:
+        self._get_context().run(script)
 
     def _unpublish(self, publications: Sequence[Publication]) -> None:
         self._content.unpublish(publications)
         try:
-            self._apply(unpublish_text(self._table, publications))
+            self._apply(unpublish_script(self._table, publications))
         except FirewallFailed as error:
             if ENOENT_TEXT not in error.message:
                 raise
             for publication in publications:
-                self._apply_removal(unpublish_text(self._table, [publication]))
+                self._apply_removal(unpublish_script(self._table, [publication]))
 
-    def _apply_removal(self, text: str) -> None:
+    def _apply_removal(self, script: str) -> None:
         """Apply a removal; ignore missing elements, and a missing table."""
         try:
-            self._apply(text)
+            self._apply(script)
         except FirewallFailed as error:
             if ENOENT_TEXT not in error.message:
                 raise
@@ -262,19 +265,19 @@ class Nftables:
         bridges = sorted(self._content.bridges)
         try:
             ruleset = self._ruleset()
-            if text := self._content.restore_text(ruleset):
-                self._apply(text)
+            if script := self._content.restore_script(ruleset):
+                self._apply(script)
                 log.warning("firewall.restored", reason="another program flushed the ruleset")
-            if text := add_accept_rules_text(ruleset, bridges, self._families):
-                self._apply(text)
+            if script := add_accept_rules_script(ruleset, bridges, self._families):
+                self._apply(script)
                 log.info("firewall.foreign_chains_opened", bridges=bridges)
         except FirewallFailed as error:
             log.warning("firewall.foreign_drop_remains", bridges=bridges, error=error.message)
 
     def _remove_accept_rules(self, bridge: str) -> None:
-        text = remove_accept_rules_text(self._ruleset(), bridge)
-        if text:
-            self._apply(text)
+        script = remove_accept_rules_script(self._ruleset(), bridge)
+        if script:
+            self._apply(script)
 
     def _ruleset(self) -> dict[str, Any]:
         ruleset: dict[str, Any] = json.loads(self._get_context().run("list ruleset", as_json=True))
@@ -286,11 +289,11 @@ class Nftables:
         return self._context
 
 
-def run_in_current_namespace(text: str) -> None:
+def run_in_current_namespace(script: str) -> None:
     """Run one transaction in the network namespace of the calling thread. Errors: Internal."""
     context = NftContext()
     try:
-        context.run(text)
+        context.run(script)
     finally:
         context.close()
 
@@ -322,15 +325,15 @@ class NftContext:
         """Free the context and its socket."""
         self._library.nft_ctx_free(self._context)
 
-    def run(self, text: str, *, as_json: bool = False) -> str:
+    def run(self, script: str, *, as_json: bool = False) -> str:
         """Run one transaction and return its output. Errors: FirewallFailed."""
         library, context = self._library, self._context
         library.nft_ctx_output_set_flags(context, _OUTPUT_JSON if as_json else 0)
-        failed = library.nft_run_cmd_from_buffer(context, text.encode())
+        failed = library.nft_run_cmd_from_buffer(context, script.encode())
         output = (library.nft_ctx_get_output_buffer(context) or b"").decode(errors="replace")
         errors = (library.nft_ctx_get_error_buffer(context) or b"").decode(errors="replace")
         if failed:
-            # The first message is enough: an error, its line, and a mark at its position.
+            # Report only the first error: its message and the offending line.
             first = " ".join(errors.split("Error: ")[1:2]).split("\n")[0:2]
             raise FirewallFailed(": ".join(first) or errors.strip() or "no reason given")
         return str(output)

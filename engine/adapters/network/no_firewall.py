@@ -1,4 +1,4 @@
-"""The firewall without any rules on the host, for `iptables` and `ip6tables` false."""
+"""A no-op firewall, used when both `iptables` and `ip6tables` are false."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class NoFirewall:
     async def masquerade_clients(self, clients: Set[MasqueradedClients]) -> None:
         """Do nothing."""
 
-    async def guard_tunnels(self, ports: Collection[int]) -> None:
+    async def block_tunnel_ports(self, ports: Collection[int]) -> None:
         """Do nothing."""
 
     async def publish(self, publications: Sequence[Publication]) -> None:

@@ -1,4 +1,4 @@
-"""Links of containers into the namespaces of overlay networks."""
+"""Create the veth pairs that connect containers to an overlay network's namespace."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def plug_into_overlay(path: Path, link: LinkSpec) -> None:
 
     The container's end stays down.
     The thread is in the container's namespace before and after.
-    Errors:  OSError, which leaves nothing behind.
+    Errors:  OSError; no interface is left behind.
     """
     namespace_fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
@@ -36,8 +36,10 @@ def plug_into_overlay(path: Path, link: LinkSpec) -> None:
 
 def _create_veth(overlay_socket: NetlinkSocket, link: LinkSpec, namespace_fd: int) -> None:
     bridge = overlay_socket.index_of(link.bridge)
-    # A leftover of a crash, from an earlier link of this container, would block the new one.
-    overlay_socket.send(netlink.delete_link(link.host_name), ignore=netlink_overlay.GONE)
+    # Delete any veth with this name that was left over from a crash.
+    overlay_socket.send(
+        netlink.delete_link(link.host_name), ignore=netlink_overlay.NOT_FOUND_ERRNOS
+    )
     overlay_socket.send(
         netlink.add_veth(link.host_name, bridge, link.name, link.mac, link.mtu, namespace_fd),
         *netlink_overlay.add_bridge_port(link.host_name, bridge),

@@ -1,4 +1,4 @@
-"""Start the userland proxy when the first client connects, and send it the ports."""
+"""Start the userland proxy when the first client connects, and pass it the listening sockets."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from subprocess import DEVNULL, Popen
 
 import structlog
 
-from engine.adapters.forwarding.worker import DONE, MESSAGE_BYTES
+from engine.adapters.forwarding.worker import ACK, FORWARD_COMMAND, MESSAGE_BYTES
 from engine.adapters.worker_launcher import (
     worker_command,
 )
@@ -35,10 +35,10 @@ class _Listener:
 
 
 class PortForwarder:
-    """Forwards traffic of bound sockets to containers, in one process for all of them.
+    """Controls the single userland proxy process, which forwards traffic to containers.
 
-    The first client starts the process, so most machines never have it. One thread sends it
-    commands, in the order of the calls, which come from the event loop.
+    The process is started on the first client connection, so most hosts never run it. Methods are
+    called from the event loop, and one background thread sends their commands in call order.
     """
 
     def __init__(self) -> None:
@@ -47,7 +47,7 @@ class PortForwarder:
         self._last_key = 0
         self._is_running = False
         self._is_closed = False
-        self._watched = -1
+        self._pidfd = -1
         # Used only by the executor's thread.
         self._process: Popen[bytes] | None = None
         self._control: socket.socket | None = None
@@ -55,7 +55,7 @@ class PortForwarder:
     def add(self, sock: socket.socket, protocol: str, target: tuple[str, int]) -> int:
         """Forward the traffic of a bound socket; return the key for `remove`. Errors: OSError."""
         if protocol == "tcp":
-            # Earlier connections, which do not listen, may keep the address.
+            # Old connections may still be bound to the address.
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             sock.listen(_BACKLOG)
         self._last_key += 1
@@ -79,7 +79,7 @@ class PortForwarder:
             on_closed()
 
     def close(self) -> None:
-        """Disconnect from the process, which frees the ports and exits with its last connection."""
+        """Disconnect from the process. It frees the ports, and exits after its last connection."""
         self._is_closed = True
         loop = asyncio.get_running_loop()
         for listener in self._listeners.values():
@@ -87,7 +87,7 @@ class PortForwarder:
         self._listeners.clear()
         self._submit(self._disconnect)
         self._executor.shutdown(wait=True)
-        self._forget_process()
+        self._close_pidfd()
 
     def _on_first_client(self) -> None:
         """Start the process for the first client."""
@@ -101,26 +101,28 @@ class PortForwarder:
     def _send_listener(self, key: int, listener: _Listener) -> None:
         # The caller may close its socket before the thread gets to this.
         sock = listener.socket.dup()
-        text = f"lead {key} {listener.protocol} {listener.target[0]} {listener.target[1]}"
-        self._submit(self._send_command, text, sock).add_done_callback(lambda _: sock.close())
+        command = (
+            f"{FORWARD_COMMAND} {key} {listener.protocol} {listener.target[0]} {listener.target[1]}"
+        )
+        self._submit(self._send_command, command, sock).add_done_callback(lambda _: sock.close())
 
     def _watch(self, descriptor: int) -> None:
-        self._watched = descriptor
+        self._pidfd = descriptor
         if self._is_closed:
-            self._forget_process()
+            self._close_pidfd()
         else:
             asyncio.get_running_loop().add_reader(descriptor, self._on_exit)
 
-    def _forget_process(self) -> None:
-        if self._watched >= 0:
-            asyncio.get_running_loop().remove_reader(self._watched)
-            os.close(self._watched)
-            self._watched = -1
+    def _close_pidfd(self) -> None:
+        if self._pidfd >= 0:
+            asyncio.get_running_loop().remove_reader(self._pidfd)
+            os.close(self._pidfd)
+            self._pidfd = -1
 
     def _on_exit(self) -> None:
-        """Wait for clients again, after a pause: a client may have crashed the process."""
+        """Handle the proxy's exit. Delay the restart, in case a client caused a crash."""
         log.warning("network.forwarder_ended")
-        self._forget_process()
+        self._close_pidfd()
         asyncio.get_running_loop().call_later(_RESTART_DELAY_S, self._wait_for_clients)
 
     def _wait_for_clients(self) -> None:
@@ -133,33 +135,33 @@ class PortForwarder:
 
     def _start(self, loop: asyncio.AbstractEventLoop) -> None:
         self._disconnect()
-        ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        ours.settimeout(_REPLY_TIMEOUT_S)
-        command = worker_command("forwarding", str(theirs.fileno()))
+        daemon_end, child_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        daemon_end.settimeout(_REPLY_TIMEOUT_S)
+        command = worker_command("forwarding", str(child_end.fileno()))
         try:
-            with theirs:
+            with child_end:
                 self._process = Popen(
-                    command, pass_fds=[theirs.fileno()], stdin=DEVNULL, start_new_session=True
+                    command, pass_fds=[child_end.fileno()], stdin=DEVNULL, start_new_session=True
                 )
             descriptor = os.pidfd_open(self._process.pid)
         except OSError as error:
             log.warning("network.forwarder_not_started", error=error.strerror)
-            ours.close()
+            daemon_end.close()
             loop.call_soon_threadsafe(loop.call_later, _RESTART_DELAY_S, self._wait_for_clients)
             return
-        self._control = ours
+        self._control = daemon_end
         loop.call_soon_threadsafe(self._watch, descriptor)
 
-    def _send_command(self, text: str, sock: socket.socket | None) -> None:
+    def _send_command(self, command: str, sock: socket.socket | None) -> None:
         """Send a command to the process; kill the process if it fails."""
         if self._control is None or self._process is None:
             return
         try:
-            socket.send_fds(self._control, [text.encode()], [sock.fileno()] if sock else [])
-            is_done = self._control.recv(MESSAGE_BYTES) == DONE
+            socket.send_fds(self._control, [command.encode()], [sock.fileno()] if sock else [])
+            is_acked = self._control.recv(MESSAGE_BYTES) == ACK
         except OSError:
-            is_done = False
-        if not is_done:
+            is_acked = False
+        if not is_acked:
             self._process.kill()
 
     def _disconnect(self) -> None:

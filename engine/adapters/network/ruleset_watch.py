@@ -16,13 +16,13 @@ _NETLINK_NETFILTER = 12
 _NFNLGRP_NFTABLES = 7
 _SUBSYSTEM_NFTABLES = 10
 _DELETED_TABLE, _NEW_CHAIN, _DELETED_CHAIN, _NEW_RULE, _DELETED_RULE = 2, 3, 5, 6, 8
-_RULES = frozenset({_NEW_CHAIN, _DELETED_CHAIN, _NEW_RULE, _DELETED_RULE})
+_RULE_EVENTS = frozenset({_NEW_CHAIN, _DELETED_CHAIN, _NEW_RULE, _DELETED_RULE})
 _HEADER = struct.Struct("=IHHII")
 _ATTRIBUTE = struct.Struct("=HH")
 _FIRST_ATTRIBUTE = _HEADER.size + 4
 _BUFFER_BYTES = 1 << 18
-# Programs change many rules one by one: wait for the last change, but not forever.
-_QUIET_MS = 300
+# Programs often change many rules one at a time, so debounce events for up to `_MAX_ROUNDS` polls.
+_DEBOUNCE_MS = 300
 _MAX_ROUNDS = 20
 
 
@@ -54,7 +54,7 @@ class RulesetWatch:
         poller.register(self._stop_read, select.POLLIN)
         rounds = 0
         while True:
-            ready = dict(poller.poll(_QUIET_MS if rounds else None))
+            ready = dict(poller.poll(_DEBOUNCE_MS if rounds else None))
             if self._stop_read in ready:
                 return
             if ready and (self._has_relevant_event() or rounds):
@@ -71,19 +71,19 @@ class RulesetWatch:
         return any(self._is_relevant(kind, table) for kind, table in parse_messages(received))
 
     def _is_relevant(self, kind: int, table: str) -> bool:
-        return kind == _DELETED_TABLE if table == self._own_table else kind in _RULES
+        return kind == _DELETED_TABLE if table == self._own_table else kind in _RULE_EVENTS
 
 
 def parse_messages(received: bytes) -> Iterator[tuple[int, str]]:
-    """Yield the kind and the table of each message of nftables."""
-    start = 0
-    while start + _HEADER.size <= len(received):
-        length, kind, *_ = _HEADER.unpack_from(received, start)
+    """Yield the message type and table name of each nftables event."""
+    offset = 0
+    while offset + _HEADER.size <= len(received):
+        length, kind, *_ = _HEADER.unpack_from(received, offset)
         if length < _HEADER.size:
             return
         if kind >> 8 == _SUBSYSTEM_NFTABLES:
-            yield kind & 0xFF, _table_name(received[start : start + length])
-        start += length + 3 & ~3
+            yield kind & 0xFF, _table_name(received[offset : offset + length])
+        offset += length + 3 & ~3
 
 
 def _table_name(message: bytes) -> str:

@@ -1,4 +1,7 @@
-"""Default routes and routing rules of a sandbox. The calling thread stays in its namespace."""
+"""Set a sandbox's default routes and policy routing rules.
+
+These functions leave the calling thread in the sandbox's namespace.
+"""
 
 from __future__ import annotations
 
@@ -39,11 +42,11 @@ def route_by_source(path: Path, routes: Mapping[str, DefaultRoute]) -> None:
 
 
 def _delete_default_routes(inside: NetlinkSocket, family: int) -> None:
-    gone = {errno.ESRCH, errno.ENOENT, errno.ENETUNREACH, errno.EAFNOSUPPORT}
+    not_found = {errno.ESRCH, errno.ENOENT, errno.ENETUNREACH, errno.EAFNOSUPPORT}
     for _ in range(_MAX_DEFAULT_ROUTES):
         try:
             inside.send(netlink.delete_default_route(family))
         except NetlinkError as error:
-            if error.errno in gone:
+            if error.errno in not_found:
                 return
             raise

@@ -1,4 +1,4 @@
-"""Content of our nftables tables, kept to restore them after a flush of the ruleset."""
+"""Track the content of our nftables tables, so they can be restored after `nft flush ruleset`."""
 
 from __future__ import annotations
 
@@ -9,18 +9,20 @@ from engine.core.networks.firewall import (
     MasqueradedClients,
     NetworkRules,
     Publication,
-    clients_text,
-    table_text,
+    clients_script,
+    table_script,
 )
-from engine.core.networks.port_isolation import isolation_table, isolation_text
-from engine.core.networks.routing_filter import block_routing_text, parse_router_tables
+from engine.core.networks.port_isolation import isolation_script, isolation_table
+from engine.core.networks.routing_filter import block_routing_script, parse_router_tables
 
 
 class TableContent:
-    """The content of the engine's table, and of the tables that drop routed traffic.
+    """The expected content of the firewall, port isolation and routing filter tables.
 
-    Only the thread that changes them uses it. `should_exist` is false before the first and after
-    the last network. `isolates_ports`: the table for networks with `enable_icc=false` exists.
+    Not thread-safe: only the nftables thread uses it.
+
+    should_exist:    the firewall table has been built, and has not been removed since.
+    isolates_ports:  the table for networks with `enable_icc=false` exists.
     """
 
     def __init__(self, table: str, families: Collection[int]) -> None:
@@ -32,22 +34,22 @@ class TableContent:
         self._networks: dict[str, NetworkRules] = {}
         self._publications: dict[Publication, None] = {}
         self._tunnel_ports: tuple[int, ...] = ()
-        self._routers: dict[int, Collection[str]] = {}
+        self._blocked_routing: dict[int, Collection[str]] = {}
 
     @property
     def bridges(self) -> Collection[str]:
         """The bridges of all networks."""
         return self._networks.keys()
 
-    def text(
+    def rebuild_script(
         self,
         networks: Iterable[NetworkRules],
         publications: Sequence[Publication],
         tunnel_ports: Iterable[int],
     ) -> str:
         """Return the transaction that replaces the table by one with exactly this content."""
-        table = table_text(self._table, networks, publications, tunnel_ports, self._families)
-        return f"{table}\n{clients_text(self._table, frozenset(), self.clients)}"
+        table = table_script(self._table, networks, publications, tunnel_ports, self._families)
+        return f"{table}\n{clients_script(self._table, frozenset(), self.clients)}"
 
     def replace(
         self,
@@ -55,7 +57,7 @@ class TableContent:
         publications: Iterable[Publication],
         tunnel_ports: Iterable[int],
     ) -> None:
-        """Record exactly this as the table's content."""
+        """Replace the recorded content of the firewall table."""
         self.should_exist = True
         self._networks = {network.bridge: network for network in networks}
         self._publications = dict.fromkeys(publications)
@@ -69,8 +71,8 @@ class TableContent:
         """Forget a network, if known."""
         self._networks.pop(rules.bridge, None)
 
-    def guard_tunnels(self, ports: Iterable[int]) -> None:
-        """Record the tunnels' ports."""
+    def block_tunnel_ports(self, ports: Iterable[int]) -> None:
+        """Record the VXLAN ports that are blocked for containers."""
         self._tunnel_ports = tuple(ports)
 
     def publish(self, publications: Iterable[Publication]) -> None:
@@ -84,23 +86,25 @@ class TableContent:
 
     def allow_routing(self) -> None:
         """Record that routed traffic is allowed again."""
-        self._routers.clear()
+        self._blocked_routing.clear()
 
-    def restore_text(self, ruleset: Mapping[str, Any]) -> str:
-        """Return the transaction that restores tables missing in a ruleset, "" if there are none.
+    def restore_script(self, ruleset: Mapping[str, Any]) -> str:
+        """Return the script that recreates our tables that are missing from `ruleset`, or "".
 
-        Tables that drop routed traffic may be an earlier daemon's: they are recorded when found.
+        Also records the routing filter tables in `ruleset`, which an earlier daemon may have added.
         """
-        return "\n".join(self._missing(ruleset))
+        return "\n".join(self._missing_table_scripts(ruleset))
 
-    def _missing(self, ruleset: Mapping[str, Any]) -> Iterator[str]:
+    def _missing_table_scripts(self, ruleset: Mapping[str, Any]) -> Iterator[str]:
         tables = [item["table"] for item in ruleset.get("nftables", ()) if "table" in item]
         present = {(table["family"], table["name"]) for table in tables}
         if self.should_exist and ("inet", self._table) not in present:
-            yield self.text(self._networks.values(), [*self._publications], self._tunnel_ports)
+            yield self.rebuild_script(
+                self._networks.values(), [*self._publications], self._tunnel_ports
+            )
         if self.isolates_ports and ("bridge", isolation_table(self._table)) not in present:
-            yield isolation_text(self._table)
+            yield isolation_script(self._table)
         blocked = parse_router_tables(ruleset, self._table)
-        for version in self._routers.keys() - blocked.keys():
-            yield block_routing_text(self._table, version, self._routers[version])
-        self._routers |= blocked
+        for version in self._blocked_routing.keys() - blocked.keys():
+            yield block_routing_script(self._table, version, self._blocked_routing[version])
+        self._blocked_routing |= blocked

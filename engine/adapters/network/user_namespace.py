@@ -1,8 +1,8 @@
 """Create user namespaces with their network namespaces, kept alive by bind mounts.
 
-A process with several threads can neither create nor enter a user namespace. So a short-lived
-process does it: unshare(1) creates the namespaces and becomes a cat(1), which reports its start and
-exits when its stdin closes, so at the latest with the daemon.
+A multithreaded process can neither create nor enter a user namespace, so a short-lived helper does
+it. unshare(1) creates the namespaces and execs cat(1), which echoes a line to signal readiness. The
+helper exits when its stdin is closed, so it cannot outlive the daemon.
 """
 
 from __future__ import annotations
@@ -24,8 +24,9 @@ _TIMEOUT_S = 10.0
 def create_namespaces(network: Path, user: Path, owner: UserNamespace) -> None:
     """Mount a new network namespace at `network` that belongs to a user namespace.
 
-    That is the one at the owner's path, or a new one, which is mounted at `user`.
-    Errors:  OSError, which leaves nothing behind.
+    If `owner.path` is set, that user namespace is used. Otherwise a new user namespace is created
+    and mounted at `user`.
+    Errors:  OSError; no mount is left behind.
     """
     command = ["unshare", "--net", "cat"]
     if owner.path:
@@ -79,7 +80,7 @@ def _read_stderr(process: subprocess.Popen[bytes]) -> str:
 
 
 def _write(path: str, text: str) -> None:
-    # The kernel takes a map as one write, once.
+    # An ID map can be written only once, and must be written in a single write(2).
     descriptor = os.open(path, os.O_WRONLY | os.O_CLOEXEC)
     try:
         os.write(descriptor, text.encode())

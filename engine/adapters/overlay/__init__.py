@@ -1,1 +1,1 @@
-"""Overlay networks in this host's kernel."""
+"""Kernel adapters for overlay networks: VXLAN, IPsec, conntrack and nftables."""

@@ -22,22 +22,24 @@ _REQUEST, _ACK = 0x1, 0x4
 _NESTED = 0x8000
 _TUPLE_ORIG, _TUPLE_REPLY, _STATUS, _PROTOINFO, _TIMEOUT = 1, 2, 3, 4, 7
 _TUPLE_IP, _TUPLE_PROTO = 1, 2
-_SOURCES = {int(socket.AF_INET): 1, int(socket.AF_INET6): 3}
+_SOURCE_ATTRIBUTES = {int(socket.AF_INET): 1, int(socket.AF_INET6): 3}
 _PROTO_NUMBER, _PROTO_SOURCE_PORT, _PROTO_DESTINATION_PORT = 1, 2, 3
 _PROTOINFO_TCP, _TCP_STATE = 1, 1
 _ESTABLISHED = 3
 _FILTER, _FILTER_ORIG, _FILTER_REPLY = 25, 1, 2
 _BY_PROTOCOL = 1 << 3
-_ANSWERED, _TRANSLATED = 1 << 1, 1 << 5
+_IPS_SEEN_REPLY, _IPS_DST_NAT = 1 << 1, 1 << 5
 _ENOENT = 2
-_TIMEOUTS = Path("/proc/sys/net/netfilter")
+_SYSCTL_DIRECTORY = Path("/proc/sys/net/netfilter")
 
 
 class TrackedFlow(NamedTuple):
-    """A tracking entry. `origin` identifies it, in the kernel's encoding of its first packet.
+    """A conntrack entry.
 
-    `is_translated` means that the target address was translated. `unacked_s` is the silence since
-    the last packet of a stream with unacknowledged data, None if all data was acknowledged.
+    origin:         the raw original-direction tuple (CTA_TUPLE_ORIG), which identifies the entry.
+    is_translated:  DNAT was applied.
+    unacked_s:      the time since the last packet of a TCP flow with unacknowledged data, or None
+                    if all data was acknowledged.
     """
 
     family: int
@@ -53,7 +55,7 @@ class TrackedFlow(NamedTuple):
         parts = dict(attributes(self.origin))
         addresses = dict(attributes(parts[_TUPLE_IP]))
         ports = dict(attributes(parts[_TUPLE_PROTO]))
-        source = _SOURCES[self.family]  # the destination has the next number
+        source = _SOURCE_ATTRIBUTES[self.family]  # the destination's attribute type is `source + 1`
         return (
             (addresses[source], int.from_bytes(ports.get(_PROTO_SOURCE_PORT, b""))),
             (addresses[source + 1], int.from_bytes(ports.get(_PROTO_DESTINATION_PORT, b""))),
@@ -61,27 +63,27 @@ class TrackedFlow(NamedTuple):
 
 
 class Conntrack:
-    """The tracking entries of the namespace in which the object was created.
+    """The conntrack table of the network namespace in which this object was created.
 
-    All calls raise OSError.
+    All methods may raise OSError.
     """
 
     def __init__(self) -> None:
         self._connection = NetlinkSocket(_NETLINK_NETFILTER)
-        self._unacked_timeout_s = _unacked_timeout_s()
+        self._unacked_timeout_s = _read_unacked_timeout_s()
 
     def flows(
         self, targets: Iterable[str], port: int = 0, *, protocol: int = 0
     ) -> Iterator[TrackedFlow]:
         """Yield flows to these addresses, and to this port unless it is 0.
 
-        From Linux 5.8 on, the kernel itself selects the protocol; older kernels return all flows.
+        From Linux 5.8 on, the kernel filters by protocol; older kernels return all flows.
         """
         for family, targets_packed in _by_family(targets).items():
             for payload in self._connection.dump(_GET, _dump_request(family, protocol)):
                 # Searching the raw bytes first is much cheaper than parsing every entry.
                 if any(address in payload for address in targets_packed):
-                    flow = self._read(family, payload, targets_packed, port)
+                    flow = self._parse_flow(family, payload, targets_packed, port)
                     if flow is not None and protocol in {0, flow.protocol}:
                         yield flow
 
@@ -94,7 +96,7 @@ class Conntrack:
         """Close the socket."""
         self._connection.close()
 
-    def _read(
+    def _parse_flow(
         self, family: int, payload: bytes, targets_packed: Collection[bytes], port: int
     ) -> TrackedFlow | None:
         parts = dict(attributes(payload[len(_header(family)) :]))
@@ -102,7 +104,7 @@ class Conntrack:
         addresses = dict(attributes(reply.get(_TUPLE_IP, b"")))
         transport = dict(attributes(reply.get(_TUPLE_PROTO, b"")))
         target_port = int.from_bytes(transport.get(_PROTO_SOURCE_PORT, b""))
-        if addresses.get(_SOURCES[family], b"") not in targets_packed or port not in {
+        if addresses.get(_SOURCE_ATTRIBUTES[family], b"") not in targets_packed or port not in {
             0,
             target_port,
         }:
@@ -110,16 +112,16 @@ class Conntrack:
         status = int.from_bytes(parts.get(_STATUS, b""))
         details = dict(attributes(parts.get(_PROTOINFO, b"")))
         tcp = dict(attributes(details.get(_PROTOINFO_TCP, b"")))
-        left_s = int.from_bytes(parts.get(_TIMEOUT, b""))
+        remaining_s = int.from_bytes(parts.get(_TIMEOUT, b""))
         is_established = tcp.get(_TCP_STATE) == bytes([_ESTABLISHED])
-        is_unacked = is_established and left_s <= self._unacked_timeout_s
+        is_unacked = is_established and remaining_s <= self._unacked_timeout_s
         return TrackedFlow(
             family=family,
             origin=parts[_TUPLE_ORIG],
             protocol=transport.get(_PROTO_NUMBER, b"\0")[0],
-            is_translated=bool(status & _TRANSLATED),
-            is_answered=bool(status & _ANSWERED),
-            unacked_s=self._unacked_timeout_s - left_s if is_unacked else None,
+            is_translated=bool(status & _IPS_DST_NAT),
+            is_answered=bool(status & _IPS_SEEN_REPLY),
+            unacked_s=self._unacked_timeout_s - remaining_s if is_unacked else None,
             is_established=is_established,
         )
 
@@ -134,14 +136,14 @@ def conntrack() -> Iterator[Conntrack]:
         table.close()
 
 
-def _unacked_timeout_s() -> int:
-    """Return the timeout that the kernel gives to a stream with unacknowledged data.
+def _read_unacked_timeout_s() -> int:
+    """Return the conntrack timeout for TCP flows with unacknowledged data.
 
-    A stream with at most this much time left has such data. Returns -1, which matches no stream, if
-    the ordinary timeout is not longer.
+    An established flow whose remaining timeout is at most this value has unacknowledged data.
+    Returns -1, which matches no flow, if the timeout for established flows is not longer.
     """
     established_s, unacked_s = (
-        int((_TIMEOUTS / f"nf_conntrack_tcp_timeout_{name}").read_text())
+        int((_SYSCTL_DIRECTORY / f"nf_conntrack_tcp_timeout_{name}").read_text())
         for name in ("established", "unacknowledged")
     )
     return unacked_s if established_s > unacked_s else -1

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 from engine.adapters.network import netlink_xfrm
 from engine.adapters.network.host_links import translate_errors
-from engine.adapters.network.netlink_overlay import GONE
+from engine.adapters.network.netlink_overlay import NOT_FOUND_ERRNOS
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netlink_xfrm import NETLINK_XFRM
 from engine.adapters.network.nftables import (
@@ -20,8 +20,8 @@ from engine.adapters.network.nftables import (
     run_in_current_namespace,
 )
 from engine.adapters.own_thread import in_own_thread
-from engine.core.networks.nft_batch import delete_table_text
-from engine.core.overlay.esp import Associations, AssociationsChange, guard_text
+from engine.core.networks.nft_batch import delete_table_script
+from engine.core.overlay.esp import Associations, AssociationsChange, encryption_filter_script
 
 _BATCH = 128
 _UNSUPPORTED = frozenset(
@@ -39,23 +39,27 @@ class KernelEsp:
         self._table = table
 
     async def missing_support(self, version: int) -> str:
-        """Return the kernel feature that encryption over IPv4 or IPv6 lacks, "" for none.
+        """Describe the kernel feature that is missing for IPsec on this IP version; "" if none.
 
-        The test creates an unused state and deletes it again.
+        Support is probed by creating and deleting a dummy XFRM state.
         """
         return await in_own_thread(lambda: _probe_support(version))
 
-    async def guard(self, vnis: Collection[int], ports: Collection[int]) -> None:
-        """Let packets of exactly these tunnels pass only if encrypted. Errors: Internal."""
-        text = guard_text(self._table, vnis, ports) if vnis else delete_table_text(self._table)
-        await in_own_thread(lambda: run_in_current_namespace(text))
+    async def require_encryption(self, vnis: Collection[int], ports: Collection[int]) -> None:
+        """Set the tunnels whose unencrypted packets are dropped. Errors: Internal."""
+        script = (
+            encryption_filter_script(self._table, vnis, ports)
+            if vnis
+            else delete_table_script(self._table)
+        )
+        await in_own_thread(lambda: run_in_current_namespace(script))
 
-    async def guarded_vnis(self) -> set[int]:
-        """Return the VXLAN ids of guarded tunnels. Errors: Internal."""
-        return await in_own_thread(lambda: _read_guarded_vnis(self._table))
+    async def encrypted_vnis(self) -> set[int]:
+        """Return the VNIs of the tunnels that require encryption. Errors: Internal."""
+        return await in_own_thread(lambda: _read_encrypted_vnis(self._table))
 
     async def read_associations(self) -> Associations:
-        """Return our states and policies. Errors: Internal."""
+        """Return our XFRM states and policies. Errors: Internal."""
         return await in_own_thread(_read_associations)
 
     async def max_packets_sent(self) -> int:
@@ -63,7 +67,7 @@ class KernelEsp:
         return await in_own_thread(_max_packets_sent)
 
     async def change(self, change: AssociationsChange) -> None:
-        """Apply a change; entries to delete may be missing. Errors: Internal."""
+        """Apply a change. Deleting an absent entry is not an error. Errors: Internal."""
         if change:
             await in_own_thread(lambda: _apply_change(change))
 
@@ -77,7 +81,7 @@ def _probe_support(version: int) -> str:
         return "its kernel has no IPsec (module xfrm_user)"
     try:
         connection.send(netlink_xfrm.add_state(key, secrets.token_bytes(_PROBE_KEY_BYTES)))
-        connection.send(netlink_xfrm.delete_state(key), ignore=GONE)
+        connection.send(netlink_xfrm.delete_state(key), ignore=NOT_FOUND_ERRNOS)
     except NetlinkError as error:
         if error.errno in {*_UNSUPPORTED, errno.ENOSYS}:
             return f"its kernel has no IPsec ESP with AES-GCM (modules esp{version}, gcm, seqiv)"
@@ -87,22 +91,22 @@ def _probe_support(version: int) -> str:
     return ""
 
 
-def _read_guarded_vnis(table: str) -> set[int]:
+def _read_encrypted_vnis(table: str) -> set[int]:
     context = NftContext()
     try:
-        text = context.run(f"list set inet {table} vnis", as_json=True)
+        output = context.run(f"list set inet {table} vnis", as_json=True)
     except FirewallFailed as error:
         if ENOENT_TEXT not in error.message:
             raise
         return set()
     finally:
         context.close()
-    items = json.loads(text)["nftables"]
+    items = json.loads(output)["nftables"]
     return {int(vni) for item in items for vni in item.get("set", {}).get("elem", [])}
 
 
 def _read_associations() -> Associations:
-    with _xfrm_socket("read the encryption between nodes") as connection:
+    with _xfrm_socket("read the IPsec states and policies") as connection:
         if connection is None:
             return Associations()
         states = netlink_xfrm.states(connection)
@@ -114,14 +118,14 @@ def _read_associations() -> Associations:
 
 
 def _max_packets_sent() -> int:
-    with _xfrm_socket("read how much was encrypted") as connection:
+    with _xfrm_socket("read the IPsec packet counters") as connection:
         return netlink_xfrm.max_packets_sent(connection) if connection is not None else 0
 
 
 def _apply_change(change: AssociationsChange) -> None:
-    with _xfrm_socket("change the encryption between nodes") as connection:
+    with _xfrm_socket("update the IPsec states and policies") as connection:
         if connection is None:
-            raise OSError(errno.EPROTONOSUPPORT, "there is no XFRM")
+            raise OSError(errno.EPROTONOSUPPORT, "the kernel does not support XFRM")
         for key, secret in change.states.items():
             try:
                 connection.send(netlink_xfrm.add_state(key, secret))
@@ -136,7 +140,7 @@ def _apply_change(change: AssociationsChange) -> None:
 
 def _send(connection: NetlinkSocket, messages: Sequence[NetlinkMessage]) -> None:
     for start in range(0, len(messages), _BATCH):
-        connection.send(*messages[start : start + _BATCH], ignore=GONE)
+        connection.send(*messages[start : start + _BATCH], ignore=NOT_FOUND_ERRNOS)
 
 
 @contextmanager

@@ -28,7 +28,7 @@ class HealthServers:
         self._connections: dict[asyncio.StreamWriter, None] = {}
 
     async def set_counts(self, counts: Mapping[int, tuple[str, int]]) -> None:
-        """Serve exactly these ports, each with a service's name and its number of tasks here."""
+        """Serve only these ports. `counts` maps a port to (service name, local task count)."""
         self._counts = dict(counts)
         for port in self._servers.keys() - counts.keys():
             self._servers.pop(port).close()
@@ -45,8 +45,8 @@ class HealthServers:
     ) -> None:
         """Answer one request. If too many connections are open, drop the oldest."""
         if len(self._connections) >= _MAX_CONNECTIONS:
-            # A load balancer sends its request in one packet, so the oldest connection is either no
-            # load balancer or already answered.
+            # A load balancer sends its request in one packet, so the oldest connection has
+            # either been answered already or is not from a load balancer.
             oldest = next(iter(self._connections))
             del self._connections[oldest]
             oldest.transport.abort()

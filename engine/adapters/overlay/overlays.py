@@ -17,7 +17,7 @@ from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage,
 from engine.adapters.network.netns import enter_network, is_pinned, unpin_namespace, unshare_network
 from engine.adapters.network.sysctl import write_sysctl
 from engine.adapters.own_thread import in_own_thread
-from engine.core.networks.link_names import OVERLAY_BRIDGE, mac_from
+from engine.core.networks.link_names import OVERLAY_BRIDGE, mac_from_bytes
 from engine.core.overlay.overlay import (
     KernelTables,
     TablesChange,
@@ -37,7 +37,7 @@ _BRIDGE_NETFILTER_HOOKS = "iptables", "ip6tables", "arptables"
 
 
 class KernelOverlayNamespaces:
-    """Implements `OverlayNamespaces`. `directory` has a mount of each namespace, by key."""
+    """Implements `OverlayNamespaces`. Each namespace is bind-mounted at `directory`/KEY."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -93,7 +93,7 @@ class KernelOverlayNamespaces:
         path = self._directory / spec.key
         is_new = not is_pinned(path)
         try:
-            with translate_errors(f"make the namespace of the overlay network {spec.key}"):
+            with translate_errors(f"create the namespace of the overlay network {spec.key}"):
                 spec = replace(spec, local=self._source_address(spec.local))
                 if is_new:
                     path.unlink(missing_ok=True)
@@ -111,7 +111,7 @@ class KernelOverlayNamespaces:
             raise
 
     def _source_address(self, address: str) -> str:
-        """Return the tunnels' source: the wildcard for an address that NAT gives this node."""
+        """Return the VXLAN source address, or the wildcard if `address` is not local (NAT)."""
         parsed = ip_address(address)
         local = (ip_interface(cidr).ip for _, cidr in netlink.addresses(self._host))
         return address if parsed.is_loopback or parsed in local else str(type(parsed)(0))
@@ -149,7 +149,7 @@ class KernelOverlayNamespaces:
         name = f"vx{tunnel.vni}"
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
-            with translate_errors(f"make the tunnel {tunnel.vni} on UDP port {spec.port}"):
+            with translate_errors(f"create the tunnel {tunnel.vni} on UDP port {spec.port}"):
                 message = netlink_overlay.add_vxlan(
                     name, tunnel.vni, spec.local, spec.port, spec.mtu, descriptor
                 )
@@ -196,13 +196,13 @@ class KernelOverlayNamespaces:
                 enter_network(path)
             except OSError as error:
                 # EINVAL: a file without a mount
-                if error.errno not in {*netlink_overlay.GONE, errno.EINVAL}:
+                if error.errno not in {*netlink_overlay.NOT_FOUND_ERRNOS, errno.EINVAL}:
                     raise
             else:
                 inside = NetlinkSocket()
                 try:
-                    # The kernel removes a namespace later; until then its tunnels would block their
-                    # VXLAN ids.
+                    # The kernel destroys namespaces asynchronously, so delete the tunnels now to
+                    # free their VXLAN ids.
                     for tunnel in netlink_overlay.tunnels(inside):
                         delete(inside, tunnel.name)
                 finally:
@@ -211,14 +211,14 @@ class KernelOverlayNamespaces:
 
 
 def _drop_tunnel(path: Path, vni: int, port: int) -> None:
-    with namespaces.inside(path, "take a stale tunnel away") as inside:
+    with namespaces.inside(path, "delete a stale tunnel") as inside:
         for tunnel in netlink_overlay.tunnels(inside):
             if (tunnel.vni, tunnel.port) == (vni, port):
                 delete(inside, tunnel.name)
 
 
 def _ensure_bridge(inside: NetlinkSocket, spec: OverlayNamespaceSpec) -> int:
-    mac = mac_from(spec.tunnels[0].vni.to_bytes(4))
+    mac = mac_from_bytes(spec.tunnels[0].vni.to_bytes(4))
     try:
         inside.send(netlink.add_bridge(OVERLAY_BRIDGE, mac, spec.mtu))
     except NetlinkError as error:
@@ -264,7 +264,7 @@ def _apply_change(path: Path, change: TablesChange) -> None:
         for vni, mac in change.removed_forwarding:
             if vni in indexes:
                 deletions += netlink_overlay.delete_forwarding(indexes[vni], mac)
-        _send(inside, deletions, ignore=netlink_overlay.GONE)
+        _send(inside, deletions, ignore=netlink_overlay.NOT_FOUND_ERRNOS)
         additions = [
             message
             for (vni, mac), node in change.forwarding.items()

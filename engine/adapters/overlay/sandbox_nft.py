@@ -19,8 +19,8 @@ from engine.adapters.own_thread import in_own_thread
 from engine.core.networks.nft_batch import BRIDGE, INET
 from engine.ports.overlay import NftTransaction
 
-# A context caches its namespace's tables: a change takes 0.1 ms with it, while a new context first
-# reads all tables. Each context takes 0.5 MB.
+# A libnftables context caches its namespace's tables, so a change takes only 0.1 ms, whereas a new
+# context must first read all tables. Each context uses 0.5 MB of memory.
 _MAX_CONTEXTS = 32
 
 
@@ -33,14 +33,14 @@ class SandboxNft:
         # Keys that were closed while their context was in use.
         self._closed: set[str] = set()
 
-    async def run(self, key: str, namespace_path: str, text: str) -> None:
+    async def run(self, key: str, namespace_path: str, script: str) -> None:
         """Run a transaction in the namespace. Errors: Internal."""
         async with self._locks.setdefault(key, asyncio.Lock()):
             context = self._take(key)
             if context is None:
                 context = await in_own_thread(lambda: _open(Path(namespace_path)))
             try:
-                await in_own_thread(lambda: context.run(text))
+                await in_own_thread(lambda: context.run(script))
             except BaseException:
                 context.close()
                 raise
@@ -86,7 +86,7 @@ class SandboxNft:
     async def elements(
         self, namespace_path: str, table: str, family: str = INET, *, with_maps: bool = False
     ) -> set[str]:
-        """Return the elements of the table's sets, optionally maps too, prefixed by name.
+        """Return the table's set elements (and map elements if `with_maps`) as "NAME ELEMENT".
 
         Skips interval sets.
         """
@@ -106,7 +106,7 @@ class SandboxNft:
     async def counters(
         self, namespace_path: str, table: str, sets: Sequence[str]
     ) -> dict[str, dict[tuple[str, int], int]]:
-        """Return packet counts from a bridge's table, by set, address and port."""
+        """Return the packet counts of a bridge-family table, by set name and (address, port)."""
         listed = await in_own_thread(lambda: _list_sets(Path(namespace_path), table, sets))
         return {name: dict(map(_parse_counter, elements)) for name, elements in listed.items()}
 
@@ -176,12 +176,12 @@ def _list_sets(path: Path, table: str, sets: Sequence[str]) -> dict[str, list[di
 def _query(context: NftContext, command: str) -> list[dict[str, Any]]:
     """Return the items that an nft list command prints, [] if the table or set is missing."""
     try:
-        text = context.run(command, as_json=True)
+        output = context.run(command, as_json=True)
     except FirewallFailed as error:
         if ENOENT_TEXT not in error.message:
             raise
         return []
-    items: list[dict[str, Any]] = json.loads(text)["nftables"]
+    items: list[dict[str, Any]] = json.loads(output)["nftables"]
     return items
 
 
@@ -195,7 +195,7 @@ def _run_all(
 ) -> dict[str, SkepError]:
     """Run all transactions; return the failed ones.
 
-    `contexts` provides cached contexts, and afterwards holds those that can be cached again.
+    `contexts` is updated in place: new contexts are added, and failed contexts are removed.
     """
     failed: dict[str, SkepError] = {}
     for transaction in transactions:
@@ -203,7 +203,7 @@ def _run_all(
         try:
             if context is None:
                 context = _open(Path(transaction.namespace_path))
-            context.run(transaction.text)
+            context.run(transaction.script)
         except SkepError as error:
             failed[transaction.key] = error
             if context is not None:

@@ -1,4 +1,4 @@
-"""Delete tracked flows in the network namespaces where they begin or pass through."""
+"""Delete conntrack entries (flows) in the network namespaces of clients and of the routing mesh."""
 
 from __future__ import annotations
 
@@ -19,24 +19,24 @@ from engine.adapters.network.netns import enter_network
 from engine.adapters.overlay.conntrack import Conntrack, TrackedFlow, conntrack
 from engine.adapters.own_thread import in_own_thread
 from engine.core.networks.dns import ADDRESS
-from engine.core.overlay.stuck_flows import Suspects
-from engine.core.overlay.syn_ack import syn_ack_packet
+from engine.core.overlay.stuck_flows import StuckFlowDetector
+from engine.core.overlay.syn_ack import build_syn_ack
 from engine.ports.flows import FlowKind
 
 _NO_NAMESPACE = {errno.ENOENT, errno.EINVAL}  # EINVAL: a file, and no mount any more
-_NET = Path("/proc/thread-self/net")
-_COUNT = Path("/proc/sys/net/netfilter/nf_conntrack_count")
-# In the kernel's notation: a hexadecimal number in the machine's byte order.
-_RESOLVER = f"{int.from_bytes(socket.inet_aton(ADDRESS), sys.byteorder):08X}"
-_MAX_HISTORIES = 1024
+_PROC_NET = Path("/proc/thread-self/net")
+_CONNTRACK_COUNT = Path("/proc/sys/net/netfilter/nf_conntrack_count")
+# The embedded DNS server's address as /proc/net/udp prints it: hex, in native byte order.
+_RESOLVER_HEX = f"{int.from_bytes(socket.inet_aton(ADDRESS), sys.byteorder):08X}"
+_MAX_NAMESPACES = 1024
 
 
 @dataclass(slots=True)
-class _NamespaceHistory:
-    """The result of the last check: the count of TCP retransmits, and possibly stuck streams."""
+class _NamespaceStats:
+    """The TCP retransmit count and the possibly stuck flows from a namespace's last check."""
 
     retransmits: int = 0
-    suspects: Suspects = field(default_factory=Suspects)
+    detector: StuckFlowDetector = field(default_factory=StuckFlowDetector)
 
 
 class KernelFlows:
@@ -44,7 +44,7 @@ class KernelFlows:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._histories: OrderedDict[str, _NamespaceHistory] = OrderedDict()
+        self._stats: OrderedDict[str, _NamespaceStats] = OrderedDict()
 
     async def delete(
         self,
@@ -53,12 +53,12 @@ class KernelFlows:
         kinds: FlowKind,
         port: int = 0,
         *,
-        by_sockets: bool = False,
+        skip_idle: bool = False,
     ) -> dict[str, SkepError]:
         """Delete flows to these addresses; their next packets are balanced again or refused."""
         return await self._run_in_namespaces(
             namespace_paths,
-            lambda path: self._delete(path, targets, kinds, port, by_sockets=by_sockets),
+            lambda path: self._delete(path, targets, kinds, port, skip_idle=skip_idle),
         )
 
     async def reset(
@@ -78,7 +78,7 @@ class KernelFlows:
                 for path in paths:
                     try:
                         with translate_errors("delete tracked flows"):
-                            if self._enter(path) and _is_any_tracked():
+                            if self._enter(path) and _has_conntrack_entries():
                                 action(path)
                     except SkepError as error:
                         failed[path] = error
@@ -92,25 +92,25 @@ class KernelFlows:
         except OSError as error:
             if error.errno not in _NO_NAMESPACE:
                 raise
-            self._histories.pop(path, None)
-            return False  # the sending container is gone, too
+            self._stats.pop(path, None)
+            return False  # the client's container has been removed too
         return True
 
     def _delete(
-        self, path: str, targets: Collection[str], kinds: FlowKind, port: int, *, by_sockets: bool
+        self, path: str, targets: Collection[str], kinds: FlowKind, port: int, *, skip_idle: bool
     ) -> None:
-        history = self._histories.pop(path, _NamespaceHistory())
-        self._histories[path] = history
-        while len(self._histories) > _MAX_HISTORIES:
-            self._histories.popitem(last=False)
-        if by_sockets:
-            kinds &= _possible_kinds(history)
+        stats = self._stats.pop(path, _NamespaceStats())
+        self._stats[path] = stats
+        while len(self._stats) > _MAX_NAMESPACES:
+            self._stats.popitem(last=False)
+        if skip_idle:
+            kinds &= _detect_possible_kinds(stats)
         if not kinds:
             return
         only_datagrams = kinds is FlowKind.DATAGRAMS
         with conntrack() as table:
             protocol = socket.IPPROTO_UDP if only_datagrams else 0
-            _delete_due(table, [*table.flows(targets, port, protocol=protocol)], kinds, history)
+            _delete_matching(table, [*table.flows(targets, port, protocol=protocol)], kinds, stats)
 
 
 def _reset(targets: Collection[str], ports: Collection[int]) -> None:
@@ -120,37 +120,39 @@ def _reset(targets: Collection[str], ports: Collection[int]) -> None:
             if flow.is_translated and (not ports or server[1] in ports):
                 table.delete(flow)
                 if flow.is_established:
-                    _provoke_reset(flow.family, server, client)
+                    _trigger_reset(flow.family, server, client)
 
 
-def _provoke_reset(family: int, server: tuple[bytes, int], client: tuple[bytes, int]) -> None:
-    """Make a client send a segment, which is refused. Otherwise it learns at its next use."""
+def _trigger_reset(family: int, server: tuple[bytes, int], client: tuple[bytes, int]) -> None:
+    """Provoke a challenge ACK from the client, which the kernel answers with an RST.
+
+    Best effort: on failure, the connection is reset when the client next sends data.
+    """
     with suppress(OSError), socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
         raw.sendto(
-            syn_ack_packet(server, client),
+            build_syn_ack(server, client),
             socket.MSG_DONTWAIT,
             (socket.inet_ntop(family, client[0]), 0),
         )
 
 
-def _is_any_tracked() -> bool:
+def _has_conntrack_entries() -> bool:
     with suppress(FileNotFoundError):
-        return int(_COUNT.read_text()) > 0
+        return int(_CONNTRACK_COUNT.read_text()) > 0
     return False
 
 
-def _possible_kinds(history: _NamespaceHistory) -> FlowKind:
-    """Return the kinds of flows that the namespace can have, judging by its sockets.
+def _detect_possible_kinds(stats: _NamespaceStats) -> FlowKind:
+    """Return the kinds of flows that may need deleting, based on the namespace's socket state.
 
-    Listing flows takes as long as the whole kernel table is large (9 ms at its usual size),
-    whatever the namespace. Reading the datagram sockets and the count of retransmits costs
-    almost nothing.
+    A conntrack dump scans the kernel's global table for any namespace, which takes about 9 ms at
+    the default size. Reading the UDP sockets and the retransmit counter is almost free.
     """
     kinds = FlowKind(0)
     if _may_send_datagrams():
         kinds |= FlowKind.DATAGRAMS
-    before, history.retransmits = history.retransmits, _count_retransmits()
-    if history.suspects or history.retransmits != before:
+    before, stats.retransmits = stats.retransmits, _count_retransmits()
+    if stats.detector or stats.retransmits != before:
         kinds |= FlowKind.UNANSWERED | FlowKind.STUCK | FlowKind.STREAMS
     return kinds
 
@@ -158,9 +160,9 @@ def _possible_kinds(history: _NamespaceHistory) -> FlowKind:
 def _may_send_datagrams() -> bool:
     """Return whether the thread's namespace has a datagram socket other than the resolver's."""
     for name in ("udp", "udp6"):
-        with suppress(FileNotFoundError), (_NET / name).open() as table:
+        with suppress(FileNotFoundError), (_PROC_NET / name).open() as table:
             next(table)
-            if any(line.split()[1].partition(":")[0] != _RESOLVER for line in table):
+            if any(line.split()[1].partition(":")[0] != _RESOLVER_HEX for line in table):
                 return True
     return False
 
@@ -168,29 +170,33 @@ def _may_send_datagrams() -> bool:
 def _count_retransmits() -> int:
     """Return the total of retransmitted TCP segments in the thread's namespace."""
     names, values = (
-        line.split() for line in (_NET / "snmp").read_text().splitlines() if line.startswith("Tcp:")
+        line.split()
+        for line in (_PROC_NET / "snmp").read_text().splitlines()
+        if line.startswith("Tcp:")
     )
     return int(values[names.index("RetransSegs")])
 
 
-def _delete_due(
-    table: Conntrack, flows: Sequence[TrackedFlow], kinds: FlowKind, history: _NamespaceHistory
+def _delete_matching(
+    table: Conntrack, flows: Sequence[TrackedFlow], kinds: FlowKind, stats: _NamespaceStats
 ) -> None:
     now_s = time.monotonic()
-    history.suspects.forget_old(now_s)
+    stats.detector.expire(now_s)
     for flow in flows:
-        if _is_due(flow, kinds, history.suspects, now_s):
+        if _should_delete(flow, kinds, stats.detector, now_s):
             table.delete(flow)
-            history.suspects.clear(flow.origin)
+            stats.detector.clear(flow.origin)
 
 
-def _is_due(flow: TrackedFlow, kinds: FlowKind, suspects: Suspects, now_s: float) -> bool:
+def _should_delete(
+    flow: TrackedFlow, kinds: FlowKind, detector: StuckFlowDetector, now_s: float
+) -> bool:
     if flow.protocol == socket.IPPROTO_UDP:
         return FlowKind.DATAGRAMS in kinds
     if not flow.is_translated:
         return False
     if FlowKind.STREAMS in kinds or (FlowKind.UNANSWERED in kinds and not flow.is_answered):
         return True
-    return FlowKind.STUCK in kinds and suspects.is_stuck(
+    return FlowKind.STUCK in kinds and detector.is_stuck(
         flow.origin, is_answered=flow.is_answered, unacked_s=flow.unacked_s, now_s=now_s
     )

@@ -15,14 +15,14 @@ PROTOCOLS = ("tcp", "udp", "sctp")
 
 
 class PortAllocated(Internal):
-    """Another container has the port."""
+    """Another container has published the port."""
 
     def __init__(self, host_ip: str, port: int) -> None:
         super().__init__(f"Bind for {_bracketed(host_ip)}:{port} failed: port is already allocated")
 
 
 class PortInUse(Internal):
-    """Another program of the host has the port."""
+    """Another process on the host has bound the port."""
 
     def __init__(self, protocol: str, host_ip: str, port: int) -> None:
         super().__init__(
@@ -42,7 +42,7 @@ class HostAddressMissing(Internal):
 
 
 class FamilyMissing(Internal):
-    """The container has no address for the port."""
+    """The container has no address in the IP family of the host address."""
 
     def __init__(self, protocol: str, host_ip: str) -> None:
         family = "IPv6" if ":" in host_ip else "IPv4"
@@ -61,7 +61,7 @@ class NoFreePort(Internal):
 
 
 class PortRequest(Struct, frozen=True):
-    """A container's port to publish at the first free host port from `first` to `last`.
+    """A container port to publish on the first free host port from `first` to `last`.
 
     `first` 0 means an ephemeral port. `host_ip` "" means every address.
     """
@@ -111,9 +111,9 @@ def parse_port_requests(
     Errors:  InvalidArgument for malformed ports, ranges or addresses.
     """
     requests = []
-    for key, hosts in bindings.items():
+    for key, port_bindings in bindings.items():
         port, protocol = parse_port(key)
-        for binding in hosts or ():
+        for binding in port_bindings or ():
             first, last = parse_host_port(binding.HostPort)
             requests.append(
                 PortRequest(port, protocol, _parse_host_ip(binding.HostIp), first, last)
@@ -147,11 +147,11 @@ def candidate_ports(request: PortRequest, ephemeral: tuple[int, int], start: int
 def host_addresses(
     request: PortRequest, default: str, families: Collection[int], routed: Collection[int] = ()
 ) -> list[str]:
-    """Return the host's addresses to publish on, for an endpoint with these families, 4 and 6.
+    """Return the host addresses to bind, for an endpoint with these IP versions (4, 6).
 
-    Without a requested address it is the network's default, or else every address. The userland
-    proxy forwards traffic of a family that the container lacks, for tcp and udp only. In `routed`
-    families no host port is used: the container's own port is open.
+    If the request has no host IP, the network's default is used, or else the wildcard addresses.
+    For TCP and UDP, the userland proxy also serves an IP version that the container lacks. `routed`
+    IP versions use no host port, because the container's own port is opened.
     Errors:  FamilyMissing.
     """
     possible = {4, 6} if request.protocol in PROXIED_PROTOCOLS else families

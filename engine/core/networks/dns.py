@@ -1,4 +1,4 @@
-"""Answer DNS queries for names on networks, or decide to forward them."""
+"""The logic of the embedded DNS server: answer a query locally, or decide to forward it."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ from engine.core.networks.dns_message import (
 
 ADDRESS = "127.0.0.11"
 
-# Possible top-level domains of the public DNS: names under them may exist there.
+# Matches labels that could be public top-level domains. Queries under them are forwarded.
 _POSSIBLE_TLD = re.compile(r"[a-z]{2,63}|xn--[a-z0-9-]+")
-# Valid domain suffixes; longer ones might not fit an answer.
+# Network names that are usable as a domain suffix. Longer names might not fit into a response.
 _DOMAIN = re.compile(r"[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63})?")
 
 
@@ -39,10 +39,10 @@ FORWARD = Forward()
 
 
 class DnsEntry(Struct, frozen=True):
-    """A container on a network: its names, the main one first, and its addresses.
+    """A container's names and addresses on one network. The primary name comes first.
 
-    Names are case-insensitive; a family without an address has "". With `is_main`, reverse lookups
-    of its addresses return its first name.
+    Names are case-insensitive; a missing address is "". If `is_main` is set, reverse (PTR)
+    lookups of the addresses return the primary name.
     """
 
     names: tuple[str, ...]
@@ -56,7 +56,7 @@ class DnsView(Struct, frozen=True, kw_only=True):
 
     `networks` are (id, name) in search order; `links` are this container's `--link` aliases for
     others, with keys in lower case. `subnets` are those of its networks, in CIDR form. Queries of a
-    container with only internal networks are not forwarded (CVE-2024-29018: names carry data).
+    container with only internal networks are not forwarded (data exfiltration, CVE-2024-29018).
     """
 
     networks: tuple[tuple[str, str], ...]
@@ -66,10 +66,10 @@ class DnsView(Struct, frozen=True, kw_only=True):
 
 
 class DnsDirectory:
-    """All names on all networks, with their owners; `changes` grows with each change."""
+    """The DNS entries of all networks. `generation` is incremented on every change."""
 
     def __init__(self) -> None:
-        self.changes = 0
+        self.generation = 0
         self._names: dict[str, dict[str, dict[str, DnsEntry]]] = {}
         self._addresses: dict[str, dict[str, str]] = {}
         self._entries: dict[str, dict[str, DnsEntry]] = {}
@@ -88,7 +88,7 @@ class DnsDirectory:
 
     def drop(self, container_id: str) -> None:
         """Delete a container's entries, if it has any."""
-        self.changes += 1
+        self.generation += 1
         for network_id, entry in self._entries.pop(container_id, {}).items():
             names = self._names[network_id]
             for name in {name.lower() for name in entry.names}:
@@ -106,7 +106,7 @@ class DnsDirectory:
         return all(names.get(name.lower(), {}).get(owner) == entry for name in entry.names)
 
     def find(self, view: DnsView, name: str) -> list[DnsEntry]:
-        """Return the entries of a name, on the first of the networks that has any."""
+        """Return a name's entries from the first network in the search order that has any."""
         name = view.links.get(name, name)
         host, _, suffix = name.rpartition(".")
         for network_id, network in view.networks:
@@ -123,7 +123,7 @@ class DnsDirectory:
     def reverse_lookup(self, view: DnsView, address: str) -> str:
         """Return the name of an address's owner, "" if there is none.
 
-        The network's name follows it, if that is valid at the end of a host name.
+        The network's name is appended if it is a valid domain suffix.
         """
         for network_id, network in view.networks:
             name = self._addresses.get(network_id, {}).get(address)
@@ -138,7 +138,7 @@ def answer_query(
     """Return the answer to a packet, FORWARD for upstream, or None if it is malformed.
 
     If a name has several addresses, `rotation` selects the first one (round robin). Queries for a
-    container's name are never forwarded: a missing type gives an empty answer.
+    container's name are never forwarded: a missing record type gets an empty (NODATA) answer.
     """
     query = parse_query(packet)
     if query is None:

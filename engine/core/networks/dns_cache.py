@@ -1,21 +1,21 @@
-"""Cache DNS answers: containers repeat queries for a few names."""
+"""Cache the embedded DNS server's responses, since containers repeat the same few queries."""
 
 from __future__ import annotations
 
 from engine.core.networks.dns import DnsDirectory, DnsView, Forward, answer_query
 
-LIMIT = 256
+MAX_ENTRIES = 256
 
 
 class AnswerCache:
-    """One container's answers over UDP, cached until the names or its view of them change.
+    """Caches one container's UDP responses until the directory or the container's view changes.
 
-    Answers with several addresses, which rotate, are not cached.
+    Responses with several addresses are not cached, because their order rotates (round robin).
     """
 
     def __init__(self) -> None:
         self._answers: dict[bytes, bytes] = {}
-        self._changes = -1
+        self._generation = -1
         self._view: DnsView | None = None
 
     def answer(
@@ -30,9 +30,9 @@ class AnswerCache:
         """Return the result of `dns.answer_query`."""
         if over_tcp:
             return answer_query(packet, directory, view, rotation, over_tcp=True)
-        if directory.changes != self._changes or view is not self._view:
+        if directory.generation != self._generation or view is not self._view:
             self._answers.clear()
-            self._changes, self._view = directory.changes, view
+            self._generation, self._view = directory.generation, view
         key = packet[2:]
         cached = self._answers.get(key)
         if cached is not None:
@@ -41,7 +41,7 @@ class AnswerCache:
         if isinstance(reply, bytes) and reply == answer_query(
             packet, directory, view, rotation + 1
         ):
-            if len(self._answers) >= LIMIT:
+            if len(self._answers) >= MAX_ENTRIES:
                 self._answers.clear()
             self._answers[key] = reply[2:]
         return reply

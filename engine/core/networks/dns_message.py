@@ -1,7 +1,7 @@
 """Parse DNS queries, and build answers.
 
-Limited to the needs of containers' names: one question per message, answers of the types A, AAAA
-and PTR. Other queries are forwarded as unchanged bytes.
+Supports only what container name resolution needs: one question per message, and A, AAAA and PTR
+records. Other queries are forwarded unmodified.
 Source:  RFC 1035 section 4, RFC 6891 (EDNS0).
 """
 
@@ -24,14 +24,17 @@ _IS_RESPONSE, _OPCODE, _TRUNCATED = 0x8000, 0x7800, 0x0200
 _STATUS = 0x1000
 _RECURSION_DESIRED, _RECURSION_AVAILABLE = 0x0100, 0x0080
 _MAX_NAME_BYTES, _MAX_UDP_BYTES, _EDNS_UDP_BYTES = 255, 512, 1232
-_NAME_OF_QUESTION = b"\xc0\x0c"  # a pointer to byte 12, where the question's name is
-_OPTION = struct.Struct("!BHHIH")
+_QNAME_POINTER = b"\xc0\x0c"  # a pointer to byte 12, where the question's name is
+_OPT_RECORD = struct.Struct("!BHHIH")
 
 
 class Query(Struct, frozen=True):
-    """A query. `name` is in lower case and without the last dot; `question` its own bytes.
+    """A parsed DNS query.
 
-    `limit` is the longest answer that the client accepts over UDP; `has_edns`: it supports EDNS0.
+    name:      the queried name in lower case, without the trailing dot.
+    question:  the raw bytes of the question section.
+    limit:     the maximum size in bytes of a UDP response that the client accepts.
+    has_edns:  the client supports EDNS0.
     """
 
     id: int
@@ -67,19 +70,19 @@ def parse_query(packet: bytes) -> Query | None:
     name, end = parsed
     if len(packet) < end + 4:
         return None
-    kind, qclass = struct.unpack_from("!HH", packet, end)
-    size = 0
+    qtype, qclass = struct.unpack_from("!HH", packet, end)
+    udp_size = 0
     if additional and not answers and not authorities:
-        size = _edns_size(packet, end + 4)
+        udp_size = _edns_size(packet, end + 4)
     return Query(
         message_id,
         flags,
         name,
-        kind,
+        qtype,
         qclass,
         packet[12 : end + 4],
-        max(size, _MAX_UDP_BYTES),
-        size > 0,
+        max(udp_size, _MAX_UDP_BYTES),
+        udp_size > 0,
     )
 
 
@@ -87,17 +90,17 @@ def pack_answer(
     query: Query, records: Sequence[str] = (), rcode: int = NO_ERROR, *, limit: int
 ) -> bytes:
     """Return the answer: addresses for A and AAAA, names for PTR; truncated at `limit`."""
-    rows = [_pack_record(query.qtype, record) for record in records]
-    option = _OPTION.pack(0, OPT, _EDNS_UDP_BYTES, 0, 0) if query.has_edns else b""
-    free_bytes = limit - _HEADER.size - len(query.question) - len(option)
-    fitting = len(rows)
-    while fitting and sum(map(len, rows[:fitting])) > free_bytes:
-        fitting -= 1
+    packed_records = [_pack_record(query.qtype, record) for record in records]
+    opt_record = _OPT_RECORD.pack(0, OPT, _EDNS_UDP_BYTES, 0, 0) if query.has_edns else b""
+    free_bytes = limit - _HEADER.size - len(query.question) - len(opt_record)
+    record_count = len(packed_records)
+    while record_count and sum(map(len, packed_records[:record_count])) > free_bytes:
+        record_count -= 1
     flags = _IS_RESPONSE | (query.flags & (_OPCODE | _RECURSION_DESIRED)) | _RECURSION_AVAILABLE
-    if fitting < len(rows):
+    if record_count < len(packed_records):
         flags |= _TRUNCATED
-    header = _HEADER.pack(query.id, flags | rcode, 1, fitting, 0, len(option) > 0)
-    return b"".join((header, query.question, *rows[:fitting], option))
+    header = _HEADER.pack(query.id, flags | rcode, 1, record_count, 0, len(opt_record) > 0)
+    return b"".join((header, query.question, *packed_records[:record_count], opt_record))
 
 
 def with_id(packet: bytes, message_id: int) -> bytes:
@@ -106,9 +109,9 @@ def with_id(packet: bytes, message_id: int) -> bytes:
 
 
 def is_answer_to(packet: bytes, query_packet: bytes) -> bool:
-    """Return whether a packet answers the query in another: id and question are equal.
+    """Return whether `packet` is a response with the same id and question as `query_packet`.
 
-    An answer without a question counts too: servers send it with an error.
+    A response without a question section also matches, since servers may omit it on errors.
     """
     if len(packet) < _HEADER.size or packet[:2] != query_packet[:2]:
         return False
@@ -122,7 +125,7 @@ def is_answer_to(packet: bytes, query_packet: bytes) -> bool:
 
 
 def rcode_of(packet: bytes) -> int:
-    """Return the result code of an answer."""
+    """Return the RCODE of a response."""
     return packet[3] & 0x0F
 
 
@@ -149,7 +152,7 @@ def _parse_name(packet: bytes) -> tuple[str, int] | None:
         offset += 1
         if not length:
             return b".".join(labels).decode("latin-1").lower(), offset
-        # The upper bits mark a pointer, which has no possible target before the question.
+        # Lengths above 63 mark compression pointers, which are invalid in the first name.
         if length > 63 or offset + length > limit:
             return None
         labels.append(packet[offset : offset + length])
@@ -159,15 +162,15 @@ def _parse_name(packet: bytes) -> tuple[str, int] | None:
 
 def _edns_size(packet: bytes, offset: int) -> int:
     """Return the client's UDP size if the first additional record is EDNS0's, else 0."""
-    if len(packet) < offset + _OPTION.size:
+    if len(packet) < offset + _OPT_RECORD.size:
         return 0
-    root, kind, size, _, _ = _OPTION.unpack_from(packet, offset)
+    root, kind, size, _, _ = _OPT_RECORD.unpack_from(packet, offset)
     return max(size, _MAX_UDP_BYTES) if not root and kind == OPT else 0
 
 
 def _pack_record(kind: int, value: str) -> bytes:
     data = _pack_name(value) if kind == PTR else ip_address(value).packed
-    return _NAME_OF_QUESTION + struct.pack("!HHIH", kind, CLASS_IN, TTL_S, len(data)) + data
+    return _QNAME_POINTER + struct.pack("!HHIH", kind, CLASS_IN, TTL_S, len(data)) + data
 
 
 def _pack_name(name: str) -> bytes:

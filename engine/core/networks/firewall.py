@@ -1,18 +1,17 @@
-"""The firewall's table as nft text: its fixed part, and the parts of networks and ports.
+"""Build the nft scripts for the engine's firewall table, its networks and its published ports.
 
-Networks and published ports are elements of sets and maps, not rules, so that a small transaction
-adds or removes each, and lookups do not grow with their number. Packets from or to no bridge pass
-after one lookup of the interface's name: lookups are the main cost here.
-Shape of the table, in the order in which a packet passes it:
-
-    raw          containers cannot reach the host's 127.0.0.0/8, whatever route_localnet allows, nor
-                 its tunnels; those on isolated networks reach no address of the host
-    prerouting   packets to an address of the host go through the publication maps (DNAT)
-    output       the same for packets of the host itself
-    forward      a bridge only accepts known connections and published ports, unless it is
-                 unprotected; containers cannot reach the tunnels of other nodes
-    postrouting  packets of containers leave with the host's address; hairpins return the same way,
-                 as do replies to clients from a subnet that the container routes elsewhere
+Networks and published ports are elements of sets and maps, not rules. Adding or removing one is a
+small transaction, and the cost per packet does not grow with their number. Lookups dominate that
+cost, so packets that involve none of our bridges pass after a single lookup of the interface name.
+The chains, in the order in which a packet traverses them:
+    raw          blocks containers from the host's 127.0.0.0/8 (despite route_localnet) and VXLAN
+                 ports, and containers on isolated networks from all host addresses
+    prerouting   applies DNAT to packets for published ports on a local address
+    output       does the same for locally generated packets
+    forward      accepts only established connections and published ports into a bridge, unless it
+                 is unprotected; blocks containers from the VXLAN ports of other nodes
+    postrouting  masquerades outgoing container traffic, hairpin traffic, and clients from a subnet
+                 that the container would route to another interface
 """
 
 from __future__ import annotations
@@ -24,11 +23,11 @@ from ipaddress import ip_address, ip_network
 from msgspec import Struct
 from msgspec.structs import replace
 
-from engine.core.networks.nft_batch import NftBatch, replace_table_text
+from engine.core.networks.nft_batch import NftBatch, replace_table_script
 
 WILDCARDS = ("0.0.0.0", "::")  # noqa: S104  (recognised here, not bound)
 FAMILIES = frozenset({4, 6})
-# Protocols that the userland proxy can forward where no rule can translate.
+# Protocols that the userland proxy can forward where NAT is not possible.
 PROXIED_PROTOCOLS = ("tcp", "udp")
 
 _TABLE = """
@@ -109,7 +108,7 @@ chain postrouting {
 
 
 class Publication(Struct, frozen=True):
-    """A container's port published at a port of the host; addresses in their short form.
+    """A port mapping from a host port to a container port. Addresses are in canonical form.
 
     `host_ip` "0.0.0.0" or "::" means every address of the host. `host_port` 0 means no host port:
     on a routed network the container's own address is open to the outside. No rule can translate
@@ -124,7 +123,7 @@ class Publication(Struct, frozen=True):
 
 
 def is_translated(publication: Publication) -> bool:
-    """Return whether the firewall translates a published port to its container."""
+    """Return whether nftables handles a published port, rather than only the userland proxy."""
     is_mixed = (":" in publication.host_ip) != (":" in publication.container_ip)
     return not publication.host_port or not is_mixed
 
@@ -141,12 +140,12 @@ def is_proxied(publication: Publication, families: Collection[int] = FAMILIES) -
 
 
 def target_address(host_ip: str, ipv4: str, ipv6: str) -> str:
-    """Return the container's address for a host port: of the same family, if there is one."""
+    """Return the container address for a host IP, preferring the same IP family."""
     return (ipv6 or ipv4) if ":" in host_ip else (ipv4 or ipv6)
 
 
 def retarget(publication: Publication, ipv4: str, ipv6: str) -> Publication | None:
-    """Return a publication for a container's new addresses, "" for none; None if impossible."""
+    """Point a publication at new container addresses ("" if absent); None if none is usable."""
     if publication.host_port:
         address = target_address(publication.host_ip, ipv4, ipv6)
     else:
@@ -156,11 +155,13 @@ def retarget(publication: Publication, ipv4: str, ipv6: str) -> Publication | No
 
 
 class NetworkRules(Struct, frozen=True, kw_only=True):
-    """The firewall's data of a network; subnets in CIDR form.
+    """The firewall configuration of a network. Subnets are in CIDR form.
 
-    `routed`, `unprotected` and `isolated` are IP versions, 4 and 6: in routed ones packets keep the
-    containers' own addresses; in unprotected ones every port is open to all hosts with a route;
-    isolated ones do not reach the host.
+    These fields list the IP versions (4, 6) that use a gateway mode:
+
+    routed:       packets keep the container's address, without NAT.
+    unprotected:  every container port is open to any host that has a route to it.
+    isolated:     containers cannot reach the host.
     """
 
     bridge: str
@@ -174,13 +175,13 @@ class NetworkRules(Struct, frozen=True, kw_only=True):
 
 
 class MasqueradedClients(Struct, frozen=True):
-    """Clients in `subnet`, masqueraded on their way to the published ports of `container_ip`."""
+    """A subnet whose clients are masqueraded when they reach `container_ip`'s published ports."""
 
     container_ip: str
     subnet: str
 
 
-def clients_text(
+def clients_script(
     table: str, before: Set[MasqueradedClients], after: Set[MasqueradedClients]
 ) -> str:
     """Return the transaction that changes the masqueraded clients, "" for none."""
@@ -189,10 +190,10 @@ def clients_text(
         for clients in changed:
             family = ip_address(clients.container_ip).version
             change(f"clients{family}", f"{clients.container_ip} . {clients.subnet}")
-    return batch.text()
+    return batch.script()
 
 
-def table_text(
+def table_script(
     table: str,
     networks: Iterable[NetworkRules],
     publications: Sequence[Publication],
@@ -204,16 +205,18 @@ def table_text(
     Packets of IP versions that are not in `families` pass it untouched.
     """
     elements = (_network_elements("add", table, rules) for rules in networks)
-    ports = tunnel_ports_text(table, tunnel_ports)
+    ports = tunnel_ports_script(table, tunnel_ports)
     bypass_rules = "".join(
         f"    meta nfproto ipv{version} accept\n" for version in FAMILIES - {*families}
     )
     content = re.sub(r"(?m)^    type .*\n", rf"\g<0>{bypass_rules}", _TABLE)
-    return replace_table_text(table, content, *elements, ports, publish_text(table, publications))
+    return replace_table_script(
+        table, content, *elements, ports, publish_script(table, publications)
+    )
 
 
-def tunnel_ports_text(table: str, ports: Iterable[int]) -> str:
-    """Return the transaction that blocks containers from exactly these UDP ports of nodes.
+def tunnel_ports_script(table: str, ports: Iterable[int]) -> str:
+    """Return the script that sets the VXLAN ports which containers must not send to.
 
     VXLAN has no authentication, so a container that can send raw packets could pose as a node.
     Traffic between containers of one bridge is not restricted.
@@ -222,12 +225,12 @@ def tunnel_ports_text(table: str, ports: Iterable[int]) -> str:
     return "\n".join([f"flush set inet {table} tunnel_ports", *added])
 
 
-def add_network_text(table: str, rules: NetworkRules) -> str:
+def add_network_script(table: str, rules: NetworkRules) -> str:
     """Return the transaction that adds a network."""
     return _network_elements("add", table, rules)
 
 
-def remove_network_text(table: str, rules: NetworkRules) -> str:
+def remove_network_script(table: str, rules: NetworkRules) -> str:
     """Return the transaction that removes a network, whether it exists or not.
 
     It adds the elements first, since the deletion of a missing element would fail.
@@ -236,20 +239,20 @@ def remove_network_text(table: str, rules: NetworkRules) -> str:
     return f"{added}\n{_network_elements('delete', table, rules)}"
 
 
-def publish_text(table: str, publications: Iterable[Publication]) -> str:
-    """Return the transaction that publishes, "" for none; it fails if a port has another owner."""
+def publish_script(table: str, publications: Iterable[Publication]) -> str:
+    """Return the script that publishes ports, or "". It fails if a port is already mapped."""
     return "\n".join(
-        f"create element inet {table} {_map_of(publication)} "
+        f"create element inet {table} {_map_name(publication)} "
         f"{{ {_key(publication)}{_target(publication)} }}"
         for publication in publications
         if is_translated(publication)
     )
 
 
-def unpublish_text(table: str, publications: Iterable[Publication]) -> str:
+def unpublish_script(table: str, publications: Iterable[Publication]) -> str:
     """Return the transaction that removes publications from the table, "" for none."""
     return "\n".join(
-        f"delete element inet {table} {_map_of(publication)} {{ {_key(publication)} }}"
+        f"delete element inet {table} {_map_name(publication)} {{ {_key(publication)} }}"
         for publication in publications
         if is_translated(publication)
     )
@@ -275,7 +278,7 @@ def _network_elements(command: str, table: str, rules: NetworkRules) -> str:
     )
 
 
-def _map_of(publication: Publication) -> str:
+def _map_name(publication: Publication) -> str:
     family = ip_address(publication.container_ip).version
     if not publication.host_port:
         return f"open{family}"

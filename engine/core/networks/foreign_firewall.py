@@ -1,11 +1,12 @@
-"""Accept traffic of our bridges in other programs' chains.
+"""Add accept rules for our bridges to the forward chains of other firewalls.
 
-A packet passes every base chain of its hook, and each can drop it: a forward chain that ends by
-dropping everything, by its policy or by a last rule for all packets, cuts our bridges off.
-iptables, ufw and other container engines create such chains. They get two rules for each of our
-bridges, right before that end, so that the user's own rules and our table can still drop packets.
-The rules have the form that iptables-nft can read (`-i skep0 -j ACCEPT`); rules of that form for
-our bridges count as ours.
+A packet traverses every base chain of its hook, and any of them can drop it. iptables, ufw and
+other container engines create forward chains with a default drop (a drop policy or a final
+catch-all rule), which would block our bridges. We insert two accept rules per bridge directly
+before the default drop, so the user's earlier rules and our own table can still drop packets.
+
+The rules are written in a form that iptables-nft can read (`-i skep0 -j ACCEPT`). Any rule of that
+form for one of our bridges is treated as ours.
 """
 
 from __future__ import annotations
@@ -13,14 +14,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-# The IP versions whose packets pass the chains of a family.
+# Maps each nftables family to the IP versions that it filters.
 _VERSIONS = {"ip": {4}, "ip6": {6}, "inet": {4, 6}}
 _DIRECTIONS = ("iifname", "oifname")
 _DROP_VERDICTS = frozenset({"drop", "reject"})
 _MAY_DROP = _DROP_VERDICTS | {"jump", "goto", "queue", "vmap"}
 _DROP_TARGETS = frozenset({"DROP", "REJECT"})
 
-# Tables with a set of these names belong to Skep, to this daemon or another one.
+# Tables with a set of these names belong to a Skep daemon, not necessarily this one.
 _OWN_SETS = frozenset({"tunnel_ports", "closed_interfaces"})
 
 Expression = Mapping[str, Any]
@@ -40,13 +41,13 @@ class _Rule(NamedTuple):
 _Rules = Mapping[_ChainRef, Sequence[_Rule]]
 
 
-def add_accept_rules_text(
+def add_accept_rules_script(
     ruleset: Mapping[str, Any], bridges: Collection[str], families: Collection[int] = (4, 6)
 ) -> str:
     """Return the transaction that accepts bridges, "" if nothing blocks them.
 
     Chains that see packets of other IP versions than `families` are left alone.
-    Our rules are moved if other rules were added behind them.
+    Our rules are moved if other rules were added after them.
     `ruleset` is the output of `nft -j list ruleset`.
     """
     rules = _rules_by_chain(ruleset)
@@ -63,11 +64,11 @@ def add_accept_rules_text(
     return "\n".join(lines)
 
 
-def remove_accept_rules_text(ruleset: Mapping[str, Any], bridge: str) -> str:
+def remove_accept_rules_script(ruleset: Mapping[str, Any], bridge: str) -> str:
     """Return the transaction that removes these rules of a bridge, "" if there are none."""
     rules = _rules_by_chain(ruleset)
     return "\n".join(
-        _deletion(chain_ref, rule)
+        _delete_command(chain_ref, rule)
         for chain_ref, _ in _forward_chains(ruleset)
         for rule in rules.get(chain_ref, ())
         if _parse_accept_rule(rule, {bridge})
@@ -75,7 +76,7 @@ def remove_accept_rules_text(ruleset: Mapping[str, Any], bridge: str) -> str:
 
 
 def is_foreign_table(ruleset: Mapping[str, Any], table: str) -> bool:
-    """Return whether another program has a table inet with this name, which we would replace."""
+    """Return whether an `inet` table with this name exists and belongs to another program."""
     items = [pair for item in ruleset.get("nftables", ()) for pair in item.items()]
     content = [
         (kind, body["name"])
@@ -88,7 +89,10 @@ def is_foreign_table(ruleset: Mapping[str, Any], table: str) -> bool:
 def _accept_rule_changes(
     chain_ref: _ChainRef, chain_rules: Sequence[_Rule], end: int | None, bridges: Collection[str]
 ) -> Iterator[str]:
-    """Yield changes that place our rules behind all others that may drop, but before the end."""
+    """Yield commands that put our rules after all rules that may drop, and before index `end`.
+
+    `end` is the index of the catch-all drop rule, or None if the chain has only a drop policy.
+    """
     last = len(chain_rules) if end is None else end
     first = 1 + max(
         (i for i, rule in enumerate(chain_rules[:last]) if _MAY_DROP & _statement_names(rule)),
@@ -102,7 +106,7 @@ def _accept_rule_changes(
         if first <= number < last:
             present.add(accepted)
         else:
-            yield _deletion(chain_ref, rule)
+            yield _delete_command(chain_ref, rule)
     location = " ".join(chain_ref)
     command = (
         f"add rule {location}"
@@ -115,7 +119,7 @@ def _accept_rule_changes(
                 yield f'{command} {direction} "{bridge}" counter accept'
 
 
-def _deletion(chain_ref: _ChainRef, rule: _Rule) -> str:
+def _delete_command(chain_ref: _ChainRef, rule: _Rule) -> str:
     return f"delete rule {' '.join(chain_ref)} handle {rule.handle}"
 
 
@@ -174,7 +178,7 @@ def _statement_names(rule: _Rule) -> set[str]:
 
 
 def _keys(expression: Expression) -> set[str]:
-    """Return an expression's name; iptables' own expressions get nft's names."""
+    """Return an expression's statement names, mapping xtables extensions to nft equivalents."""
     match expression:
         case {"xt": {"type": "target", "name": name}}:
             return {"reject" if name in _DROP_TARGETS else "note" if name == "LOG" else "jump"}

@@ -1,4 +1,4 @@
-"""Names and MAC addresses of containers' links."""
+"""Derive the veth names and MAC addresses of containers' interfaces."""
 
 from __future__ import annotations
 
@@ -23,28 +23,28 @@ def host_link_name(container_id: str, network_id: str) -> str:
 
 
 def is_host_link(name: str) -> bool:
-    """Return whether an interface's name has the form of `host_link_name`, which is unique."""
+    """Return whether an interface name has the format that `host_link_name` generates."""
     return _HOST_LINK.fullmatch(name) is not None
 
 
-def mac_of(address: str) -> str:
+def mac_from_ipv4(address: str) -> str:
     """Return the MAC address for an IPv4 address: 02:42 and its four bytes.
 
-    An address always has the same MAC, so neighbours' caches stay valid when its owner changes.
+    The mapping is fixed, so ARP caches stay valid when another container reuses the address.
     """
-    return mac_from(IPv4Address(address).packed)
+    return mac_from_bytes(IPv4Address(address).packed)
 
 
-def mac_of_endpoint(addresses: Sequence[str]) -> str:
+def derive_endpoint_mac(addresses: Sequence[str]) -> str:
     """Return the MAC address of an endpoint on an overlay network; all nodes derive the same."""
     for address in addresses:
         if ":" not in address:
-            return mac_of(address)
-    return mac_from(hashlib.sha256(IPv6Address(addresses[0]).packed).digest())
+            return mac_from_ipv4(address)
+    return mac_from_bytes(hashlib.sha256(IPv6Address(addresses[0]).packed).digest())
 
 
-def mac_from(seed: bytes) -> str:
-    """Return the MAC address of 02:42, locally administered, and four bytes."""
+def mac_from_bytes(seed: bytes) -> str:
+    """Return the locally administered MAC address 02:42 plus the first four bytes of `seed`."""
     return ":".join(f"{byte:02x}" for byte in (0x02, 0x42, *seed[:4]))
 
 

@@ -27,6 +27,6 @@ def _matches_patterns(text: str, patterns: Collection[str]) -> bool:
 
 
 def _any_or_empty(results: Iterable[bool]) -> bool:
-    """Return whether any test is true, or there are none."""
+    """Return whether `results` is empty or contains a true value."""
     outcomes = list(results)
     return not outcomes or any(outcomes)

@@ -1,4 +1,4 @@
-"""Options of networks, by driver."""
+"""Parse and validate the driver options of networks (`--opt`) and endpoints (`--driver-opt`)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _MTU = "com.docker.network.driver.mtu"
 _PREFIX = "com.docker.network.container_iface_prefix"
 _IFNAME = "com.docker.network.endpoint.ifname"
 _INTERFACE = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,14}")
-# The kernel has settings for all interfaces under these names, or creates these itself.
+# `lo` always exists, and `all` and `default` are reserved for the per-interface sysctls.
 _RESERVED_INTERFACES = ("lo", "all", "default")
 _COMMON_OPTIONS = (_MTU, _PREFIX)
 _BRIDGE_OPTIONS = tuple(
@@ -63,9 +63,10 @@ class NoSuchNetworkDriver(NotFound):
 class NetworkOptions(Struct, frozen=True, kw_only=True):
     """The effective options of a network; the fields match `NetworkRecord`.
 
-    `routed`, `unprotected` and `isolated` are IP versions, 4 and 6: without address translation,
-    open to all hosts with a route, and without access to the host. `inhibit_ipv4` leaves the
-    gateway's IPv4 address to another machine on the bridge.
+    routed:        the IP versions (4, 6) that use no NAT.
+    unprotected:   the IP versions in which all ports are open to any host with a route.
+    isolated:      the IP versions in which containers cannot reach the host.
+    inhibit_ipv4:  the bridge gets no IPv4 address, so another machine can be the gateway.
     """
 
     bridge: str = ""
@@ -155,7 +156,7 @@ def requested_interface_name(options: Mapping[str, str]) -> str:
 def interface_names(
     endpoints: Iterable[tuple[str, Mapping[str, str]]], taken: Collection[str] = ()
 ) -> list[str]:
-    """Return the names of a container's new interfaces, by prefix and options of each endpoint.
+    """Choose names for a container's new interfaces, given each endpoint's prefix and options.
 
     Requested names are assigned first, so that generated names do not take them.
     Errors:  InvalidArgument.

@@ -1,23 +1,23 @@
-"""Build nftables transactions: changes of chains and elements, or of a whole table."""
+"""Build nft scripts that update or replace a table. Each script runs as one transaction."""
 
 from __future__ import annotations
 
 INET, BRIDGE = "inet", "bridge"
 
 
-def delete_table_text(table: str, family: str = INET) -> str:
+def delete_table_script(table: str, family: str = INET) -> str:
     """Return the commands that remove a table, whether it exists or not."""
     return f"add table {family} {table}\ndelete table {family} {table}"
 
 
-def replace_table_text(table: str, content: str, *commands: str, family: str = INET) -> str:
-    """Return the commands that replace a table by one with this content, and more commands."""
-    parts = (delete_table_text(table, family), f"table {family} {table} {{{content}}}", *commands)
+def replace_table_script(table: str, content: str, *commands: str, family: str = INET) -> str:
+    """Return the script that recreates a table with `content` and then runs `commands`."""
+    parts = (delete_table_script(table, family), f"table {family} {table} {{{content}}}", *commands)
     return "\n".join(part for part in parts if part)
 
 
 class NftBatch:
-    """Changes of one table: chains first, then deletions, then additions.
+    """Collects changes to one table. The script adds chains, then deletes, then adds elements.
 
     Elements of one set or map share a command.
     """
@@ -43,7 +43,7 @@ class NftBatch:
         """Add an element; with a deletion in the same transaction this replaces it."""
         self._added.setdefault(set_name, []).append(element)
 
-    def text(self) -> str:
+    def script(self) -> str:
         """Return the transaction, "" if nothing changes."""
         return "\n".join(
             [

@@ -1,14 +1,14 @@
-"""The nftables table that keeps containers apart on networks with `enable_icc=false`.
+"""The nftables table that isolates containers on networks with `enable_icc=false`.
 
-The bridge's own flag for isolated ports drops too much: with br_netfilter, a packet to a published
-port of the host is translated and then bridged, if its target is on the same bridge. Such a frame
-was addressed to the host, which distinguishes it from a frame that was addressed to another
-container. The ports of all such networks have one interface group, so the table never changes.
+The bridge's `isolated` port flag drops too much. With br_netfilter, a packet to a published host
+port is DNATed and then bridged if the target container is on the same bridge, and the flag would
+drop it. This table allows such frames, which it recognizes by their packet type `host`. The bridge
+ports of all these networks share one interface group, so the table never needs updating.
 """
 
 from __future__ import annotations
 
-from engine.core.networks.nft_batch import BRIDGE, delete_table_text, replace_table_text
+from engine.core.networks.nft_batch import BRIDGE, delete_table_script, replace_table_script
 
 ISOLATED_GROUP = 21323
 
@@ -21,15 +21,15 @@ chain forward {{
 
 
 def isolation_table(table: str) -> str:
-    """Return the name of the bridge family's table, given the firewall's."""
+    """Return the name of the isolation table, derived from the firewall table's name."""
     return f"{table}-icc"
 
 
-def isolation_text(table: str) -> str:
+def isolation_script(table: str) -> str:
     """Return the transaction that creates or replaces the table."""
-    return replace_table_text(isolation_table(table), _TABLE, family=BRIDGE)
+    return replace_table_script(isolation_table(table), _TABLE, family=BRIDGE)
 
 
-def isolation_removal_text(table: str) -> str:
+def isolation_removal_script(table: str) -> str:
     """Return the transaction that removes the table, whether it exists or not."""
-    return delete_table_text(isolation_table(table), BRIDGE)
+    return delete_table_script(isolation_table(table), BRIDGE)

@@ -1,1 +1,1 @@
-"""Pure decisions for overlay networks: tables, balancing, guards and encryption."""
+"""Pure logic of overlay networks: kernel tables, load balancing, packet filters and IPsec."""

@@ -1,17 +1,17 @@
-"""The nftables table in a client's sandbox that balances services' virtual addresses.
+"""The nftables table in a client's sandbox that load-balances services' virtual IPs (VIPs).
 
-Shape of the table, for each family (here 4):
+Each target has as many slots (map entries) as its weight, and a connection picks a random slot.
+The table contains, for each IP version (shown for IPv4):
+    services4    VIP -> goto of<n>v4, where n is the service's number of slots
+    of<n>v4      DNAT to the target in slots4 at (VIP, random number below n)
+    slots4       (VIP, slot number) -> target address
+    virtual4     all VIPs; packets that were not translated to a target are rejected immediately
 
-    services4    virtual address -> goto of<n>v4; n is the service's number of slots
-    of<n>v4      dnat to the target of (virtual address, random number below n)
-    slots4       (virtual address, number) -> target's address
-    virtual4     all virtual addresses; packets that no target took are rejected immediately
-
-A service consists of map elements, never of rules: adding or removing a target is one small
-transaction, however many services and targets there are. Any protocol is balanced. Connection
-tracking keeps an established stream on its target, even when the target receives no new ones.
-Packets of a stream without a tracking entry are refused: its target is gone, and no other target
-knows the stream.
+A service consists only of map elements, so adding or removing a target is one small transaction,
+regardless of the number of services and targets. All IP protocols are balanced. Conntrack keeps an
+established connection on its target, even after the target stops receiving new connections.
+Mid-connection TCP packets without a conntrack entry are rejected, because their target was removed
+and no other target knows the connection.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from api.addresses import version_of
-from engine.core.networks.nft_batch import NftBatch, replace_table_text
-from engine.core.overlay.slots import SlotChange, Slots, chain_of, write_slots
+from engine.core.networks.nft_batch import NftBatch, replace_table_script
+from engine.core.overlay.slots import SlotChange, Slots, chain_name, write_slots
 
 TABLE = "skep-vip"
 
 _FAMILY = {4: ("ip", "ipv4_addr"), 6: ("ip6", "ipv6_addr")}
-_PARTS = """
+_PER_FAMILY_TEMPLATE = """
 set virtual{n} {{ type {kind}; }}
 map services{n} {{ type {kind} : verdict; }}
 map slots{n} {{ typeof {proto} daddr . numgen random mod 2 : {proto} daddr; }}
@@ -48,13 +48,13 @@ chain refuse {
 
 Services = Mapping[str, Mapping[str, int]]
 """Targets and their weights, by virtual address."""
-_NONE: Services = {}
+_NO_WEIGHTS: Services = {}
 
 
 class BalancerTable:
-    """The table of one sandbox. Methods return the transaction for a change, "" for none.
+    """The table of one sandbox. Methods return an nft script, or "" if nothing changes.
 
-    The object assumes that the transaction succeeds; if it fails, call `rebuild`.
+    Each change is recorded as applied. If its script fails, call `rebuild`.
     """
 
     def __init__(self) -> None:
@@ -65,19 +65,20 @@ class BalancerTable:
         """Return the transaction that replaces the whole table."""
         self._slots, self._sizes = {}, set()
         parts = "".join(
-            _PARTS.format(n=n, proto=proto, kind=kind) for n, (proto, kind) in _FAMILY.items()
+            _PER_FAMILY_TEMPLATE.format(n=n, proto=proto, kind=kind)
+            for n, (proto, kind) in _FAMILY.items()
         )
-        return replace_table_text(TABLE, parts + _CHAINS, self.change(services))
+        return replace_table_script(TABLE, parts + _CHAINS, self.change(services))
 
     def change(
-        self, services: Services, gone: Iterable[str] = (), weights: Services = _NONE
+        self, services: Services, removed: Iterable[str] = (), weights: Services = _NO_WEIGHTS
     ) -> str:
-        """Return the transaction that sets targets of services and removes the addresses in `gone`.
+        """Return the script that sets the targets of `services` and deletes the `removed` VIPs.
 
-        `weights` updates single targets of existing services; weight 0 removes a target.
+        `weights` updates individual targets of existing services; weight 0 removes a target.
         """
         batch = NftBatch(TABLE)
-        for address in gone:
+        for address in removed:
             slots = self._slots.pop(address, None)
             if slots is not None:
                 self._apply(batch, address, slots.change({}))
@@ -90,21 +91,21 @@ class BalancerTable:
         for address, updates in weights.items():
             if address in self._slots:
                 self._apply(batch, address, self._slots[address].update(updates))
-        return batch.text()
+        return batch.script()
 
     def _apply(self, batch: NftBatch, address: str, change: SlotChange) -> None:
-        n = version_of(address)
-        self._ensure_chain(batch, n, change.size)
-        write_slots(batch, address, n, change, sizes=f"services{n}")
+        version = version_of(address)
+        self._ensure_chain(batch, version, change.size)
+        write_slots(batch, address, version, change, verdict_map=f"services{version}")
 
-    def _ensure_chain(self, batch: NftBatch, n: int, size: int) -> None:
+    def _ensure_chain(self, batch: NftBatch, version: int, size: int) -> None:
         """Add the chain for services with this many slots, if it is missing.
 
-        Chains are never deleted: there are only as many as services have had different sizes.
+        Chains are never deleted. There is only one for each slot count that has ever been used.
         """
-        if not size or (n, size) in self._sizes:
+        if not size or (version, size) in self._sizes:
             return
-        self._sizes.add((n, size))
-        proto, chain = _FAMILY[n][0], chain_of(n, size)
-        lookup = f"{proto} daddr . numgen random mod {size} map @slots{n}"
+        self._sizes.add((version, size))
+        proto, chain = _FAMILY[version][0], chain_name(version, size)
+        lookup = f"{proto} daddr . numgen random mod {size} map @slots{version}"
         batch.add_chain(chain, f"dnat {proto} to {lookup}")

@@ -1,16 +1,16 @@
 """The nftables table that counts TCP connections to selected targets, with their outcome.
 
-Each connection is counted once, on the node where it begins: containers' connections at the bridge
-of the network, the host's own on their way to local tasks. It does not matter whether a virtual
-address, a published port or a name led to the target. Unanswered connections are counted too.
+Each connection is counted once, on the client's node. Connections from containers are counted at
+the overlay's bridge, and connections from the host in its output hook. Counting happens after DNAT,
+so it covers VIPs, published ports and DNS round robin alike. Unanswered connections also count.
 
-Shape of the table, for each family (here 4):
+The table contains, for each IP version (shown for IPv4):
 
     targets4    addresses whose connections are counted
-    pending4    client . its port . target . port, of connections without an answer so far
+    pending4    client . port . target . port of connections that await a SYN-ACK or RST
     begun4 answered4 refused4    target . port, each with a counter
 
-A packet that neither begins, answers nor resets a connection costs one comparison.
+A packet without the SYN or RST flag costs only one comparison.
 """
 
 from __future__ import annotations
@@ -20,17 +20,22 @@ from typing import Final
 
 from api.addresses import version_of
 from api.types.connections import ConnectionCount
-from engine.core.networks.nft_batch import BRIDGE, NftBatch, delete_table_text, replace_table_text
+from engine.core.networks.nft_batch import (
+    BRIDGE,
+    NftBatch,
+    delete_table_script,
+    replace_table_script,
+)
 
 # Successive reads that must all miss an answer before a connection counts as unanswered.
-_READS: Final = 3
+_UNANSWERED_READS: Final = 3
 
 _FAMILY: Final = {4: ("ip", "ipv4_addr"), 6: ("ip6", "ipv6_addr")}
 _BEGUN, _ANSWERED, _REFUSED = "begun", "answered", "refused"
-# `pending` keeps a repeated SYN, or a repeated answer, from being counted twice. Its timeout is
-# longer than any client waits between two SYNs. The sets are small, so that `nft list ruleset`
-# stays quick while nothing answers.
-_OF_FAMILY: Final = """
+# `pending` prevents a retransmitted SYN or SYN-ACK from being counted twice. Its timeout exceeds
+# the longest SYN retransmission interval. The sets are small, so that `nft list ruleset` stays fast
+# even when no target responds.
+_PER_FAMILY_TEMPLATE: Final = """
 set targets{n} {{ type {kind}; }}
 set pending{n} {{
     type {kind} . inet_service . {kind} . inet_service
@@ -64,9 +69,9 @@ chain answers {
     ip6 daddr . tcp dport . ip6 saddr . tcp sport @pending6 goto end6
 }
 """
-# This priority is behind the source guard, which drops forged packets. Packets from a tunnel
+# This chain runs after the source filter, which drops spoofed packets. Packets from a tunnel
 # ("vx*") were counted by the sending node.
-_NETWORK: Final = """
+_NETWORK_CHAINS: Final = """
 chain arriving {{
     type filter hook prerouting priority 10; policy accept;
     @th,109,2 0 accept
@@ -75,8 +80,8 @@ chain arriving {{
     jump answers
 }}
 """
-# Answers are read before the host may translate their addresses, requests afterwards.
-_HOST: Final = """
+# Replies are matched before the host's NAT, and requests after it, so both have the task's address.
+_HOST_CHAINS: Final = """
 chain arriving {
     type filter hook prerouting priority -10; policy accept;
     @th,109,2 0 accept
@@ -100,14 +105,14 @@ Counters = Mapping[str, Mapping[Key, int]]
 class ConnectionTable:
     """The counting table of one network or of the host.
 
-    `rebuild` and `change` return transactions and assume that they succeed; after a failure, call
-    `rebuild`. Connections that begin at a network's `ignored_link` are not counted.
+    `rebuild` and `change` return nft scripts and record them as applied; if a script fails, call
+    `rebuild`. Connections from the interface `ignored_link` are not counted.
     """
 
     def __init__(self, name: str, *, is_host: bool, ignored_link: str = "") -> None:
         self.name = name
         ignored = f'iifname != "{ignored_link}"' if ignored_link else ""
-        self._chains = _HOST if is_host else _NETWORK.format(ignored=ignored)
+        self._chains = _HOST_CHAINS if is_host else _NETWORK_CHAINS.format(ignored=ignored)
         self._targets: dict[str, str] = {}
         self._all_targets: dict[str, str] = {}
         self._pending: list[dict[Key, int]] = []
@@ -125,16 +130,16 @@ class ConnectionTable:
         """
         self._targets, self._all_targets, self._pending = {}, {}, []
         parts = "".join(
-            _OF_FAMILY.format(n=n, ip=ip, kind=kind) for n, (ip, kind) in _FAMILY.items()
+            _PER_FAMILY_TEMPLATE.format(n=n, ip=ip, kind=kind) for n, (ip, kind) in _FAMILY.items()
         )
         content = f"{parts}{_CHAINS}{self._chains}"
-        return replace_table_text(self.name, content, self.change(targets), family=BRIDGE)
+        return replace_table_script(self.name, content, self.change(targets), family=BRIDGE)
 
     def change(self, targets: Mapping[str, str]) -> str:
         """Return the transaction that limits counting to these targets, "" for no change.
 
-        If an address passed from one member to another, its counters belong to the old member, so
-        the whole table is rebuilt.
+        If an address was reassigned to another member, the whole table is rebuilt to reset the
+        previous member's counters.
         """
         if any(
             self._all_targets.get(address, member) != member for address, member in targets.items()
@@ -147,17 +152,17 @@ class ConnectionTable:
             batch.add(f"targets{version_of(address)}", address)
         self._targets = dict(targets)
         self._all_targets |= targets
-        return batch.text()
+        return batch.script()
 
-    def removal(self) -> str:
+    def delete_table(self) -> str:
         """Return the transaction that deletes the table, whether it exists or not."""
-        return delete_table_text(self.name, BRIDGE)
+        return delete_table_script(self.name, BRIDGE)
 
     def read(self, counters: Counters) -> dict[Key, ConnectionCount]:
         """Return the counts by member and port. Call it every few seconds.
 
-        An answer may still be on its way, so a connection counts as unanswered only after several
-        reads without one.
+        A reply may still be in transit, so a connection counts as unanswered only after it has
+        been pending for `_UNANSWERED_READS` consecutive reads.
         """
         pending: dict[Key, int] = {}
         counts: dict[Key, ConnectionCount] = {}
@@ -167,15 +172,15 @@ class ConnectionTable:
                 refused = counters.get(f"{_REFUSED}{n}", {}).get(key, 0)
                 pending[key] = max(begun - answered - refused, 0)
                 counts[key] = ConnectionCount(begun, refused)
-        self._pending = [*self._pending[1 - _READS :], pending]
+        self._pending = [*self._pending[1 - _UNANSWERED_READS :], pending]
         total: dict[Key, ConnectionCount] = {}
         for (address, port), count in counts.items():
             if address in self._targets:
                 member_key = self._targets[address], port
-                missing = ConnectionCount(0, 0, self._unanswered((address, port)))
+                missing = ConnectionCount(0, 0, self._count_unanswered((address, port)))
                 total[member_key] = total.get(member_key, ConnectionCount()) + count + missing
         return total
 
-    def _unanswered(self, key: Key) -> int:
-        is_known = len(self._pending) == _READS
+    def _count_unanswered(self, key: Key) -> int:
+        is_known = len(self._pending) == _UNANSWERED_READS
         return min(counts.get(key, 0) for counts in self._pending) if is_known else 0

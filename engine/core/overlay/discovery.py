@@ -1,4 +1,4 @@
-"""Derive DNS entries, peers and balanced targets from an overlay network's members and services."""
+"""Service discovery: derive DNS entries, VXLAN peers and load-balancer targets on an overlay."""
 
 from __future__ import annotations
 
@@ -7,40 +7,40 @@ from collections.abc import Mapping
 from api.addresses import version_of
 from api.types.overlay import Member, OverlayService
 from engine.core.networks.dns import DnsEntry
-from engine.core.networks.link_names import mac_of_endpoint
+from engine.core.networks.link_names import derive_endpoint_mac
 from engine.core.overlay.overlay import OverlayPeer
 
 TASKS_PREFIX = "tasks."
 
 
-def peer_of(member: Member | None, node_id: str) -> OverlayPeer | None:
-    """Return the member as a peer of this node's tunnels; None for a member on this node itself."""
+def to_peer(member: Member | None, node_id: str) -> OverlayPeer | None:
+    """Convert a member to a VXLAN peer; return None if the member is on this node."""
     if member is None or member.node_id == node_id or not member.node_address:
         return None
-    return OverlayPeer(member.addresses, mac_of_endpoint(member.addresses), member.node_address)
+    return OverlayPeer(member.addresses, derive_endpoint_mac(member.addresses), member.node_address)
 
 
-def service_owner(service_id: str, member_id: str = "") -> str:
-    """Return the directory key for a service's names, or for one target's share of them."""
+def service_dns_key(service_id: str, member_id: str = "") -> str:
+    """Return the `DnsDirectory` key of a service's entry, or of one of its targets' entries."""
     return f"service/{service_id}/{member_id}" if member_id else f"service/{service_id}"
 
 
-def service_entries(
+def build_service_entries(
     service_id: str, service: OverlayService | None, members: Mapping[str, Member]
 ) -> dict[str, DnsEntry]:
     """Return the DNS entries of a service and its targets, by directory key."""
     if service is None:
         return {}
-    owner = service_owner(service_id)
+    owner = service_dns_key(service_id)
     entries = {}
     if service.addresses:
-        entries[owner] = entry_of(service.names, service.addresses)
+        entries[owner] = build_dns_entry(service.names, service.addresses)
     tasks_names = tuple(f"{TASKS_PREFIX}{name}" for name in service.names)
     names = tasks_names if service.addresses else (*tasks_names, *service.names)
     for member_id, weight in service.targets.items():
         member = members.get(member_id)
         if member is not None and weight > 0:
-            entries[service_owner(service_id, member_id)] = entry_of(
+            entries[service_dns_key(service_id, member_id)] = build_dns_entry(
                 names, member.addresses, is_main=False
             )
     return entries
@@ -49,7 +49,7 @@ def service_entries(
 def targets_by_address(
     service: OverlayService, members: Mapping[str, Member]
 ) -> dict[str, dict[str, int]]:
-    """Return the targets' addresses and weights for each virtual address, in its own IP family."""
+    """Map each VIP of a service to its targets' addresses in that IP family, with weights."""
     return {
         address: {
             target: weight
@@ -60,7 +60,7 @@ def targets_by_address(
     }
 
 
-def entry_of(
+def build_dns_entry(
     names: tuple[str, ...], addresses: tuple[str, ...], *, is_main: bool = True
 ) -> DnsEntry:
     """Return a DNS entry with these names and the first address of each family."""

@@ -1,12 +1,12 @@
 """Encrypted overlay networks: the IPsec ESP associations between this node and its peers.
 
-Packets of encrypted networks' tunnels are encrypted from node to node, in transport mode, with
-AES-256-GCM. Each direction between two nodes has its own keys, derived from the managers' key and
-both addresses, so that no two associations share a nonce. The same derivation gives the index
-(SPI), so an index that exists in the kernel proves that its key is right.
+The VXLAN packets of encrypted networks are encrypted between nodes with AES-256-GCM in transport
+mode. Each direction between two nodes has its own key, derived from the managers' key and both
+addresses, so no two associations can reuse a nonce. The SPI comes from the same derivation, so an
+XFRM state with the expected SPI is known to have the right key.
 
-    states    (from, to, SPI) -> key     for receiving: every key; for sending: the current one
-    policies  (from, to, UDP port) -> SPI    the state that marked packets must use
+    states    (from, to, SPI) -> key     inbound: one per key; outbound: the current key only
+    policies  (from, to, UDP port) -> SPI    selects the state for marked packets
 
 Marked packets without a policy are dropped, and so are packets that arrive unencrypted.
 """
@@ -22,17 +22,17 @@ from typing import TypeAlias
 
 from api.addresses import version_of
 from api.types.overlay import OverlayKey
-from engine.core.networks.nft_batch import replace_table_text
+from engine.core.networks.nft_batch import replace_table_script
 
 REQUEST_ID = 0x5CE9
-"""Marks our own states and policies among those of other programs."""
+"""The XFRM reqid that distinguishes our states and policies from those of other programs."""
 MARK = 0x1000
 """The packet mark bit that our policies match."""
 OVERHEAD_BYTES = 34
-"""Bytes that ESP adds: header, IV, trailer without padding, and a 16-byte check value."""
+"""Bytes that ESP adds: header, IV, trailer without padding, and a 16-byte ICV."""
 
 REKEY_PACKETS = 1 << 31
-"""Packets sent with one state after which a new key is due: half of its sequence numbers."""
+"""Rotate the key after a state has sent this many packets: half of the sequence number space."""
 
 _AES_BYTES, _SALT_BYTES, _SPI_BYTES = 32, 4, 4
 # RFC 4303: 0 to 255 are reserved.
@@ -44,7 +44,7 @@ Path: TypeAlias = tuple[str, str, int]
 
 @dataclass(frozen=True, slots=True)
 class Associations:
-    """States and policies, desired or present in the kernel.
+    """A set of XFRM states and policies, either desired or read from the kernel.
 
     Keys of states have the form of RFC 4106, with the salt last.
     """
@@ -87,13 +87,13 @@ def derive_associations(paths: Iterable[Path], keys: Iterable[OverlayKey]) -> As
             if (local, spi) not in inbound:
                 inbound.add((local, spi))
                 states[peer, local, spi] = secret
-        spi, secret = _derive(sending_key(newest_first), local, peer)
+        spi, secret = _derive(select_sending_key(newest_first), local, peer)
         states[local, peer, spi] = secret
         policies[local, peer, port] = spi
     return Associations(states, policies)
 
 
-def sending_key(newest_first: list[OverlayKey]) -> OverlayKey:
+def select_sending_key(newest_first: list[OverlayKey]) -> OverlayKey:
     """Return the second newest key: some nodes may not have received the newest one yet."""
     return newest_first[1] if len(newest_first) > 1 else newest_first[0]
 
@@ -110,16 +110,16 @@ def difference(present: Associations, desired: Associations) -> AssociationsChan
     )
 
 
-def guard_text(table: str, vnis: Iterable[int], ports: Iterable[int]) -> str:
-    """Return the transaction that lets packets of these tunnels pass only if they are encrypted.
+def encryption_filter_script(table: str, vnis: Iterable[int], ports: Iterable[int]) -> str:
+    """Return the nft script that drops unencrypted packets of these VXLAN tunnels.
 
-    Shape of the table, in the order in which a packet passes it:
+    The chains, in the order in which a packet traverses them:
 
-        sending   marks the kernel's tunnel packets, so that they match their policy; drops packets
-                  of this form that a program sends
+        sending   marks the kernel's tunnel packets, so that they match their policy; drops VXLAN
+                  packets that are sent from a userspace socket
         leaving   drops packets without a policy, and ICMP errors about tunnel packets: a node that
                   lacks the tunnel would quote decrypted data in them
-        arriving  drops packets that did not arrive by one of our associations
+        arriving  drops packets that were not decrypted by one of our associations
     """
     packets = f"udp dport {{ {_join(ports)} }} @th,96,24 @vnis"
     content = f"""
@@ -144,7 +144,7 @@ chain arriving {{
     {packets} jump arrived
 }}
 """
-    return replace_table_text(table, content)
+    return replace_table_script(table, content)
 
 
 def _derive(key: OverlayKey, source: str, target: str) -> tuple[int, bytes]:

@@ -1,21 +1,22 @@
-"""The nftables tables that balance published ports, on the host and in the ingress sandbox.
+"""The routing mesh's nftables tables for published ports, on the host and in the ingress sandbox.
 
-Shape of both tables, for each family (here 4):
+Each target has as many slots (map entries) as its weight, and a connection picks a random slot.
+Both tables contain, for each IP version (shown for IPv4):
 
     ports4    protocol . port -> goto of<n>v4; n is the port's number of slots
     of<n>v4   dnat to the target of (protocol, port, random number below n)
     slots4    (protocol, port, number) -> address . port
-    known     protocol . port of every published port; packets that no target took are refused,
-              so that they leave no tracking entry that would catch later datagrams
+    known     protocol . port of every published port; untranslated packets are rejected, so that
+              they leave no conntrack entry that would make later datagrams bypass DNAT
 
 On the host, the targets are the node's own tasks, at their addresses on `docker_gwbridge`,
-so that they see their clients' addresses. One more target, the ingress sandbox, stands for the
-tasks of all other nodes. In the sandbox, the targets are these other tasks at their addresses on
-the ingress network, reached from the sandbox's own address.
+so that they see their clients' addresses. The ingress sandbox is an additional target that
+represents the tasks on all other nodes. In the sandbox, the targets are these remote tasks at their
+addresses on the ingress network, and connections to them are masqueraded.
 
-Nothing translates between IPv4 and IPv6: a port answers in the families of its targets. Packets of
-a stream without a tracking entry are left to the host or sandbox, which refuses them: their target
-is gone, and no other target knows the stream.
+There is no NAT between IPv4 and IPv6, so a port is only served in the IP versions of its targets.
+Mid-connection TCP packets without a conntrack entry are delivered locally and reset, because their
+target was removed and no other target knows the connection.
 """
 
 from __future__ import annotations
@@ -23,8 +24,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from api.addresses import version_of
-from engine.core.networks.nft_batch import NftBatch, delete_table_text, replace_table_text
-from engine.core.overlay.slots import SlotChange, Slots, chain_of, write_slots
+from engine.core.networks.nft_batch import NftBatch, delete_table_script, replace_table_script
+from engine.core.overlay.slots import SlotChange, Slots, chain_name, write_slots
 
 Port = tuple[str, int]
 """Protocol and port number."""
@@ -84,52 +85,54 @@ chain postrouting {
 
 
 class MeshTable:
-    """One of the two tables. Methods return the transaction for a change, "" for none.
+    """The host's or the sandbox's table. Methods return an nft script, or "" for no change.
 
-    The object assumes that the transaction succeeds; if it fails, call `rebuild`. The table is
-    created with more chains than it needs, since libnftables 1.0.6 refuses to add a rule that looks
-    up ports in an existing map.
+    Each change is recorded as applied; if its script fails, call `rebuild`. Spare chains are
+    created in advance, because libnftables 1.0.6 refuses to add a rule that looks up ports in an
+    existing map.
     """
 
     def __init__(self, table: str, *, is_host: bool) -> None:
         self._table = table
         self._chains = _HOST if is_host else _SANDBOX
         self._slots: dict[Port, dict[int, Slots]] = {}
-        self._largest = _MIN_CHAINS
+        self._max_slots = _MIN_CHAINS
 
     def rebuild(self, published: Published) -> str:
         """Return the transaction that replaces the whole table."""
-        self._slots, self._largest = {}, _MIN_CHAINS
+        self._slots, self._max_slots = {}, _MIN_CHAINS
         self.change(published)
         return self._replace_table()
 
-    def change(self, published: Published, gone: Iterable[Port] = ()) -> str:
-        """Return the transaction that sets these ports' targets and unpublishes those in `gone`."""
+    def change(self, published: Published, removed: Iterable[Port] = ()) -> str:
+        """Return the script that updates the `published` ports and deletes the `removed` ports."""
         batch = NftBatch(self._table)
-        for port in gone:
+        for port in removed:
             if port in self._slots:
                 batch.delete("known", _key(port))
-            for n, slots in self._slots.pop(port, {}).items():
-                write_slots(batch, _key(port), n, slots.change({}), sizes=f"ports{n}")
-        largest = self._largest
+            for version, slots in self._slots.pop(port, {}).items():
+                write_slots(
+                    batch, _key(port), version, slots.change({}), verdict_map=f"ports{version}"
+                )
+        max_slots_before = self._max_slots
         for port, targets in published.items():
             if port not in self._slots:
-                self._slots[port] = {n: Slots() for n in _FAMILIES}
+                self._slots[port] = {version: Slots() for version in _FAMILIES}
                 batch.add("known", _key(port))
-            by_version: dict[int, dict[str, int]] = {n: {} for n in _FAMILIES}
+            by_version: dict[int, dict[str, int]] = {version: {} for version in _FAMILIES}
             for target, weight in targets.items():
                 by_version[version_of(target)][target] = weight
-            for n, slots in self._slots[port].items():
-                change = slots.change(by_version[n])
-                write_slots(batch, _key(port), n, change, sizes=f"ports{n}")
-                while self._largest < change.size:
-                    self._largest *= 2
-        return batch.text() if largest == self._largest else self._replace_table()
+            for version, slots in self._slots[port].items():
+                change = slots.change(by_version[version])
+                write_slots(batch, _key(port), version, change, verdict_map=f"ports{version}")
+                while self._max_slots < change.size:
+                    self._max_slots *= 2
+        return batch.script() if max_slots_before == self._max_slots else self._replace_table()
 
-    def removal(self) -> str:
+    def delete_table(self) -> str:
         """Return the transaction that deletes the table, whether it exists or not."""
         self._slots = {}
-        return delete_table_text(self._table)
+        return delete_table_script(self._table)
 
     def targets(self, port: Port) -> set[str]:
         """Return the targets of a published port, of both families."""
@@ -143,9 +146,9 @@ class MeshTable:
     def _replace_table(self) -> str:
         """Return the transaction that replaces the table, with the current slots."""
         maps = "".join(_MAPS.format(n=n, proto=proto) for n, proto in _FAMILIES.items())
-        sizes = range(1, self._largest + 1)
+        sizes = range(1, self._max_slots + 1)
         chains = "".join(
-            _SIZE_CHAIN.format(n=n, size=size, proto=proto, chain=chain_of(n, size))
+            _SIZE_CHAIN.format(n=n, size=size, proto=proto, chain=chain_name(n, size))
             for n, proto in _FAMILIES.items()
             for size in sizes
         )
@@ -155,9 +158,9 @@ class MeshTable:
             for n, slots in by_family.items():
                 written = dict(enumerate(slots.targets))
                 change = SlotChange(size_before=0, size=len(written), written=written)
-                write_slots(batch, _key(port), n, change, sizes=f"ports{n}")
+                write_slots(batch, _key(port), n, change, verdict_map=f"ports{n}")
         content = f"{maps}{chains}{_PUBLISHED}{self._chains}"
-        return replace_table_text(self._table, content, batch.text())
+        return replace_table_script(self._table, content, batch.script())
 
 
 def _key(port: Port) -> str:

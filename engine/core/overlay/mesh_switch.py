@@ -1,8 +1,8 @@
 """Switch a published port to other tasks atomically, although two tables must change.
 
-No transaction spans the host's table and the ingress sandbox's. Between the two, clients would
-reach both old and new tasks, or a sandbox without targets. So the host first sends all clients one
-way: to its own new tasks, or to the sandbox if it has none.
+No nftables transaction can span both the host's table and the ingress sandbox's. Between the two
+updates, clients could reach a mix of old and new tasks, or a sandbox without targets. Therefore,
+the host temporarily sends all clients to its new local tasks, or to the sandbox if it has none.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ def interim_targets(
     sandbox_targets: Published,
     sandbox_addresses: Collection[str],
 ) -> Published:
-    """Return the host's targets while the sandbox's table changes, for the ports that need any.
+    """Return the host's temporary targets for ports whose tasks are being replaced.
 
-    here, there:  the desired targets of the host and of the sandbox.
+    `host_targets` and `sandbox_targets` are the final targets of the two tables.
     """
     interim = {}
     for port, desired in host_targets.items():

@@ -1,11 +1,10 @@
-"""The kernel tables of overlay networks: neighbours, and the node behind each MAC address.
+"""The neighbour (ARP/NDP) and forwarding (FDB) entries of an overlay network's VXLAN devices.
 
-The tables are complete, so the kernel never learns or floods: it sends a frame to the node that the
-managers named, or drops it. Endpoints on this node are not in the tables; they are ports of its
-bridge.
+The managers supply all entries, so the kernel never learns or floods: it sends a frame to the node
+in the FDB entry, or drops it. Local endpoints have no entries, since they are ports of the bridge.
 
-    neighbours   (vni, address) -> mac    answered by the tunnel (ARP, neighbour discovery)
-    forwarding   (vni, mac) -> node       where the tunnel sends the frame
+    neighbours   (vni, address) -> mac    the VXLAN device answers ARP and NDP as a proxy
+    forwarding   (vni, mac) -> node       the remote tunnel endpoint (VTEP) for the frame
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ from engine.core.overlay.esp import OVERHEAD_BYTES as ESP_BYTES
 ENCRYPTED = "encrypted"
 OVERHEAD_BYTES = 50
 """Bytes that a tunnel adds to a packet: inner Ethernet, IPv4, UDP and VXLAN headers."""
-_IPV6_MORE_BYTES = 20
+_IPV6_EXTRA_BYTES = 20
 _ETHERNET_MTU = 1500
 
 Key: TypeAlias = tuple[int, str]
@@ -33,7 +32,7 @@ Table: TypeAlias = Mapping[Key, str]
 
 
 class EncryptionUnavailable(Unsupported):
-    """The node cannot encrypt, and sends nothing unencrypted instead."""
+    """The node cannot set up IPsec. It never falls back to unencrypted traffic."""
 
     def __init__(self, network: str, reason: str) -> None:
         super().__init__(
@@ -43,7 +42,7 @@ class EncryptionUnavailable(Unsupported):
 
 
 class TunnelTaken(Conflict):
-    """A VXLAN device of another program uses the id; the kernel would send frames to only one."""
+    """Another program's VXLAN device already uses the same VNI and UDP port."""
 
     def __init__(self, vni: int, port: int) -> None:
         super().__init__(
@@ -65,11 +64,11 @@ class TunnelPortTaken(Conflict):
 
 
 def default_mtu(node: str, *, is_encrypted: bool) -> int:
-    """Return the MTU for containers' links with which tunnel packets fit into 1500 bytes.
+    """Return the container MTU at which encapsulated packets fit into 1500 bytes.
 
     `node` is the address that the tunnels send from.
     """
-    outer = OVERHEAD_BYTES + (_IPV6_MORE_BYTES if version_of(node) == 6 else 0)
+    outer = OVERHEAD_BYTES + (_IPV6_EXTRA_BYTES if version_of(node) == 6 else 0)
     return _ETHERNET_MTU - outer - (ESP_BYTES if is_encrypted else 0)
 
 
@@ -81,7 +80,7 @@ class VxlanTunnel(Struct, frozen=True):
 
 
 class OverlayPeer(Struct, frozen=True):
-    """An endpoint on another node. The first of its bare addresses decides its tunnel."""
+    """An endpoint on another node. The subnet of its first address selects the tunnel."""
 
     addresses: tuple[str, ...]
     mac: str
@@ -117,8 +116,8 @@ class TablesChange:
 def difference(present: KernelTables, desired: KernelTables) -> TablesChange:
     """Return the changes that turn `present` into `desired`."""
     return TablesChange(
-        neighbours=_missing(present.neighbours, desired.neighbours),
-        forwarding=_missing(present.forwarding, desired.forwarding),
+        neighbours=_changed_entries(present.neighbours, desired.neighbours),
+        forwarding=_changed_entries(present.forwarding, desired.forwarding),
         removed_neighbours=tuple(
             key for key in present.neighbours if key not in desired.neighbours
         ),
@@ -131,8 +130,8 @@ def difference(present: KernelTables, desired: KernelTables) -> TablesChange:
 class PeerTable:
     """The peers of one network, by endpoint id.
 
-    Two peers may claim one address for a moment. The last one gets it; when it leaves, the address
-    returns to the other one.
+    Two peers may briefly claim the same address. The most recent claim wins; if that peer is
+    removed, the address reverts to the earlier peer.
     """
 
     def __init__(self, tunnels: Iterable[VxlanTunnel]) -> None:
@@ -152,7 +151,7 @@ class PeerTable:
         return self._select(self._neighbours, self._forwarding)
 
     def change(self, peers: Mapping[str, OverlayPeer | None]) -> TablesChange:
-        """Set peers, remove the ids that map to None, and return the change for the kernel.
+        """Add or update peers (None removes a peer), and return the changes to the kernel tables.
 
         The cost depends on the change only. Peers outside the network's subnets are ignored.
         """
@@ -199,14 +198,22 @@ class PeerTable:
 
     def _select(self, neighbours: Iterable[Key], forwarding: Iterable[Key]) -> KernelTables:
         return KernelTables(
-            {key: _last(self._neighbours[key]) for key in neighbours if key in self._neighbours},
-            {key: _last(self._forwarding[key]) for key in forwarding if key in self._forwarding},
+            {
+                key: _last_value(self._neighbours[key])
+                for key in neighbours
+                if key in self._neighbours
+            },
+            {
+                key: _last_value(self._forwarding[key])
+                for key in forwarding
+                if key in self._forwarding
+            },
         )
 
 
-def _missing(present: Table, desired: Table) -> Table:
+def _changed_entries(present: Table, desired: Table) -> Table:
     return {key: value for key, value in desired.items() if present.get(key) != value}
 
 
-def _last(owners: Mapping[str, str]) -> str:
+def _last_value(owners: Mapping[str, str]) -> str:
     return next(reversed(list(owners.values())))

@@ -1,7 +1,7 @@
-"""Numbered slots for the targets of an address: each new connection takes a random slot.
+"""Weighted load balancing with slots: numbered nftables map entries that each hold one target.
 
-A target has as many slots as its weight. Slots move only to close a gap, so the cost of a change
-does not depend on the number of targets.
+A target has as many slots as its weight, and each new connection picks a random slot. Slots are
+renumbered only to fill a gap, so the cost of a change does not depend on the number of targets.
 """
 
 from __future__ import annotations
@@ -25,31 +25,33 @@ class SlotChange:
         return bool(self.written or self.cleared)
 
 
-def write_slots(batch: NftBatch, key: str, n: int, change: SlotChange, *, sizes: str) -> None:
-    """Add a change of slots for IP version `n` to a batch.
+def write_slots(
+    batch: NftBatch, key: str, version: int, change: SlotChange, *, verdict_map: str
+) -> None:
+    """Add the nftables commands for a slot change to a batch.
 
-    `key` identifies the address in the table's maps. The map `sizes` leads to the chain for the
-    number of slots, the map slots4 or slots6 to each slot's target.
+    `key` is the VIP or published port in the table's maps. `verdict_map` maps the key to the chain
+    for its slot count, and the map slots4 or slots6 holds the target of each slot.
     """
     if change.size != change.size_before:
         if change.size_before:
-            batch.delete(sizes, key)
+            batch.delete(verdict_map, key)
         if change.size:
-            batch.add(sizes, f"{key} : goto {chain_of(n, change.size)}")
+            batch.add(verdict_map, f"{key} : goto {chain_name(version, change.size)}")
     rewritten = (number for number in change.written if number < change.size_before)
     for number in (*change.cleared, *rewritten):
-        batch.delete(f"slots{n}", f"{key} . {number}")
+        batch.delete(f"slots{version}", f"{key} . {number}")
     for number, target in change.written.items():
-        batch.add(f"slots{n}", f"{key} . {number} : {target}")
+        batch.add(f"slots{version}", f"{key} . {number} : {target}")
 
 
-def chain_of(n: int, size: int) -> str:
-    """Return the name of the chain that chooses among `size` slots, for IP version `n`."""
-    return f"of{size}v{n}"
+def chain_name(version: int, size: int) -> str:
+    """Return the name of the chain that picks one of `size` slots at random."""
+    return f"of{size}v{version}"
 
 
 class Slots:
-    """The slots of one address, numbered from 0 without gaps."""
+    """The slots of one VIP or published port, numbered from 0 without gaps."""
 
     def __init__(self) -> None:
         self._targets: list[str] = []
@@ -99,7 +101,10 @@ class Slots:
         )
 
     def _free_surplus(self, weights: Mapping[str, int], previous: dict[int, str]) -> list[int]:
-        """Take surplus slots from targets; record each slot's former target in `previous`."""
+        """Free and return the slots that exceed each target's new weight.
+
+        The former target of each freed slot is recorded in `previous`.
+        """
         free = []
         for target, weight in weights.items():
             numbers = self._numbers.get(target, set())

@@ -1,17 +1,17 @@
-"""The nftables table that drops packets with a forged source address at an overlay's bridge.
+"""The nftables table that drops packets with a spoofed source address at an overlay's bridge.
 
 The managers assign each container's addresses. If a container sends from another container's
-address, or claims it by ARP or neighbour discovery, the packet stops at its link, so it cannot
-steal traffic on any node. Packets from a tunnel were checked by the sending node.
+address, or claims it by ARP or neighbour discovery, the packet is dropped at its veth, so it cannot
+hijack traffic on any node. Packets from a tunnel were checked by the sending node.
 
-A container may forward packets from outside the network's subnets: it can be a router.
+Source addresses outside the network's subnets are allowed, so that a container can be a router.
 
-Shape of the table:
+The table's sets:
 
     own4, own6   link . MAC . address    permitted sources; own6 includes the link-local address
     claims6      link . address          permitted neighbour advertisements, as a number
 
-The bridge carries IPv4, IPv6 and ARP only. Tagged frames are judged by their content.
+The bridge carries IPv4, IPv6 and ARP only. VLAN-tagged frames are filtered by their payload.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from ipaddress import IPv6Address, ip_address
 from msgspec import Struct
 
 from api.addresses import version_of
-from engine.core.networks.nft_batch import BRIDGE, NftBatch, replace_table_text
+from engine.core.networks.nft_batch import BRIDGE, NftBatch, replace_table_script
 from engine.core.overlay.difference_lines import difference_lines
 
 TABLE = "skep-sources"
@@ -59,16 +59,16 @@ _ACCEPT_EXCEPT = {
 
 
 class PermittedSource(Struct, frozen=True):
-    """A container's MAC address and bare IP addresses on a network."""
+    """A container's MAC address and IP addresses (without prefix length) on a network."""
 
     mac: str
     addresses: tuple[str, ...]
 
 
-class SourceGuard:
-    """The table of one network. Methods return the transaction for a change, "" for none.
+class SourceFilter:
+    """The table of one network. Methods return an nft script, or "" if nothing changes.
 
-    The object assumes that the transaction succeeds; if it fails, call `rebuild`.
+    Each change is recorded as applied. If its script fails, call `rebuild`.
     """
 
     def __init__(self, subnets: Iterable[str]) -> None:
@@ -80,10 +80,10 @@ class SourceGuard:
         """Return the transaction that replaces the whole table."""
         self._elements, self._sources = {}, {}
         content = _CONTENT.format(others="\n    ".join(self._foreign_source_rules()))
-        return replace_table_text(TABLE, content, self.change(sources), family=BRIDGE)
+        return replace_table_script(TABLE, content, self.change(sources), family=BRIDGE)
 
     def change(self, sources: Mapping[str, PermittedSource]) -> str:
-        """Return the transaction that permits exactly these sources, by link."""
+        """Return the script that sets the permitted sources, which are keyed by veth name."""
         batch = NftBatch(TABLE, BRIDGE)
         for link, source in list(self._sources.items()):
             if sources.get(link) != source:
@@ -93,19 +93,19 @@ class SourceGuard:
         for link, source in sources.items():
             if link not in self._sources:
                 self._sources[link] = source
-                self._elements[link] = list(_elements(link, source))
+                self._elements[link] = list(_build_elements(link, source))
                 for set_name, element in self._elements[link]:
                     batch.add(set_name, element)
-        return batch.text()
+        return batch.script()
 
-    def differences(self, present: Iterable[str]) -> list[str]:
+    def diff(self, present: Iterable[str]) -> list[str]:
         """Return a line for each missing or unexpected element.
 
         `present` has the elements as nft prints them, each prefixed with its set's name.
         """
-        actual = {_canonical(line) for line in present}
+        actual = {_canonicalize(line) for line in present}
         desired = {
-            _canonical(f"{set_name} {element}")
+            _canonicalize(f"{set_name} {element}")
             for elements in self._elements.values()
             for set_name, element in elements
         }
@@ -125,7 +125,7 @@ class SourceGuard:
                 yield accept_except.format(", ".join(subnets)) if subnets else accept_all
 
 
-def _canonical(element: str) -> str:
+def _canonicalize(element: str) -> str:
     """Return an element in readable form, independent of nft's spelling of names and numbers."""
     *front, last = element.replace('"', "").split(" . ")
     if element.startswith("claims6"):
@@ -133,19 +133,19 @@ def _canonical(element: str) -> str:
     return " . ".join([*front, last])
 
 
-def link_local_of(mac: str) -> str:
+def derive_link_local(mac: str) -> str:
     """Return the link-local IPv6 address for a MAC address (RFC 4291, modified EUI-64)."""
     raw = bytes.fromhex(mac.replace(":", ""))
     interface_id = bytes([raw[0] ^ 2]) + raw[1:3] + b"\xff\xfe" + raw[3:]
     return str(IPv6Address(b"\xfe\x80" + bytes(6) + interface_id))
 
 
-def _elements(link: str, source: PermittedSource) -> Iterable[tuple[str, str]]:
+def _build_elements(link: str, source: PermittedSource) -> Iterable[tuple[str, str]]:
     name = f'"{link}"'
     for address in source.addresses:
         if version_of(address) == 4:
             yield "own4", f"{name} . {source.mac} . {address}"
     ipv6_addresses = [address for address in source.addresses if version_of(address) == 6]
-    for address in [*ipv6_addresses, link_local_of(source.mac)] if ipv6_addresses else []:
+    for address in [*ipv6_addresses, derive_link_local(source.mac)] if ipv6_addresses else []:
         yield "own6", f"{name} . {source.mac} . {address}"
         yield "claims6", f"{name} . {int(ip_address(address)):#034x}"

@@ -1,47 +1,49 @@
-"""Detect stuck TCP flows, sparing flows whose reply may still be in transit."""
+"""Detect TCP flows whose target has stopped responding, allowing for replies in transit."""
 
 from __future__ import annotations
 
-# An answer to a SYN takes less time than this.
-_UNANSWERED_S = 0.8
-# TCP retransmits at growing intervals: after this much silence it has tried at least four times.
-_SILENT_S = 3
-_SUSPECTED_S = 60.0
+# A healthy target answers a SYN within this time.
+_SYN_TIMEOUT_S = 0.8
+# With exponential backoff, TCP has sent unacknowledged data at least four times by then.
+_ACK_TIMEOUT_S = 3
+_SUSPECT_TTL_S = 60.0
 
 
-class Suspects:
-    """Streams of one namespace that may be stuck, by key, with the time of the first suspicion."""
+class StuckFlowDetector:
+    """Tracks the possibly stuck TCP flows of one namespace, and when each was first seen."""
 
     def __init__(self) -> None:
         self._since_s: dict[bytes, float] = {}
 
     def __bool__(self) -> bool:
-        """Return whether any stream needs another check."""
+        """Return whether any flow is suspected and needs another check."""
         return bool(self._since_s)
 
     def is_stuck(
         self, key: bytes, *, is_answered: bool, unacked_s: int | None, now_s: float
     ) -> bool:
-        """Return whether a stream's target has stopped answering.
+        """Return whether a flow's target has stopped responding.
 
-        The first time, a stream without an answer only becomes a suspect. `unacked_s` is the
-        silence since the last packet of a stream with unacknowledged data, None if all data was
-        acknowledged.
+        An unanswered SYN only counts as stuck on a later call, after `_SYN_TIMEOUT_S`. `unacked_s`
+        is the time since the last packet of a flow with unacknowledged data, or None if all data
+        was acknowledged.
         """
         if is_answered and unacked_s is None:
             self.clear(key)
             return False
         since_s = self._since_s.setdefault(key, now_s)
         if unacked_s is not None:
-            return unacked_s >= _SILENT_S
-        return now_s - since_s > _UNANSWERED_S
+            return unacked_s >= _ACK_TIMEOUT_S
+        return now_s - since_s > _SYN_TIMEOUT_S
 
     def clear(self, key: bytes) -> None:
-        """Stop suspecting a stream, if it was suspected."""
+        """Stop tracking a flow."""
         self._since_s.pop(key, None)
 
-    def forget_old(self, now_s: float) -> None:
-        """Drop streams that have been suspected for a long time: they closed unnoticed."""
+    def expire(self, now_s: float) -> None:
+        """Stop tracking flows older than `_SUSPECT_TTL_S`, which are assumed to have closed."""
         self._since_s = {
-            key: since_s for key, since_s in self._since_s.items() if now_s - since_s < _SUSPECTED_S
+            key: since_s
+            for key, since_s in self._since_s.items()
+            if now_s - since_s < _SUSPECT_TTL_S
         }

@@ -1,12 +1,12 @@
-"""The nftables table that decides which hosts may send into this node's tunnels.
+"""The nftables table that restricts which hosts may send VXLAN packets to this node.
 
-VXLAN has no authentication: any host that knows a tunnel's id could send frames into the network.
+VXLAN has no authentication: any host that knows a VNI could inject frames into the network.
 So the table accepts tunnel packets only from nodes with members on the network.
 
 Tunnel packets are exempt from connection tracking. Each inner connection has its own UDP source
 port, so tracking would add two entries per connection and could fill the host's table.
 
-Shape of the table:
+The table's sets:
 
     tunnels    UDP port . VXLAN id             this node's tunnels; other tunnels are not touched
     senders4   UDP port . VXLAN id . address   permitted senders; senders6 over IPv6
@@ -18,7 +18,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable
 
 from api.addresses import version_of
-from engine.core.networks.nft_batch import NftBatch, delete_table_text, replace_table_text
+from engine.core.networks.nft_batch import NftBatch, delete_table_script, replace_table_script
 
 # The 24-bit id follows the UDP header and the first word of the VXLAN header (RFC 7348).
 _VNI = "@th,96,24"
@@ -47,28 +47,28 @@ _Element = tuple[str, str]
 """A set's name and an element of it."""
 
 
-class TunnelGuard:
-    """The table of this node. Methods return the transaction for a change, "" for none.
+class TunnelFilter:
+    """The table of this node. Methods return an nft script, or "" if nothing changes.
 
-    The object assumes that the transaction succeeds; if it fails, call `rebuild`.
+    Each change is recorded as applied. If its script fails, call `rebuild`.
     """
 
     def __init__(self, table: str) -> None:
         self.table = table
-        self._guarded: dict[str, frozenset[_Element]] = {}
-        self._counts: Counter[_Element] = Counter()
+        self._by_network: dict[str, frozenset[_Element]] = {}
+        self._refcounts: Counter[_Element] = Counter()
 
     def rebuild(self) -> str:
         """Return the transaction that replaces the whole table."""
         batch = NftBatch(self.table)
-        for set_name, element in sorted(self._counts):
+        for set_name, element in sorted(self._refcounts):
             batch.add(set_name, element)
-        return replace_table_text(self.table, _CONTENT, batch.text())
+        return replace_table_script(self.table, _CONTENT, batch.script())
 
     def change(
         self, network_id: str, port: int, vnis: Iterable[int], nodes: Collection[str]
     ) -> str:
-        """Return the transaction that lets exactly these nodes send into a network's tunnels."""
+        """Return the script that accepts a network's VXLAN traffic only from these nodes."""
         tunnels = [f"{port} . {vni}" for vni in vnis]
         desired = {("tunnels", tunnel) for tunnel in tunnels} | {
             (f"senders{version_of(node)}", f"{tunnel} . {node}")
@@ -77,41 +77,41 @@ class TunnelGuard:
         }
         return self._replace(network_id, frozenset(desired))
 
-    def release(self, network_id: str) -> str:
-        """Return the transaction that removes a network, if it is guarded."""
+    def remove_network(self, network_id: str) -> str:
+        """Return the script that removes a network's elements, if it has any."""
         return self._replace(network_id, frozenset())
 
-    def removal(self) -> str:
+    def delete_table(self) -> str:
         """Return the transaction that deletes the table, whether it exists or not."""
-        return delete_table_text(self.table)
+        return delete_table_script(self.table)
 
     @property
     def elements(self) -> set[str]:
         """All elements, each prefixed with its set's name."""
-        return {f"{set_name} {element}" for set_name, element in self._counts}
+        return {f"{set_name} {element}" for set_name, element in self._refcounts}
 
     @property
     def is_empty(self) -> bool:
-        """Whether no network is guarded."""
-        return not self._guarded
+        """Whether the filter contains no network."""
+        return not self._by_network
 
     def _replace(self, network_id: str, desired: frozenset[_Element]) -> str:
         """Replace a network's elements.
 
-        Two networks may share a VXLAN id while one of them closes, so the elements' uses are
-        counted.
+        Elements are reference-counted, because two networks may share a VXLAN id while one of them
+        is being removed.
         """
-        before = self._guarded.pop(network_id, frozenset())
+        before = self._by_network.pop(network_id, frozenset())
         if desired:
-            self._guarded[network_id] = desired
+            self._by_network[network_id] = desired
         batch = NftBatch(self.table)
         for element in sorted(desired - before):
-            self._counts[element] += 1
-            if self._counts[element] == 1:
+            self._refcounts[element] += 1
+            if self._refcounts[element] == 1:
                 batch.add(*element)
         for element in sorted(before - desired):
-            self._counts[element] -= 1
-            if not self._counts[element]:
-                del self._counts[element]
+            self._refcounts[element] -= 1
+            if not self._refcounts[element]:
+                del self._refcounts[element]
                 batch.delete(*element)
-        return batch.text()
+        return batch.script()

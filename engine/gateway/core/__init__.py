@@ -1,1 +1,1 @@
-"""Decisions of the gateway on a node, free of I/O."""
+"""Pure logic of the node's HTTP gateway, without I/O."""

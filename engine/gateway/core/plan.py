@@ -1,4 +1,4 @@
-"""Derive the proxy's routes, and the addresses that lead to them, from overlay services."""
+"""Derive the proxy's routes, with their VIPs and published ports, from overlay services."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Addresses = Mapping[str, tuple[str, ...]]
 
 
 class GatewayEndpoint(Struct, frozen=True, kw_only=True):
-    """The gateway on one network: its `addresses` there, and on `docker_gwbridge`."""
+    """The gateway's `addresses` on one overlay network, and its IPs on `docker_gwbridge`."""
 
     network_id: str
     node_id: str
@@ -27,7 +27,7 @@ class GatewayEndpoint(Struct, frozen=True, kw_only=True):
 
 
 class RoutePlan(Struct, frozen=True, kw_only=True):
-    """A route, and the virtual addresses and published ports that lead to it."""
+    """A proxy route, with the VIPs and published ports that are redirected to it."""
 
     network_id: str
     route: ProxyRoute
@@ -35,7 +35,7 @@ class RoutePlan(Struct, frozen=True, kw_only=True):
     published_ports: tuple[int, ...] = ()
 
 
-def addresses_after(before: Addresses, update: OverlayUpdate, node_id: str) -> Addresses:
+def update_addresses(before: Addresses, update: OverlayUpdate, node_id: str) -> Addresses:
     """Return the addresses that the managers assign to a node's gateway after an update."""
     own_id = gateway_id(node_id)
     after = {} if update.is_complete else dict(before)
@@ -48,26 +48,27 @@ def addresses_after(before: Addresses, update: OverlayUpdate, node_id: str) -> A
     return after
 
 
-def plans_of(
-    attachment: GatewayEndpoint,
+def build_route_plans(
+    endpoint: GatewayEndpoint,
     service_id: str,
     service: OverlayService | None,
     members: Mapping[str, Member],
 ) -> dict[str, RoutePlan | None]:
-    """Return a service's plans on a network by key, with None for each key that it does not use.
+    """Return a service's route plans on one network by key; None marks a route to remove.
 
-    With `is_local_only`, published ports get a second route: host names reach all tasks.
+    A service with `is_local_only` has two routes: one for its published ports, which uses only
+    local tasks, and one for its host names, which uses all tasks.
     """
-    key = f"{service_id}/{attachment.network_id}"
+    key = f"{service_id}/{endpoint.network_id}"
     local_key = f"{key}/local"
     if service is None or service.http is None:
         return {key: None, local_key: None}
-    tasks = _task_addresses(attachment, service.targets, members)
+    tasks = _task_addresses(endpoint, service.targets, members)
     route = ProxyRoute(service_id=service_id, http=service.http, tasks=tasks)
-    plan = RoutePlan(network_id=attachment.network_id, route=route)
-    if not attachment.is_ingress:
-        addresses = attachment.addresses if service.addresses else ()
-        route = replace(route, addresses=addresses, is_inside=True)
+    plan = RoutePlan(network_id=endpoint.network_id, route=route)
+    if not endpoint.is_ingress:
+        addresses = endpoint.addresses if service.addresses else ()
+        route = replace(route, addresses=addresses, has_internal_clients=True)
         return {key: replace(plan, route=route, virtual_addresses=service.addresses)}
     ports = tuple(
         port.PublishedPort
@@ -76,13 +77,13 @@ def plans_of(
     )
     if not ports:
         return {key: plan, local_key: None}
-    route = replace(route, addresses=attachment.gwbridge_ips)
+    route = replace(route, addresses=endpoint.gwbridge_ips)
     if not service.is_local_only:
         return {key: replace(plan, route=route, published_ports=ports), local_key: None}
-    local_tasks = {id_: tasks[id_] for id_ in tasks if members[id_].node_id == attachment.node_id}
-    # A load balancer must find the port closed while no task here has a share.
+    local_tasks = {id_: tasks[id_] for id_ in tasks if members[id_].node_id == endpoint.node_id}
+    # Keep the port closed while all local tasks have weight 0, so load balancers skip this node.
     is_open = any(service.targets[id_] for id_ in local_tasks)
-    route = replace(route, http=_local_part(service.http, local_tasks), tasks=local_tasks)
+    route = replace(route, http=_restrict_to_tasks(service.http, local_tasks), tasks=local_tasks)
     return {
         key: plan if service.http.hosts else None,
         local_key: replace(plan, route=route, published_ports=ports if is_open else ()),
@@ -90,10 +91,10 @@ def plans_of(
 
 
 def _task_addresses(
-    attachment: GatewayEndpoint, targets: Collection[str], members: Mapping[str, Member]
+    endpoint: GatewayEndpoint, targets: Collection[str], members: Mapping[str, Member]
 ) -> dict[str, str]:
-    """Return an address of each target in a family that the gateway has, IPv4 if possible."""
-    families = set(map(version_of, attachment.addresses))
+    """Return each target's address in an IP family that the gateway has, preferring IPv4."""
+    families = set(map(version_of, endpoint.addresses))
     by_task = {}
     for task_id in targets:
         addresses = members[task_id].addresses if task_id in members else ()
@@ -102,8 +103,8 @@ def _task_addresses(
     return by_task
 
 
-def _local_part(http: HttpRoute, tasks: Collection[str]) -> HttpRoute:
-    """Return a route without its host names, for these tasks only."""
+def _restrict_to_tasks(http: HttpRoute, tasks: Collection[str]) -> HttpRoute:
+    """Return a copy of the route that is limited to these tasks and has no host names."""
     split = http.split
     if split is not None:
         split = replace(split, canaries=tuple(id_ for id_ in split.canaries if id_ in tasks))

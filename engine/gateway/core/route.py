@@ -4,21 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from api.types.gateway import HttpRoute
 
 
 class ProxyRoute(Struct, frozen=True, kw_only=True):
-    """A route and its targets. Each route has a port of its own in the gateway's sandbox.
+    """A route and its target tasks. Each route has its own port in the gateway's sandbox.
 
-    tasks:      the address of each target, by task id.
-    addresses:  the gateway's addresses at which the route's port accepts connections.
-    is_inside:  its clients are containers on the network; their forwarding headers are kept.
+    tasks:                 the address of each target, by task id.
+    addresses:             the gateway's addresses on which the route's port accepts connections.
+    has_internal_clients:  the clients are containers on the network, so their `Forwarded` and
+                           `X-Forwarded-*` headers are trusted.
     """
 
     service_id: str
     http: HttpRoute
     tasks: Mapping[str, str] = {}
     addresses: tuple[str, ...] = ()
-    is_inside: bool = False
+    has_internal_clients: bool = field(default=False, name="is_inside")

@@ -2,13 +2,13 @@
 
 For each family (here 4):
 
-    in a client     routes4   virtual address . port -> the gateway's address . the route's port
-                    held4     virtual address . port whose first packets wait for the gateway
+    in a client     routes4   VIP . port -> the gateway's address . the route's port
+                    held4     VIP . port whose SYNs are dropped (held) until the gateway is ready
     on the host     routes4   published port, 80 or 443 -> the gateway's address . port
     in the gateway  open4     address . port that accepts connections
 
-A connection is translated only once, and these tables come before the tables that balance by
-connection. So without its element here, a service falls back to them.
+DNAT applies only once per connection, and these tables run before the connection-level load
+balancer. A service without an element here therefore falls back to that load balancer.
 """
 
 from __future__ import annotations
@@ -19,29 +19,29 @@ from typing import Final
 from msgspec import Struct
 
 from api.addresses import version_of
-from engine.core.networks.nft_batch import NftBatch, replace_table_text
+from engine.core.networks.nft_batch import NftBatch, replace_table_script
 from engine.gateway.core.plan import RoutePlan
 
 Elements = Mapping[tuple[str, str], str]
 """The values of elements by (map, key); "" for the elements of a set."""
 
 HOLD_S: Final = 10
-# The sandbox starts with this link alone.
+# `docker_gwbridge` is the first network that the sandbox joins, so its interface is always eth0.
 _GWBRIDGE_LINK: Final = "eth0"
 
 
 class GatewayTable(Struct, frozen=True):
-    """A table with fixed rules, whose elements change. Methods return transactions."""
+    """An nftables table with fixed rules and changing elements. Methods return nft scripts."""
 
     name: str
     content: str
 
     def rebuild(self, elements: Elements) -> str:
         """Return the transaction that replaces the whole table."""
-        return replace_table_text(self.name, self.content, self.change({}, elements))
+        return replace_table_script(self.name, self.content, self.change({}, elements))
 
     def change(self, before: Elements, after: Elements) -> str:
-        """Return the transaction that replaces some elements by others, "" for none."""
+        """Return the script that changes the elements from `before` to `after`; "" if equal."""
         batch = NftBatch(self.name)
         for element, value in before.items():
             if after.get(element) != value:
@@ -49,7 +49,7 @@ class GatewayTable(Struct, frozen=True):
         for (set_name, key), value in after.items():
             if before.get((set_name, key)) != value:
                 batch.add(set_name, f"{key} : {value}" if value else key)
-        return batch.text()
+        return batch.script()
 
 
 CLIENT: Final = GatewayTable(
@@ -65,7 +65,7 @@ chain output {
 }
 """,
 )
-# The client retransmits a dropped SYN. The kernel ends a hold even if the daemon has died.
+# The client retransmits a dropped SYN. The timeout ends a hold even if the daemon has crashed.
 HOLD: Final = GatewayTable(
     "skep-gateway-hold",
     f"""
@@ -116,8 +116,9 @@ chain input {
 }
 """,
 )
-# A packet must be for an address of its link, so nothing is forwarded. Only external clients
-# may have any address: others could direct replies into another network.
+# Drop packets that are not addressed to the receiving interface, so that nothing is forwarded.
+# Reverse-path filtering on overlay interfaces stops clients from directing replies into another
+# network; only external clients may have any source address.
 ISOLATION: Final = GatewayTable(
     "skep-gateway-isolation",
     f"""
@@ -133,12 +134,12 @@ chain prerouting {{
 
 
 def host_table(firewall_table: str) -> GatewayTable:
-    """Return the host's table. It has the firewall's prefix, since daemons may share a host."""
+    """Return the host's table, named after the firewall table since daemons may share a host."""
     return GatewayTable(f"{firewall_table}-gateway", _HOST)
 
 
 class RouteRules(Struct, frozen=True, kw_only=True):
-    """The elements of one route: in the clients on its network, on the host, in the gateway."""
+    """The nftables elements of one route, for the client, host and gateway tables."""
 
     network_id: str = ""
     client: Elements = {}
@@ -146,8 +147,8 @@ class RouteRules(Struct, frozen=True, kw_only=True):
     gateway: Elements = {}
 
 
-def rules_of(plan: RoutePlan, port: int) -> RouteRules:
-    """Return the elements that lead to a route, which the proxy serves at `port`."""
+def build_route_rules(plan: RoutePlan, port: int) -> RouteRules:
+    """Return the elements that redirect connections to a route's `port` in the proxy."""
     targets = {version_of(address): f"{address} . {port}" for address in plan.route.addresses}
     return RouteRules(
         network_id=plan.network_id,
@@ -175,5 +176,5 @@ def host_name_rules(gwbridge_ips: Iterable[str], ports: Iterable[int]) -> RouteR
 
 
 def held_elements(addresses: Iterable[str], port: int) -> Elements:
-    """Return the elements that hold back connections to a port of virtual addresses."""
+    """Return the set elements that hold connections to `port` on these VIPs."""
     return {(f"held{version_of(address)}", f"{address} . {port}"): "" for address in addresses}

@@ -1,4 +1,4 @@
-"""The certificates in the current worker and in the proxy's directory."""
+"""Load TLS certificates into the running HAProxy worker, and store them in its directory."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from pathlib import Path
 from api.types.gateway import HostCertificate
 from engine.gateway.core.haproxy.certificates import (
     CERTIFICATE_LIST,
-    file_of,
-    id_of,
+    certificate_path,
+    compute_certificate_id,
     load_commands,
     normalize,
     parse_ids,
@@ -24,8 +24,8 @@ from process.tasks import finish_in_thread
 class ProxyCertificates:
     """Loads and removes certificates. All methods raise OSError if HAProxy does not answer.
 
-    A certificate gets a file only after the worker has accepted it, since HAProxy does not start
-    with a broken one.
+    A certificate is written to disk only after the worker has accepted it, because an invalid
+    certificate file would prevent HAProxy from starting.
     """
 
     def __init__(self, directory: Path, api: RuntimeApi) -> None:
@@ -34,11 +34,11 @@ class ProxyCertificates:
         self._loaded: set[str] = set()
 
     async def load(self, certificates: Iterable[HostCertificate]) -> tuple[frozenset[str], str]:
-        """Load certificates; return the ids of the accepted ones, and the errors of the rest."""
+        """Load certificates; return the accepted ids, and an error message for the others."""
         accepted, problems = set(), []
         for certificate in certificates:
             try:
-                if (certificate_id := id_of(certificate)) not in self._loaded:
+                if (certificate_id := compute_certificate_id(certificate)) not in self._loaded:
                     await self._load(certificate)
                 accepted.add(certificate_id)
             except ValueError as error:
@@ -46,8 +46,8 @@ class ProxyCertificates:
                 problems.append(f"the certificate for {names} is not served: {error}")
         return frozenset(accepted), "; ".join(problems)
 
-    async def keep_only(self, ids: Set[str]) -> None:
-        """Remove all other certificates."""
+    async def prune(self, ids: Set[str]) -> None:
+        """Remove all certificates whose id is not in `ids`."""
         if len(self._loaded) != len(ids) and (unused := self._loaded - ids):
             await self._api.run([line for name in unused for line in unload_commands(name)])
             await finish_in_thread(files.remove_certificates, self._directory, unused)
@@ -58,7 +58,7 @@ class ProxyCertificates:
         loaded_response, list_response = await self._api.run(
             ["show ssl cert", f"show ssl crt-list {CERTIFICATE_LIST}"]
         )
-        stored = await finish_in_thread(files.stored_certificates, self._directory)
+        stored = await finish_in_thread(files.list_certificate_ids, self._directory)
         self._loaded = parse_ids(list_response) & stored
         broken = parse_ids(loaded_response) - self._loaded
         await self._api.run([line for name in broken for line in unload_commands(name)])
@@ -75,8 +75,8 @@ class ProxyCertificates:
         ):
             if marker not in response:
                 await self._api.run(unload_commands(certificate.id))
-                reason = response.replace(file_of(certificate.id), "PEM").strip()
+                reason = response.replace(certificate_path(certificate.id), "PEM").strip()
                 raise ValueError(" ".join(reason.split())[:200])
-        text = {file_of(certificate.id): certificate.pem}
-        await finish_in_thread(files.write, self._directory, text)
+        contents = {certificate_path(certificate.id): certificate.pem}
+        await finish_in_thread(files.write, self._directory, contents)
         self._loaded.add(certificate.id)

@@ -1,4 +1,7 @@
-"""The proxy's directory: a tmpfs, since it holds private keys. All functions block."""
+"""Manage HAProxy's directory, which is a tmpfs because it holds private keys.
+
+Each slot (a port and its backends, serving one route) has its own file. All functions block.
+"""
 
 from __future__ import annotations
 
@@ -13,8 +16,8 @@ import msgspec
 import structlog
 
 from engine.adapters.volume_mount import unmount_all
-from engine.gateway.core.haproxy.certificates import file_of
-from engine.gateway.core.haproxy.config import LOG, parse_slot_file, slot_file
+from engine.gateway.core.haproxy.certificates import certificate_path
+from engine.gateway.core.haproxy.config import LOG, parse_slot_file, render_slot_file
 from engine.gateway.core.haproxy.slots import Slot
 from process.atomic_files import replace_file_unsynced
 from process.linux import MS_NODEV, MS_NOEXEC, MS_NOSUID, mount
@@ -27,13 +30,13 @@ _OPTIONS: Final = "mode=0700,size=512m"
 
 
 def prepare(directory: Path) -> None:
-    """Mount the directory, unless an earlier daemon has."""
+    """Mount the tmpfs unless it is already mounted, and create its subdirectories."""
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     if not directory.is_mount():
         try:
             mount("tmpfs", directory, "tmpfs", _NOSUID_NODEV_NOEXEC, f"{_OPTIONS},noswap")
         except OSError as error:
-            if error.errno != errno.EINVAL:  # `noswap` came with Linux 6.4
+            if error.errno != errno.EINVAL:  # `noswap` requires Linux 6.4
                 raise
             mount("tmpfs", directory, "tmpfs", _NOSUID_NODEV_NOEXEC, _OPTIONS)
     for name in ("slots", "certificates", "empty"):
@@ -48,22 +51,25 @@ def remove(directory: Path) -> None:
 
 
 def write(directory: Path, files: Mapping[str, str]) -> None:
-    """Replace each file in one step."""
+    """Write each file atomically."""
     temporary = directory / "new"
     for name, text in files.items():
         replace_file_unsynced(directory / name, text.encode(), temporary=temporary)
 
 
 def write_slots(directory: Path, slots: Iterable[Slot]) -> None:
-    """Replace the files of these slots, and empty the log if it is long: each change adds to it."""
+    """Write the files of these slots, and truncate the log if it exceeds 1 MiB.
+
+    The log is checked here because HAProxy appends to it on every configuration change.
+    """
     with contextlib.suppress(FileNotFoundError):
         if (directory / LOG).stat().st_size > _MAX_LOG_BYTES:
             os.truncate(directory / LOG, 0)
-    write(directory, {f"slots/{slot.number}.cfg": slot_file(slot) for slot in slots})
+    write(directory, {f"slots/{slot.number}.cfg": render_slot_file(slot) for slot in slots})
 
 
 def read_slots(directory: Path) -> list[Slot]:
-    """Return the stored slots, without those whose files are damaged."""
+    """Return the stored slots. Corrupt slot files are deleted."""
     slots = []
     for path in (directory / "slots").iterdir():
         try:
@@ -77,16 +83,16 @@ def read_slots(directory: Path) -> list[Slot]:
 def remove_certificates(directory: Path, ids: Collection[str]) -> None:
     """Remove the files of these certificates."""
     for certificate_id in ids:
-        (directory / file_of(certificate_id)).unlink(missing_ok=True)
+        (directory / certificate_path(certificate_id)).unlink(missing_ok=True)
 
 
-def stored_certificates(directory: Path) -> set[str]:
+def list_certificate_ids(directory: Path) -> set[str]:
     """Return the ids of the certificates that have files."""
     return {path.stem for path in (directory / "certificates").iterdir()}
 
 
-def last_alert(directory: Path) -> str:
-    """Return the first alert of HAProxy's latest run that had one; "" if there is none."""
+def read_first_alert(directory: Path) -> str:
+    """Return the first ALERT in the current log, or else in the previous log; "" if none."""
     for path in (directory / LOG, directory / f"{LOG}.old"):
         lines = path.read_text(errors="replace").splitlines() if path.exists() else []
         for line in lines:

@@ -1,4 +1,4 @@
-"""Probes that find the tasks which speak HTTP/2 but not HTTP/1.1, such as gRPC servers."""
+"""Detect tasks that support HTTP/2 but not HTTP/1.1, such as gRPC servers."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ log = structlog.get_logger(__name__)
 _MAX_PARALLEL: Final = 16
 _BACKOFF: Final = Backoff(0.1, 10)
 _TIMEOUT_S: Final = 2
-# This request is about the server, and reaches no resource.
+# `OPTIONS *` addresses the server as a whole, so it has no side effects on any resource.
 _HTTP1: Final = (
     b"OPTIONS * HTTP/1.1\r\nHost: localhost\r\nUser-Agent: skep-gateway\r\n"
     b"Connection: close\r\n\r\n"
@@ -35,9 +35,10 @@ _SETTINGS_FRAME: Final = b"\4"
 
 
 class Prober:
-    """Probes each task of the routes with the protocol `auto` once, in the background.
+    """Probes each task once in the background, for routes with the protocol `auto`.
 
-    `on_result` gets the slot's number, the task's id, and whether the task speaks HTTP/1.1.
+    `on_result` is called with the number of the route's slot (see `core/haproxy/slots.py`), the
+    task id, and whether the task speaks HTTP/1.1.
     """
 
     def __init__(
@@ -50,7 +51,7 @@ class Prober:
         self._running: set[asyncio.Task[None]] = set()
 
     def probe(self, namespace: Path, slot: Slot) -> None:
-        """Start the probes that a slot lacks, and cancel those that it no longer needs."""
+        """Start probes for a slot's unprobed tasks, and cancel the probes of removed tasks."""
         old, new = self._probes.pop(slot.number, {}), {}
         if (route := slot.route) is not None and route.http.protocol is TaskProtocol.AUTO:
             for task in route.tasks.keys() - slot.speaks_http1.keys():
@@ -85,7 +86,7 @@ class Prober:
 
 
 async def _speaks_http1(namespace: Path, address: str, port: int) -> bool:
-    """Return False if a task speaks only HTTP/2. Errors: OSError if it does not react."""
+    """Return False if a task speaks only HTTP/2. Errors: OSError if it is unreachable."""
     with contextlib.suppress(TimeoutError):
         if (await _send_request(namespace, address, port, _HTTP1)).startswith(b"HTTP/"):
             return True

@@ -1,7 +1,8 @@
-"""The processes of the proxy: a shell loop that restarts HAProxy's master, and its workers.
+"""Start and kill HAProxy: a supervisor shell loop, the master process, and its workers.
 
-They form one process group in a session of their own, and all hold one lock. So they outlive the
-daemon, and any later daemon can tell whether one of them is left. All functions block.
+The processes form one process group in their own session, so they outlive the daemon. They all
+inherit an flock on the proxy's directory, which lets a later daemon detect whether any of them is
+still running. All functions block.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ import structlog
 from api.errors import Unsupported
 from engine.adapters.network.netns import enter_network
 from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
-from engine.gateway.core.haproxy.config import GROUP_FILE, SCRIPT, HostCapabilities
+from engine.gateway.core.haproxy.config import PGID_FILE, SCRIPT, HostCapabilities
 
 log = structlog.get_logger(__name__)
 
@@ -55,7 +56,7 @@ def inspect_host() -> HostCapabilities:
 
 
 def is_running(directory: Path) -> bool:
-    """Return whether any of the processes is left."""
+    """Return whether any of the processes is still running."""
     if not directory.exists():
         return False
     with _lock(directory) as lock:
@@ -69,14 +70,14 @@ def is_in_namespace(directory: Path, namespace: Path) -> bool:
 
 
 def ensure_running(directory: Path, binary: str, namespace: Path, cgroup: str) -> None:
-    """Start the processes unless one is left. The calling thread stays in the namespace."""
+    """Start the processes unless they are running. Leaves the calling thread in `namespace`."""
     with _lock(directory) as lock:
         if lock is None:
             return
-        (directory / GROUP_FILE).unlink(missing_ok=True)
+        (directory / PGID_FILE).unlink(missing_ok=True)
         (directory / _NAMESPACE_FILE).write_text(str(namespace.stat().st_ino))
         enter_network(namespace)
-        # The shell waits for the end of its input, so that its children start in the cgroup.
+        # The shell waits for EOF on stdin, so it is moved to the cgroup before it forks.
         with subprocess.Popen(
             ["/bin/sh", "-c", 'read _; exec /bin/sh "$@"', "sh", directory / SCRIPT, binary],
             cwd=directory,
@@ -95,7 +96,7 @@ def ensure_running(directory: Path, binary: str, namespace: Path, cgroup: str) -
 
 
 def assemble(directory: Path) -> None:
-    """Bring the files that HAProxy reads up to date, for a reload."""
+    """Regenerate the configuration and map files from the slot files, before a reload."""
     environment = {"PATH": _SYSTEM_PATH}
     subprocess.run(
         ["/bin/sh", SCRIPT], cwd=directory, env=environment, check=True, timeout=_TIMEOUT_S
@@ -103,10 +104,10 @@ def assemble(directory: Path) -> None:
 
 
 def kill(directory: Path) -> None:
-    """Kill the processes. While one holds the lock, the number of their group is not reused."""
+    """Kill the process group. Its id cannot have been reused while the lock is still held."""
     if is_running(directory):
         with contextlib.suppress(FileNotFoundError, ValueError, ProcessLookupError):
-            os.killpg(int((directory / GROUP_FILE).read_text()), signal.SIGKILL)
+            os.killpg(int((directory / PGID_FILE).read_text()), signal.SIGKILL)
 
 
 @contextlib.contextmanager

@@ -1,7 +1,8 @@
-"""The proxy of a node's gateway, on HAProxy.
+"""The HAProxy implementation of the gateway's `Proxy` interface.
 
-Each change is written to its slot's file, and then sent to the worker. So a restarted HAProxy has
-all routes, and whenever the worker's state is unknown, it is read and compared with the slots.
+Each route occupies a slot: a port and a set of backends. A change is first written to the slot's
+file and then sent to the worker through the runtime API, so a restarted HAProxy has all routes.
+If the worker's state is unknown, it is read back and reconciled with the slots.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from api.errors import Internal
 from api.types.gateway import GatewayReport
 from engine.adapters.own_thread import in_own_thread
 from engine.adapters.runtime import pidfd
-from engine.gateway.core.haproxy.config import static_files
+from engine.gateway.core.haproxy.config import render_static_files
 from engine.gateway.core.haproxy.counts import SHOW_TABLES, clear_commands, parse_counts
 from engine.gateway.core.haproxy.slots import MAX_POOL_SIZE, Slot, SlotPool
 from engine.gateway.core.haproxy.state import ChangeScope, DesiredState
@@ -63,11 +64,11 @@ class HaProxy:
         self._pool = SlotPool()
         self._desired = DesiredState()
         self._certificates = ProxyCertificates(self._directory, self._api)
-        self._unwritten: set[int] = set()
+        self._dirty_slots: set[int] = set()
         self._worker: HaProxyWorker | None = None
         """None while the worker's state is unknown."""
         self._loaded_slots = 0
-        self._probed: dict[int, dict[str, bool]] = {}
+        self._pending_probe_results: dict[int, dict[str, bool]] = {}
         self._problems: dict[str, str] = {}
         self._failure = ""
 
@@ -99,7 +100,7 @@ class HaProxy:
     async def apply(
         self, changes: Mapping[str, ProxyRoute | None], *, is_complete: bool = False
     ) -> None:
-        """Set routes by key, and remove keys that map to None; a complete change replaces all."""
+        """Add or update routes by key; None removes a route. `is_complete` replaces all routes."""
         async with self._lock:
             if self._watcher is None:
                 raise Internal("cannot configure the HTTP gateway: it is not started")
@@ -126,7 +127,7 @@ class HaProxy:
                     return await (await self._synchronize()).draining(self._desired)
 
     async def report(self) -> GatewayReport:
-        """Return the counts of the routes with a split, for all periods of that rollout."""
+        """Return the request counts of routes with a canary split, for all rollout periods."""
         if self._watcher is None:
             return GatewayReport()
         try:
@@ -177,19 +178,19 @@ class HaProxy:
             if self._worker is None:
                 await self._synchronize()
             scope, splits = ChangeScope(), set(self._desired.split_services)
-            # Removals come first, since they may spare the pool from growing.
+            # Apply removals first, so that new routes reuse their slots and the pool need not grow.
             for key, route in sorted(changes.items(), key=lambda change: change[1] is not None):
-                slot = await self._slot_for(key, route)
+                slot = await self._prepare_slot(key, route)
                 if slot is not None and slot != self._pool[slot.number]:
-                    self._put(slot, scope)
+                    self._store_slot(slot, scope)
                     await asyncio.sleep(0)  # a complete change may have thousands of routes
             if scope.backends:
                 await self._load(scope)
             if not splits.issubset(self._desired.split_services):
                 await self._clear_counts()
 
-    async def _slot_for(self, key: str, route: ProxyRoute | None) -> Slot | None:
-        """Return the slot as a change leaves it, with its certificates loaded."""
+    async def _prepare_slot(self, key: str, route: ProxyRoute | None) -> Slot | None:
+        """Load a route's certificates and return its updated slot; None if it has no slot."""
         slot = self._pool.find(key)
         is_known = slot is not None and slot.route == route
         self._problems.pop(key, None)
@@ -212,45 +213,49 @@ class HaProxy:
     def _record_problem(self, key: str, route: ProxyRoute, problem: str) -> None:
         self._problems[key] = f"service {route.service_id[:80]}: {problem}"
 
-    def _put(self, slot: Slot, scope: ChangeScope) -> None:
+    def _store_slot(self, slot: Slot, scope: ChangeScope) -> None:
         self._desired.replace(self._pool[slot.number], slot, scope)
         self._pool.put(slot)
-        self._unwritten.add(slot.number)
+        self._dirty_slots.add(slot.number)
 
     async def _set_protocol(self, number: int, task: str, speaks_http1: bool) -> None:
-        """Store a probe's result, together with the others that wait for the lock."""
-        self._probed.setdefault(number, {})[task] = speaks_http1
+        """Apply a probe result. Results that arrive while the lock is held are batched."""
+        self._pending_probe_results.setdefault(number, {})[task] = speaks_http1
         async with self._lock:
-            probed, self._probed, scope = self._probed, {}, ChangeScope()
+            probed, self._pending_probe_results, scope = (
+                self._pending_probe_results,
+                {},
+                ChangeScope(),
+            )
             for probed_number, results in probed.items():
-                self._put(self._pool[probed_number].with_probes(results), scope)
+                self._store_slot(self._pool[probed_number].with_probes(results), scope)
             if probed:
                 with _as_internal("configure"), self._invalidate_on_failure():
                     await run_to_completion(self._load(scope))
 
     async def _load(self, scope: ChangeScope) -> None:
-        """Bring the files and then the worker up to date."""
+        """Write the changed slot files, then update the running worker."""
         if self._worker is None or self._loaded_slots != len(self._pool):
             await self._synchronize()
             return
         await self._write_slots()
         await self._worker.update(self._desired, scope, self._clock.now_s())
-        await self._certificates.keep_only(self._desired.certificates.keys())
+        await self._certificates.prune(self._desired.certificates.keys())
 
     async def _write_slots(self) -> None:
-        slots = [self._pool[number] for number in self._unwritten]
+        slots = [self._pool[number] for number in self._dirty_slots]
         await finish_in_thread(files.write_slots, self._directory, slots)
-        self._unwritten.clear()
+        self._dirty_slots.clear()
 
     async def _clear_counts(self) -> None:
         requests, answers = await self._api.run(SHOW_TABLES)
         await self._api.run(clear_commands(requests, answers, self._desired.split_services))
 
     async def _synchronize(self) -> HaProxyWorker:
-        """Start or reload HAProxy as needed, read the state of its worker, and correct it."""
+        """Start or reload HAProxy as needed, then read and reconcile its worker's state."""
         self._worker = None
-        static, description = static_files(self._host, len(self._pool))
-        self._unwritten.update(range(self._loaded_slots, len(self._pool)))
+        static, description = render_static_files(self._host, len(self._pool))
+        self._dirty_slots.update(range(self._loaded_slots, len(self._pool)))
         await self._write_slots()
         await finish_in_thread(files.write, self._directory, static)
         await self._wait_for_worker()
@@ -263,30 +268,33 @@ class HaProxy:
         worker = await HaProxyWorker.inspect(self._api, self._clock.now_s())
         await self._certificates.synchronize(self._pool)
         await worker.update(self._desired, None, self._clock.now_s())
-        await self._certificates.keep_only(self._desired.certificates.keys())
+        await self._certificates.prune(self._desired.certificates.keys())
         await self._clear_counts()
         self._worker, self._loaded_slots, self._failure = worker, len(self._pool), ""
         return worker
 
     async def _wait_for_worker(self, description: str = "") -> None:
-        """Wait until the master and a worker answer; if given, one with this description."""
-        start = partial(
+        """Wait until the master and a worker respond.
+
+        If `description` (the hash of the configuration) is given, wait for a worker that has it.
+        """
+        ensure_running = partial(
             process.ensure_running, self._directory, self._binary, self._namespace, self._cgroup
         )
         deadline_s = self._clock.now_s() + _START_TIMEOUT_S
         while self._clock.now_s() < deadline_s:
             if not process.is_running(self._directory):
-                await in_own_thread(start)
+                await in_own_thread(ensure_running)
             with contextlib.suppress(ConnectionError, FileNotFoundError):
                 pid, actual = parse_info((await self._api.run(["show info"]))[0])
                 if description in ("", actual) and pid in await self._api.workers():
                     return
             await self._clock.sleep(_POLL_S)
-        alert = await asyncio.to_thread(files.last_alert, self._directory)
-        raise OSError(f"HAProxy does not start: {alert or 'it gives no reason'}")
+        alert = await asyncio.to_thread(files.read_first_alert, self._directory)
+        raise OSError(f"HAProxy does not start: {alert or 'no error was logged'}")
 
     async def _watch(self) -> None:
-        """Check the state of each new worker: it may have started in the middle of a change."""
+        """Reconcile each restarted worker, which may have started in the middle of a change."""
         while True:
             worker = self._worker
             try:
@@ -317,7 +325,10 @@ class HaProxy:
 
 
 async def _has_exited(pid: int) -> bool:
-    """Return True once a process has exited, or False after a while: a reload may replace it."""
+    """Wait up to `_RETRY_S` for a process to exit, and return whether it did.
+
+    The timeout lets the caller notice that a reload has replaced the worker.
+    """
     try:
         descriptor = os.pidfd_open(pid)
     except ProcessLookupError:

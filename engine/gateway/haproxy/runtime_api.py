@@ -1,4 +1,4 @@
-"""Commands to HAProxy's master and workers, over their unix sockets."""
+"""Client for HAProxy's runtime API and master CLI, over Unix sockets."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def parse_info(response: str) -> tuple[int, str]:
 
 
 class RuntimeApi:
-    """The sockets in the proxy's directory. Methods raise OSError if HAProxy does not answer."""
+    """Sends commands to HAProxy. All methods raise OSError if HAProxy does not respond."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -39,7 +39,7 @@ class RuntimeApi:
         return [re.sub(r"^(\s*\+ )+", "", response).strip() for response in responses]
 
     async def run_in(self, pid: int, command: str) -> str:
-        """Return the response of a worker from before a reload, which only the master reaches."""
+        """Run a command in an old worker from before a reload, through the master socket."""
         return await self._exchange(MASTER_SOCKET, f"@!{pid} {command}")
 
     async def workers(self) -> set[int]:
@@ -53,15 +53,15 @@ class RuntimeApi:
         """Ask the master to start a new worker, which takes over the listening sockets."""
         await self._exchange(MASTER_SOCKET, "reload")
 
-    async def _exchange(self, socket_name: str, text: str) -> str:
-        # The path of a socket may have only 107 bytes, so it is given through a descriptor.
+    async def _exchange(self, socket_name: str, request: str) -> str:
+        # A socket path is limited to 107 bytes, so connect through the directory's descriptor.
         directory = os.open(self._directory, os.O_PATH | os.O_CLOEXEC)
         try:
             async with asyncio.timeout(_TIMEOUT_S):
                 path = f"/proc/self/fd/{directory}/{socket_name}"
                 reader, writer = await asyncio.open_unix_connection(path)
                 try:
-                    writer.write(f"{text}\n".encode())
+                    writer.write(f"{request}\n".encode())
                     if socket_name == MASTER_SOCKET:
                         writer.write_eof()
                     return (await reader.read()).decode(errors="replace")

@@ -55,7 +55,7 @@ def test_non_bridge_interface_is_refused_and_left_unchanged(daemon: Node, parent
 
     result = daemon.docker("network", "create", "-o", f"{_OPTION}={parent}", "lan", check=False)
 
-    assert f"the interface {parent} exists and is no bridge" in result.stderr
+    assert f"the interface {parent} exists and is not a bridge" in result.stderr
     assert _ADDRESS in _addresses(parent)
 
 

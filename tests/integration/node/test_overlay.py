@@ -13,7 +13,7 @@ import pytest
 
 from api.types.networks import NetworkCreateRequest
 from engine.adapters.network.netlink_socket import NetlinkSocket
-from engine.core.networks.link_names import mac_of
+from engine.core.networks.link_names import mac_from_ipv4
 from engine.core.overlay.overlay import TunnelPortTaken, TunnelTaken, VxlanTunnel
 from engine.networks.create import create
 from engine.networks.inspect import inspect
@@ -235,7 +235,11 @@ def test_malformed_and_forged_packets_change_no_tables(pair: list[OverlayNode]) 
     """A node with members can send anything, but nothing is learned and nothing breaks."""
     node1, node2 = pair
     exchange_members(node1, node2)
-    local_mac, peer_mac, unknown_mac = mac_of("10.0.7.2"), mac_of("10.0.7.3"), "02:42:de:ad:be:ef"
+    local_mac, peer_mac, unknown_mac = (
+        mac_from_ipv4("10.0.7.2"),
+        mac_from_ipv4("10.0.7.3"),
+        "02:42:de:ad:be:ef",
+    )
     broadcast = "ff:ff:ff:ff:ff:ff"
     before = list_learned(node1)
     packets = [

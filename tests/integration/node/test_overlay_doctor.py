@@ -9,8 +9,8 @@ from itertools import count
 import pytest
 
 from api.types.overlay import OverlayService
-from engine.core.networks.link_names import mac_of
-from engine.overlay.doctor import examine
+from engine.core.networks.link_names import mac_from_ipv4
+from engine.overlay.doctor import diagnose
 from engine.overlay.networks import set_services
 from tests.integration.cluster.lan import run
 from tests.integration.node.overlay_harness import (
@@ -37,11 +37,11 @@ def test_doctor_reports_external_changes(pair: list[OverlayNode]) -> None:
     exchange_members(node1, node2)
     service = OverlayService(id="web", names=("web",), addresses=("10.0.7.100",), targets={"b": 1})
     node1.set_services({"web": service}, is_complete=True)
-    healthy = node1.run(examine(node1.overlay))
+    healthy = node1.run(diagnose(node1.overlay))
 
-    node1.run_in_overlay("bridge", "fdb", "del", mac_of("10.0.7.3"), "dev", "vx4097", "self")
+    node1.run_in_overlay("bridge", "fdb", "del", mac_from_ipv4("10.0.7.3"), "dev", "vx4097", "self")
     node1.run_in_overlay(
-        "ip", "neigh", "add", "10.0.7.9", "lladdr", mac_of("10.0.7.9"), "dev", "vx4097"
+        "ip", "neigh", "add", "10.0.7.9", "lladdr", mac_from_ipv4("10.0.7.9"), "dev", "vx4097"
     )
     path = node1.env.links.namespace_path("a")
     run("nsenter", f"--net={path}", "nft", "flush", "map", "inet", "skep-vip", "slots4")
@@ -54,16 +54,16 @@ def test_doctor_reports_external_changes(pair: list[OverlayNode]) -> None:
     run(
         "nsenter", f"--net={node1.env.links.namespace_path('c')}", "nft", "delete table ip skep-dns"
     )
-    problems = node1.run(examine(node1.overlay))
+    problems = node1.run(diagnose(node1.overlay))
 
     assert healthy == []
     assert problems == [
         "network web_net: the link of container c is missing",
-        f"network web_net: forwarding of {mac_of('10.0.7.3')} on VNI 4097 should lead to "
+        f"network web_net: forwarding of {mac_from_ipv4('10.0.7.3')} on VNI 4097 should point to "
         f"{node2.address}",
         "network web_net: unexpected neighbour 10.0.7.9 on VNI 4097",
         f"permitted tunnel senders: senders4 4789 . 4097 . {node2.address} is missing",
-        "container a: 10.0.7.100 leads to no target, should lead to 10.0.7.3 (1)",
+        "container a: 10.0.7.100 forwards to no target, should forward to 10.0.7.3 (1)",
         "container c: the resolver does not answer over UDP",
         "container c: the resolver does not answer over TCP",
     ]
@@ -83,8 +83,8 @@ def test_doctor_reports_only_the_missing_update_after_a_restart(pair: list[Overl
 
     node1.restart(["a"])
 
-    reason = "no update from the managers since the daemon's start"
-    assert node1.run(examine(node1.overlay)) == [f"network web_net: {reason}"]
+    reason = "no update from the managers since the daemon started"
+    assert node1.run(diagnose(node1.overlay)) == [f"network web_net: {reason}"]
 
 
 def test_doctor_queries_the_resolver_like_a_container(pair: list[OverlayNode]) -> None:
@@ -97,7 +97,7 @@ def test_doctor_queries_the_resolver_like_a_container(pair: list[OverlayNode]) -
 
     node1.run(close())
 
-    assert node1.run(examine(node1.overlay)) == [
+    assert node1.run(diagnose(node1.overlay)) == [
         f"container a: the resolver does not answer over {protocol}" for protocol in ("UDP", "TCP")
     ]
 
@@ -122,6 +122,6 @@ async def _examine_during_churn(node: OverlayNode) -> list[str]:
 
     churn_task = asyncio.ensure_future(churn())
     try:
-        return [line for _ in range(20) for line in await examine(node.overlay)]
+        return [line for _ in range(20) for line in await diagnose(node.overlay)]
     finally:
         churn_task.cancel()

@@ -14,9 +14,9 @@ from contextlib import contextmanager
 import pytest
 
 from api.types.overlay import OverlayKey
-from engine.core.networks.link_names import mac_of
+from engine.core.networks.link_names import mac_from_ipv4
 from engine.core.overlay.overlay import EncryptionUnavailable, default_mtu
-from engine.overlay.doctor import examine
+from engine.overlay.doctor import diagnose
 from engine.overlay.encryption import set_keys
 from tests.integration.node.frame_kinds import unexpected_frames
 from tests.integration.node.node import wait_until
@@ -133,7 +133,9 @@ def build_vxlan_payload(payload: bytes) -> bytes:
     total = sum(message)
     total = (total & 0xFFFF) + (total >> 16)
     head = head[:10] + struct.pack(">H", ~total & 0xFFFF) + head[12:]
-    target, source = (bytes.fromhex(mac_of(address).replace(":", "")) for address in _ENDPOINTS)
+    target, source = (
+        bytes.fromhex(mac_from_ipv4(address).replace(":", "")) for address in _ENDPOINTS
+    )
     return struct.pack(">II", 0x08000000, _VNI << 8) + target + source + b"\x08\x00" + head + udp
 
 
@@ -156,7 +158,7 @@ def test_traffic_between_nodes_is_only_esp(pair: list[OverlayNode]) -> None:
         wait_until(lambda: frames.count("esp") > 4, "captured packets")
 
     assert unexpected_frames(frames) == set()
-    assert node1.run(examine(node1.overlay)) == []
+    assert node1.run(diagnose(node1.overlay)) == []
 
 
 @needs_esp
@@ -173,7 +175,7 @@ def test_tunnels_over_ipv6_are_encrypted_too() -> None:
             wait_until(lambda: "esp" in frames, "a captured packet")
 
         assert unexpected_frames(frames) == set()
-        assert node1.run(examine(node1.overlay)) == []
+        assert node1.run(diagnose(node1.overlay)) == []
 
 
 @needs_esp
@@ -205,7 +207,7 @@ def test_cleartext_vxlan_packet_is_dropped(pair: list[OverlayNode]) -> None:
 
 
 async def _restore_guard(node: OverlayNode) -> None:
-    await node.overlay.encryption.guard({_VNI}, {4789})
+    await node.overlay.encryption.require_encryption({_VNI}, {4789})
 
 
 @needs_esp
@@ -260,7 +262,7 @@ def test_key_rotation_loses_no_packet(pair: list[OverlayNode]) -> None:
 
     assert echoes == [number.to_bytes(4) for number in range(len(echoes))]
     assert unexpected_frames(frames) == set()
-    assert node1.run(examine(node1.overlay)) == []
+    assert node1.run(diagnose(node1.overlay)) == []
     assert node1.run_on_host("ip", "xfrm", "state").count("proto esp") == 4
 
 
@@ -302,7 +304,7 @@ def test_restart_keeps_traffic_flowing_and_removes_crash_leftovers(
 
     assert echoes == [number.to_bytes(4) for number in range(len(echoes))]
     assert unexpected_frames(frames) == set()
-    assert node1.run(examine(node1.overlay)) == []
+    assert node1.run(diagnose(node1.overlay)) == []
     assert node1.run_on_host("ip", "xfrm", "state").count("proto esp") == 4
 
     node1.restart([])
@@ -319,10 +321,10 @@ def test_doctor_reports_external_changes_to_encryption(pair: list[OverlayNode]) 
 
     node1.run_on_host("ip", "xfrm", "policy", "flush")
     node1.run_on_host("nft", "delete", "table", "inet", "skep-esp")
-    problems = node1.run(examine(node1.overlay))
+    problems = node1.run(diagnose(node1.overlay))
 
     assert len(problems) == 2
-    assert problems[0] == "encryption: tunnel 4097 is not guarded"
+    assert problems[0] == "encryption: tunnel 4097 accepts unencrypted packets"
     assert problems[1].startswith(
         f"encryption: packets from {node1.address} to {node2.address} port"
     )

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 import pytest
 
 from api.node_networks import NODE_NETWORKS
-from engine.core.networks.link_names import mac_of
-from engine.overlay.doctor import examine
+from engine.core.networks.link_names import mac_from_ipv4
+from engine.overlay.doctor import diagnose
 from engine.overlay.networks import drop_overlay
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (
@@ -53,7 +53,7 @@ def test_container_cannot_spoof_a_node(nodes: list[OverlayNode], sender: str) ->
         wait_until(lambda: _count_dropped(node) == 1, "the packet to be dropped")
         # Control: without the rules, the forged packet arrives.
         node.run_on_host("nft", "flush", "set", "inet", "skep", "tunnel_ports")
-        assert node.run(examine(node.overlay)) == [_UNPROTECTED]
+        assert node.run(diagnose(node.overlay)) == [_UNPROTECTED]
         node.inside(sender, lambda: _forge(third.address, first.address, b"let through"))
         assert receive(5) == b"let through"
 
@@ -63,7 +63,7 @@ def test_vxlan_port_is_blocked_while_overlay_networks_exist(nodes: list[OverlayN
     second = nodes[1]
 
     second.restart(["stranger"])
-    assert second.run(examine(second.overlay)) == []
+    assert second.run(diagnose(second.overlay)) == []
     second.run(drop_overlay(second.overlay, NET))
 
     assert "4789" not in second.run_on_host("nft", "list", "set", "inet", "skep", "tunnel_ports")
@@ -79,7 +79,7 @@ def _count_dropped(node: OverlayNode) -> int:
 def _forge(source: str, target: str, payload: bytes) -> None:
     """Send a datagram to a's port 7000, through the tunnel, as if from c on the node `source`."""
     inner = _build_udp_packet(_C, _A, 7000, payload)
-    macs = b"".join(bytes.fromhex(mac_of(address).replace(":", "")) for address in (_A, _C))
+    macs = b"".join(bytes.fromhex(mac_from_ipv4(address).replace(":", "")) for address in (_A, _C))
     frame = struct.pack(">II", 0x08000000, _VNI << 8) + macs + b"\x08\x00" + inner
     with socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
         raw.sendto(_build_udp_packet(source, target, _PORT, frame), (target, 0))

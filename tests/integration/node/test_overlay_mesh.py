@@ -14,13 +14,13 @@ import pytest
 from api.types.cluster_networks import PortConfig
 from api.types.overlay import OverlayService
 from engine.networks.sandbox import HOST, INGRESS_SANDBOX
-from engine.overlay.doctor import examine
+from engine.overlay.doctor import diagnose
 from engine.overlay.flows import age_flows
 from engine.overlay.ingress import (
     SANDBOX_TABLE,
     close_ingress,
     gwbridge_addresses,
-    host_mesh,
+    new_host_mesh,
     open_ingress,
     set_published,
 )
@@ -167,7 +167,7 @@ def test_blue_green_switch_is_atomic(pair, monkeypatch) -> None:
 
     async def apply_and_read(*transaction):
         await apply(*transaction)
-        host_targets = await targets(HOST, host_mesh(env).table)
+        host_targets = await targets(HOST, new_host_mesh(env).table)
         ingress_targets = await targets(
             env.networks.links.namespace_path(INGRESS_SANDBOX), SANDBOX_TABLE
         )
@@ -209,7 +209,7 @@ def test_published_ports_work_after_a_reboot_and_doctor_reports_drift(
         {"t2": member(node2, "t2", *addresses_of(2)), "n1": member(None, "n1", *addresses_of(11))}
     )
     node1.set_services({}, is_complete=True)
-    problems = node1.run(examine(node1.overlay))
+    problems = node1.run(diagnose(node1.overlay))
     node1.run(open_ingress(node1.overlay, NET, addresses_of(11)))
     publish(node1, "udp", {"t2": 1})
 
@@ -218,12 +218,12 @@ def test_published_ports_work_after_a_reboot_and_doctor_reports_drift(
         client.sendto(b"hello", (node1.address, PORT))
         assert receive() == (b"hello", addresses_of(11)[0])
     assert problems == ["network web_net: the node's sandbox on it is missing"]
-    assert node1.run(examine(node1.overlay)) == []
+    assert node1.run(diagnose(node1.overlay)) == []
     path = node1.env.links.namespace_path(INGRESS_SANDBOX)
     run("nsenter", f"--net={path}", "nft", "flush", "map", "inet", SANDBOX_TABLE, "slots4")
-    assert node1.run(examine(node1.overlay)) == [
-        f"published in the ingress sandbox: udp . {PORT} leads to fd07::3 . {PORT} (1), "
-        f"should lead to 10.0.7.3 . {PORT} (1), fd07::3 . {PORT} (1)"
+    assert node1.run(diagnose(node1.overlay)) == [
+        f"published in the ingress sandbox: udp . {PORT} forwards to fd07::3 . {PORT} (1), "
+        f"should forward to 10.0.7.3 . {PORT} (1), fd07::3 . {PORT} (1)"
     ]
     node1.run(close_ingress(node1.overlay))
     node1.run(open_ingress(node1.overlay, NET, addresses_of(11)))
@@ -234,7 +234,7 @@ def test_published_ports_work_after_a_reboot_and_doctor_reports_drift(
     run(
         "nsenter", f"--net={path}", "nft", "add", "element", "inet", SANDBOX_TABLE, "known", element
     )
-    assert node1.run(examine(node1.overlay)) == [
+    assert node1.run(diagnose(node1.overlay)) == [
         f"published ports on the host: udp . {PORT} is missing",
         f"published ports in the ingress sandbox: tcp . {PORT} is unexpected",
     ]

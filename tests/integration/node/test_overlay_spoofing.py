@@ -16,9 +16,9 @@ from ipaddress import ip_address
 
 import pytest
 
-from engine.core.networks.link_names import mac_of
-from engine.core.overlay.source_filter import link_local_of
-from engine.overlay.doctor import examine
+from engine.core.networks.link_names import mac_from_ipv4
+from engine.core.overlay.source_filter import derive_link_local
+from engine.overlay.doctor import diagnose
 from engine.overlay.networks import put_overlay
 from tests.integration.cluster.lan import run
 from tests.integration.node.node import wait_until
@@ -81,7 +81,9 @@ def _exchange_members(nodes: list[OverlayNode]) -> None:
     )
 
 
-def build_frame(to: str, kind: bytes, content: bytes, source: str = mac_of(ATTACKER[0])) -> bytes:
+def build_frame(
+    to: str, kind: bytes, content: bytes, source: str = mac_from_ipv4(ATTACKER[0])
+) -> bytes:
     """Return an Ethernet frame."""
     return _mac(to) + _mac(source) + kind + content
 
@@ -131,14 +133,14 @@ def test_arp_and_ndp_poisoning_has_no_effect(
     before = _count_dropped(node1)
 
     for _, _, own, peer in victims:
-        _send_frame(node1, claim(mac_of(own[0]), peer[family]))
+        _send_frame(node1, claim(mac_from_ipv4(own[0]), peer[family]))
     if is_guarded:
         wait_until(lambda: _count_dropped(node1) == before + 2, "both claims to be dropped")
 
     for node, name, _, peer in victims:
         # The VXLAN device proxies ARP, so only advertisements cross the tunnel.
         is_fooled = not is_guarded and (node is node1 or family == 1)
-        expected_mac = mac_of(ATTACKER[0] if is_fooled else peer[0])
+        expected_mac = mac_from_ipv4(ATTACKER[0] if is_fooled else peer[0])
         wait_until(
             lambda at=node, name=name, peer=peer, mac=expected_mac: (  # type: ignore[misc] # bound
                 _neighbour_mac(at, name, peer[family]) == mac
@@ -151,11 +153,11 @@ def test_vlan_tag_does_not_hide_a_spoofed_claim(nodes: list[OverlayNode]) -> Non
     """Kernels with VLAN support strip a VLAN 0 tag and process the frame."""
     node1, _ = nodes
     before = _count_dropped(node1)
-    claims = (ARP + _arp(mac_of(A[0]), B[0]), IP6 + _advertisement(B[1]))
+    claims = (ARP + _arp(mac_from_ipv4(A[0]), B[0]), IP6 + _advertisement(B[1]))
 
     for claim in claims:
-        _send_frame(node1, build_frame(mac_of(A[0]), TAGGED, claim))
-        _send_frame(node1, build_frame(mac_of(A[0]), TAGGED + TAGGED, claim))
+        _send_frame(node1, build_frame(mac_from_ipv4(A[0]), TAGGED, claim))
+        _send_frame(node1, build_frame(mac_from_ipv4(A[0]), TAGGED + TAGGED, claim))
 
     wait_until(lambda: _count_dropped(node1) == before + 4, "all claims to be dropped")
 
@@ -168,8 +170,8 @@ def test_packets_with_a_spoofed_source_are_dropped(
     packet = _build_udp_packet(B[0], A[0], b"forged")
     before = _count_dropped(node1)
     with receive_datagrams(node1, "a") as receive:
-        _send_frame(node1, build_frame(mac_of(A[0]), IP, packet))
-        _send_frame(node1, build_frame(mac_of(A[0]), IP, packet, source=mac_of(B[0])))
+        _send_frame(node1, build_frame(mac_from_ipv4(A[0]), IP, packet))
+        _send_frame(node1, build_frame(mac_from_ipv4(A[0]), IP, packet, source=mac_from_ipv4(B[0])))
         if is_guarded:
             wait_until(lambda: _count_dropped(node1) == before + 2, "both to be dropped")
             node1.inside("attacker", lambda: _send_datagram(A[0]))
@@ -191,19 +193,20 @@ def test_legitimate_traffic_is_not_filtered(nodes: list[OverlayNode]) -> None:
 
     for name, at in (("a", node1), ("b", node2)):
         with serve_name(at, name, 81):
-            link_local = f"{link_local_of(mac_of((A if name == 'a' else B)[0]))}%eth0"
+            link_local = f"{derive_link_local(mac_from_ipv4((A if name == 'a' else B)[0]))}%eth0"
             for address in (*A, link_local) if name == "a" else B:
                 assert fetch_name(node1, "attacker", address, 81) == name
     with receive_datagrams(node1, "a") as receive:
         node1.inside("attacker", lambda: _send_datagram("10.0.7.255"))
         assert receive(5) == b"mine"
         _send_frame(
-            node1, build_frame(mac_of(A[0]), IP, _build_udp_packet("192.0.2.7", A[0], b"routed"))
+            node1,
+            build_frame(mac_from_ipv4(A[0]), IP, _build_udp_packet("192.0.2.7", A[0], b"routed")),
         )
         assert receive(5) == b"routed"
 
     assert before == _count_dropped(node1)
-    assert node1.run(examine(node1.overlay)) == []
+    assert node1.run(diagnose(node1.overlay)) == []
 
 
 def test_doctor_reports_changed_source_filters(nodes: list[OverlayNode]) -> None:
@@ -214,19 +217,19 @@ def test_doctor_reports_changed_source_filters(nodes: list[OverlayNode]) -> None
         for sandbox in node1.env.store.all_sandboxes()
         if sandbox.container_id == "attacker"
     )
-    element = f'{{ "{link}" . {mac_of(ATTACKER[0])} . {B[0]} }}'
+    element = f'{{ "{link}" . {mac_from_ipv4(ATTACKER[0])} . {B[0]} }}'
     node1.run_in_overlay("nft", "add", "element", "bridge", "skep-sources", "own4", element)
     node1.run_in_overlay("nft", "flush", "set", "bridge", "skep-sources", "claims6")
 
-    problems = node1.run(examine(node1.overlay))
+    problems = node1.run(diagnose(node1.overlay))
     node1.restart(["a", "attacker"])
     _exchange_members(nodes)
 
     prefix = "network web_net: permitted sources: "
-    assert f"{prefix}own4 {link} . {mac_of(ATTACKER[0])} . {B[0]} is unexpected" in problems
+    assert f"{prefix}own4 {link} . {mac_from_ipv4(ATTACKER[0])} . {B[0]} is unexpected" in problems
     assert f"{prefix}claims6 {link} . fd07::9 is missing" in problems
     assert 5 == len(problems)
-    assert node1.run(examine(node1.overlay)) == []
+    assert node1.run(diagnose(node1.overlay)) == []
 
 
 def test_filter_entries_are_removed_with_their_container(nodes: list[OverlayNode]) -> None:
@@ -301,14 +304,14 @@ def _arp(to: str, address: str) -> bytes:
     """Return a gratuitous ARP request, which updates neighbour tables immediately."""
     own = ip_address(address).packed
     head = struct.pack(">HHBBH", 1, 0x0800, 6, 4, 1)
-    return head + _mac(mac_of(ATTACKER[0])) + own + _mac(to) + own
+    return head + _mac(mac_from_ipv4(ATTACKER[0])) + own + _mac(to) + own
 
 
 def _advertisement(address: str) -> bytes:
     """Return a neighbour advertisement with the override flag."""
     target = A[1] if address == B[1] else B[1]
     addresses = ip_address(ATTACKER[1]).packed + ip_address(target).packed
-    claim = ip_address(address).packed + b"\2\1" + _mac(mac_of(ATTACKER[0]))
+    claim = ip_address(address).packed + b"\2\1" + _mac(mac_from_ipv4(ATTACKER[0]))
     content = b"\x88\0\0\0\x20\0\0\0" + claim
     check = _checksum(addresses + struct.pack(">II", len(content), 58) + content)
     content = content[:2] + struct.pack(">H", check) + content[4:]

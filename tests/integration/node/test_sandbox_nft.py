@@ -28,7 +28,7 @@ async def test_sandbox_closed_during_a_transaction_is_not_reused(name: str, toge
     nft = SandboxNft()
     path = f"/run/netns/{name}"
     transaction = NftTransaction("box", path, "add table inet before")
-    work = nft.run_all([transaction]) if together else nft.run("box", path, transaction.text)
+    work = nft.run_all([transaction]) if together else nft.run("box", path, transaction.script)
     change = asyncio.ensure_future(work)
     await asyncio.sleep(0)
 

@@ -1,1 +1,1 @@
-"""Routes in HAProxy's terms: configuration, map entries, commands, and their responses."""
+"""Translate routes into HAProxy configuration, map entries and runtime API commands."""

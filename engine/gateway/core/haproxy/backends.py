@@ -1,7 +1,8 @@
-"""The backends of a slot, and the servers that a route puts into them.
+"""The HAProxy backends and servers of a slot (the port and backends that serve one route).
 
-Each side has a backend for gRPC and one for all other requests, since a server speaks only one
-protocol. Without a split, gRPC has a fifth backend, which is spared the cost of reading trailers.
+The stable and the canary side each have one backend for gRPC and one for other requests, because an
+HAProxy server speaks only one protocol. Without a canary split, gRPC uses a fifth backend, which
+avoids the cost of the Lua filter that reads trailers.
 """
 
 from __future__ import annotations
@@ -15,74 +16,75 @@ from engine.gateway.core.route import ProxyRoute
 
 _KINDS: Final = ("stable", "stable.grpc", "canary", "canary.grpc", "grpc")
 _SERVER_OPTIONS: Final = (
-    # Failed connections of requests take a server out of rotation, and checks bring it back; a
-    # healthy task sees almost no checks.
+    # Passive health checking: failed connections take a server out of rotation, and active checks
+    # bring it back. A healthy task receives almost no checks.
     "check inter 24h fastinter 250ms downinter 250ms rise 1 fall 3 "
     "observe layer4 error-limit 1 on-error fail-check "
-    # HAProxy 2.6 reuses no connections to an added server by default. It closes idle ones before
-    # the usual servers do (2 s and more), so that no request enters a connection that is closing.
+    # By default, HAProxy 2.6 does not reuse connections to dynamically added servers. Idle
+    # connections are closed before typical keep-alive timeouts (2 s or more), so that no request
+    # is sent on a connection that the task is closing.
     "pool-max-conn -1 pool-purge-delay 500ms"
 )
 
 
-def backends_of(number: int) -> list[str]:
+def slot_backends(number: int) -> list[str]:
     """Return the names of a slot's backends."""
     return [f"{number}.{kind}" for kind in _KINDS]
 
 
 def reads_trailers(backend: str) -> bool:
-    """Return whether a backend takes the gRPC calls that are counted."""
+    """Return whether a backend needs the Lua filter that counts gRPC errors in trailers."""
     return backend.endswith(("stable.grpc", "canary.grpc"))
 
 
-def slot_number(backend: str) -> int:
-    """Return the slot to which a backend belongs."""
+def parse_slot_number(backend: str) -> int:
+    """Return the slot number in a backend's name."""
     return int(backend.partition(".")[0])
 
 
-def task_of(server: str) -> str:
-    """Return the id of a server's task."""
+def parse_task_id(server: str) -> str:
+    """Return the task id in a server's name."""
     return server.partition(":")[0]
 
 
-def tasks_of(route: ProxyRoute, side: Side) -> list[str]:
-    """Return the ids of a route's tasks on one side."""
+def tasks_on_side(route: ProxyRoute, side: Side) -> list[str]:
+    """Return the ids of a route's stable or canary tasks."""
     canaries = set(route.http.split.canaries if route.http.split else ())
     return [task for task in route.tasks if (task in canaries) == (side is Side.CANARY)]
 
 
-def backends_for(slot: Slot, side: Side) -> tuple[str, str]:
-    """Return the backends that take a side's plain requests and its gRPC calls."""
+def side_backends(slot: Slot, side: Side) -> tuple[str, str]:
+    """Return the names of a side's backends for plain HTTP and for gRPC."""
     plain = f"{slot.number}.{side}"
     if slot.route is None or slot.route.http.protocol is TaskProtocol.HTTP1:
         return plain, plain
     return plain, f"{plain}.grpc" if slot.route.http.split else f"{slot.number}.grpc"
 
 
-def servers_of(slot: Slot) -> dict[str, dict[str, str]]:
+def build_servers(slot: Slot) -> dict[str, dict[str, str]]:
     """Return the settings of each server, by backend and name, for all of a slot's backends.
 
-    The name of a server contains all that can vary, so a server never changes.
+    A server's name includes its task, address, port and protocol, so servers are immutable.
     """
-    servers: dict[str, dict[str, str]] = {backend: {} for backend in backends_of(slot.number)}
+    servers: dict[str, dict[str, str]] = {backend: {} for backend in slot_backends(slot.number)}
     if (route := slot.route) is None:
         return servers
-    # Until its probe has answered, a task is assumed to be like the others.
+    # Until a task has been probed, assume that it speaks the same protocol as the probed tasks.
     default = any(slot.speaks_http1.values()) or not slot.speaks_http1
     for side in Side:
-        plain, grpc = backends_for(slot, side)
-        for task in tasks_of(route, side):
+        plain, grpc = side_backends(slot, side)
+        for task in tasks_on_side(route, side):
             if route.http.protocol is TaskProtocol.AUTO:
                 is_http1 = slot.speaks_http1.get(task, default)
             else:
                 is_http1 = route.http.protocol is TaskProtocol.HTTP1
-            servers[plain].update(_server(route, task, "h1" if is_http1 else "h2"))
+            servers[plain].update(_build_server(route, task, "h1" if is_http1 else "h2"))
             if grpc != plain:
-                servers[grpc].update(_server(route, task, "h2"))
+                servers[grpc].update(_build_server(route, task, "h2"))
     return servers
 
 
-def _server(route: ProxyRoute, task: str, protocol: str) -> dict[str, str]:
+def _build_server(route: ProxyRoute, task: str, protocol: str) -> dict[str, str]:
     address, port = ip_address(route.tasks[task]), route.http.port
     settings = f"ipv{address.version}@{address}:{port} proto {protocol} {_SERVER_OPTIONS}"
     return {f"{task}:{address}:{port}:{protocol}": settings}

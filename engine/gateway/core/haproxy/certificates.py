@@ -1,4 +1,4 @@
-"""Certificates in the form in which HAProxy's files and commands take them."""
+"""Normalize TLS certificates for HAProxy, and build the commands that load and unload them."""
 
 from __future__ import annotations
 
@@ -32,16 +32,16 @@ class NormalizedCertificate(Struct, frozen=True, kw_only=True):
 
     @property
     def list_line(self) -> str:
-        """Return the certificate's line in the list of port 443."""
-        return " ".join((file_of(self.id), *self.names))
+        """The certificate's line in the crt-list of port 443."""
+        return " ".join((certificate_path(self.id), *self.names))
 
 
-def id_of(certificate: HostCertificate) -> str:
-    """Return a name that changes with the certificate's content and host names."""
+def compute_certificate_id(certificate: HostCertificate) -> str:
+    """Return a hash of the certificate's PEM data and host names."""
     return hashlib.sha256(repr(certificate.names).encode() + certificate.pem).hexdigest()[:32]
 
 
-def file_of(certificate_id: str) -> str:
+def certificate_path(certificate_id: str) -> str:
     """Return a certificate's path in the proxy's directory, which is also its name in HAProxy."""
     return f"certificates/{certificate_id}.pem"
 
@@ -64,12 +64,12 @@ def normalize(certificate: HostCertificate) -> NormalizedCertificate:
     pem = "\n".join(lines) + "\n"
     if len(pem) > MAX_PEM_BYTES:
         raise ValueError(f"it has more than {MAX_PEM_BYTES} bytes")
-    return NormalizedCertificate(id=id_of(certificate), names=names, pem=pem)
+    return NormalizedCertificate(id=compute_certificate_id(certificate), names=names, pem=pem)
 
 
 def load_commands(certificate: NormalizedCertificate) -> list[str]:
-    """Return the commands that put a certificate into use; the last one answers "Success!"."""
-    path = file_of(certificate.id)
+    """Return the commands that load a certificate. The last response contains "Success!"."""
+    path = certificate_path(certificate.id)
     return [
         f"new ssl cert {path}",
         f"set ssl cert {path} <<\n{certificate.pem}",
@@ -79,8 +79,8 @@ def load_commands(certificate: NormalizedCertificate) -> list[str]:
 
 
 def unload_commands(certificate_id: str) -> list[str]:
-    """Return the commands that remove a certificate, however far its loading got."""
-    path = file_of(certificate_id)
+    """Return the commands that remove a certificate, even if it is only partially loaded."""
+    path = certificate_path(certificate_id)
     return [
         f"abort ssl cert {path}",
         f"del ssl crt-list {CERTIFICATE_LIST} {path}",
@@ -89,5 +89,5 @@ def unload_commands(certificate_id: str) -> list[str]:
 
 
 def parse_ids(response: str) -> set[str]:
-    """Return the certificates that a response to `show ssl …` names."""
+    """Return the certificate ids in the response to a `show ssl` command."""
     return set(re.findall(r"certificates/([0-9a-f]+)\.pem", response))

@@ -1,4 +1,8 @@
-"""The files from which HAProxy starts. They always hold the current routes."""
+"""Render HAProxy's configuration files and its supervisor script.
+
+Each slot (a port and its backends, serving one route) has its own file. These files are kept up to
+date, so a restarted HAProxy serves the current routes.
+"""
 
 from __future__ import annotations
 
@@ -12,9 +16,13 @@ from msgspec import Struct
 
 from api.types.gateway import HTTP_PORT, HTTPS_PORT, LATENCY_BOUNDS_MS
 from engine.gateway.core.haproxy import trailers
-from engine.gateway.core.haproxy.backends import reads_trailers, servers_of
-from engine.gateway.core.haproxy.certificates import CERTIFICATE_LIST, file_of, id_of
-from engine.gateway.core.haproxy.entries import DRAWS, MAPS, entries_of
+from engine.gateway.core.haproxy.backends import build_servers, reads_trailers
+from engine.gateway.core.haproxy.certificates import (
+    CERTIFICATE_LIST,
+    certificate_path,
+    compute_certificate_id,
+)
+from engine.gateway.core.haproxy.entries import DRAW_RANGE, MAPS, build_entries
 from engine.gateway.core.haproxy.rules import LATENCIES, host_rules, route_port_rules
 from engine.gateway.core.haproxy.slots import FIRST_PORT, Slot
 
@@ -23,22 +31,22 @@ SCRIPT: Final = "run.sh"
 ADMIN_SOCKET: Final = "admin.sock"
 MASTER_SOCKET: Final = "master.sock"
 LOG: Final = "haproxy.log"
-GROUP_FILE: Final = "group.pid"
+PGID_FILE: Final = "group.pid"
 _NOBODY: Final = 65534
-_STATE: Final = "#state "
+_STATE_PREFIX: Final = "#state "
 
-# A change rewrites only its slot's file, so the files that HAProxy reads are assembled at a start.
+# A change rewrites only its slot's file, so the script assembles the full files at startup.
 # `-dMglobal` keeps freed buffers in a shared pool, instead of calling malloc for most requests.
 _SCRIPT: Final = f"""\
 # Usage: sh {SCRIPT} [HAPROXY]. Assembles the configuration; with a program, keeps that running.
 assemble() {{
-    cat slots/*.cfg | grep -v '^{_STATE}' >slots.cfg
+    cat slots/*.cfg | grep -v '^{_STATE_PREFIX}' >slots.cfg
     for name in {" ".join(MAPS)} {CERTIFICATE_LIST}; do
         sed -n "s/^#$name //p" slots.cfg | LC_ALL=C sort -u >"$name"
     done
 }}
 [ $# = 0 ] && {{ assemble; exit; }}
-echo $$ >{GROUP_FILE}
+echo $$ >{PGID_FILE}
 while [ -e "$0" ]; do
     assemble
     : >{LOG}
@@ -50,33 +58,38 @@ done &
 
 
 class HostCapabilities(Struct, frozen=True, kw_only=True):
-    """The facts about the node that the configuration depends on."""
+    """The properties of the host that the configuration depends on."""
 
     threads: int
     has_ipv6: bool
 
 
-def static_files(host: HostCapabilities, pool_size: int) -> tuple[dict[str, str], str]:
-    """Return the files that no route changes, by name, and the description of a worker on them."""
+def render_static_files(host: HostCapabilities, pool_size: int) -> tuple[dict[str, str], str]:
+    """Return the route-independent files by name, and a hash of their content.
+
+    The hash is set as HAProxy's `description`, which identifies the configuration of a worker.
+    """
     files = {
         SCRIPT: _SCRIPT,
-        LATENCIES: _latencies(),
+        LATENCIES: _render_latency_map(),
         trailers.FILE: trailers.SOURCE,
-        CONFIG: _config(host, pool_size),
+        CONFIG: _render_config(host, pool_size),
     }
     description = hashlib.sha256(repr(files).encode()).hexdigest()[:16]
     files[CONFIG] = f"global\ndescription {description}\n{files[CONFIG]}"
     return files, description
 
 
-def slot_file(slot: Slot) -> str:
-    """Return a slot's backends, and in comments its state and its lines of the other files."""
-    lines = [_STATE + msgspec.json.encode(slot).decode()]
-    lines += [f"#{name} {key} {value}" for (name, key), value in entries_of(slot).items()]
+def render_slot_file(slot: Slot) -> str:
+    """Render a slot's file: its backends, plus its state, map and crt-list lines as comments."""
+    lines = [_STATE_PREFIX + msgspec.json.encode(slot).decode()]
+    lines += [f"#{name} {key} {value}" for (name, key), value in build_entries(slot).items()]
     for certificate in slot.route.http.certificates if slot.route else ():
-        if (name := id_of(certificate)) in slot.certificates:
-            lines.append(" ".join((f"#{CERTIFICATE_LIST}", file_of(name), *certificate.names)))
-    for backend, servers in servers_of(slot).items():
+        if (name := compute_certificate_id(certificate)) in slot.certificates:
+            lines.append(
+                " ".join((f"#{CERTIFICATE_LIST}", certificate_path(name), *certificate.names))
+            )
+    for backend, servers in build_servers(slot).items():
         lines.append(f"backend {backend}")
         lines += [trailers.FILTER] if reads_trailers(backend) else []
         lines += [f"server {name} {settings}" for name, settings in servers.items()]
@@ -84,19 +97,19 @@ def slot_file(slot: Slot) -> str:
 
 
 def parse_slot_file(text: str) -> Slot:
-    """Return the slot that a file was written for. Errors: msgspec.MsgspecError."""
-    return msgspec.json.decode(text.partition("\n")[0].removeprefix(_STATE), type=Slot)
+    """Parse the slot's state from the first line of its file. Errors: msgspec.MsgspecError."""
+    return msgspec.json.decode(text.partition("\n")[0].removeprefix(_STATE_PREFIX), type=Slot)
 
 
-def _latencies() -> str:
-    """Return the map from microseconds to the index of their bucket."""
+def _render_latency_map() -> str:
+    """Render the map from a latency in microseconds to its histogram bucket."""
     bounds = [-1, *(1000 * bound for bound in LATENCY_BOUNDS_MS), 2**62]
     return "".join(
         f"{low + 1}:{high} {index}\n" for index, (low, high) in enumerate(pairwise(bounds))
     )
 
 
-def _binds(host: HostCapabilities, name: str, ports: object, options: str = "") -> str:
+def _render_binds(host: HostCapabilities, name: str, ports: object, options: str = "") -> str:
     lines = [
         f"bind ipv4@0.0.0.0:{ports} {options}",
         f"bind abns@skep-{name} accept-proxy",
@@ -106,8 +119,11 @@ def _binds(host: HostCapabilities, name: str, ports: object, options: str = "") 
     return "\n".join(lines)
 
 
-def _successors() -> str:
-    """Return a server for each listener of the newest worker, in both versions of HTTP."""
+def _render_successor_servers() -> str:
+    """Render the servers through which an old worker forwards requests after a reload.
+
+    There is one server for each listener of the newest worker and each HTTP version.
+    """
     return "\n".join(
         f"server {name}{version} abns@skep-{name} proto h{version} send-proxy-v2 weight 0"
         for name in ("routes", "http", "https")
@@ -115,7 +131,7 @@ def _successors() -> str:
     )
 
 
-def _config(host: HostCapabilities, pool_size: int) -> str:
+def _render_config(host: HostCapabilities, pool_size: int) -> str:
     tls = f"ssl crt-list {CERTIFICATE_LIST} strict-sni alpn h2,http/1.1"
     text = f"""\
 stats socket unix@{ADMIN_SOCKET} mode 600 level admin
@@ -136,7 +152,7 @@ tune.pattern.cache-size 0
 tune.ssl.cachesize 2000
 ssl-default-bind-options ssl-min-ver TLSv1.2
 lua-load {trailers.FILE}
-set-var proc.first_place rand({DRAWS - 1})
+set-var proc.first_place rand({DRAW_RANGE - 1})
 
 ring discarded
 format raw
@@ -176,16 +192,16 @@ stick-table type string len 200 size 1m store conn_cnt,gpc0,gpc1
 
 backend successor
 use-server %[fe_name]%[fc_http_major] if TRUE
-{_successors()}
+{_render_successor_servers()}
 
 frontend routes
-{_binds(host, "routes", f"{FIRST_PORT}-{FIRST_PORT + pool_size - 1}")}
+{_render_binds(host, "routes", f"{FIRST_PORT}-{FIRST_PORT + pool_size - 1}")}
 {route_port_rules()}
 frontend http
-{_binds(host, "http", HTTP_PORT)}
+{_render_binds(host, "http", HTTP_PORT)}
 {host_rules("http")}
 frontend https
-{_binds(host, "https", HTTPS_PORT, tls)}
+{_render_binds(host, "https", HTTPS_PORT, tls)}
 {host_rules("https")}
 """
     # HAProxy has no continuation lines.

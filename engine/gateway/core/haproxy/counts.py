@@ -1,14 +1,14 @@
-"""The counts of a rollout's requests, read from HAProxy's tables.
+"""Parse a rollout's stable and canary request counts from HAProxy's stick tables.
 
 table     key                         data
-requests  SERVICE/PERIOD/SIDE         conn_cnt: begun; conn_cur: in progress; gpc0: logged;
+requests  SERVICE/PERIOD/SIDE         conn_cnt: started; conn_cur: in progress; gpc0: logged;
                                       gpc1: answered with 5xx by HAProxy itself
 answers   BUCKET/SERVICE/PERIOD/SIDE  conn_cnt: answered by a task; gpc0: with an error;
                                       gpc1: logged
 
-If a task drops a request that came on a kept connection, HAProxy closes that connection, and runs
-no rule and writes no log line. So these requests are the ones that have ended without being logged.
-A request that was logged without any answer was abandoned by its client.
+If a task drops a request on a keep-alive connection, HAProxy closes the connection without running
+any rule or logging. Dropped requests are therefore counted as those that ended but were not logged.
+A request that was logged without a response was abandoned by its client.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _ROW = re.compile(r" key=(\S+) (.*)")
 
 
 def parse_counts(requests: str, answers: str, services: Container[str]) -> tuple[SideCount, ...]:
-    """Return the counts of these services, from the answers to `SHOW_TABLES`."""
+    """Return the counts of these services, from the responses to `SHOW_TABLES`."""
     counts: defaultdict[tuple[str, ...], RequestCount] = defaultdict(RequestCount)
     for key, data in _rows(requests, services):
         dropped = max(data["conn_cnt"] - data["conn_cur"] - data["gpc0"], 0)

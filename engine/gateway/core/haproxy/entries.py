@@ -1,4 +1,4 @@
-"""The map entries by which HAProxy's fixed rules serve a route.
+"""Build the HAProxy map entries through which the fixed rules (see `rules.py`) serve a route.
 
 map      key                 value
 routes   ADDRESS:PORT        the serial of the route that accepts connections there
@@ -8,8 +8,9 @@ routes   https/NAME          1: the name has a certificate
 hosts    NAME/PATH/          the plan for requests with this prefix
 proxies  SERIAL/DIGITS/HEX   1: addresses with this prefix are trusted proxies
 
-A plan has all that the rules need for a request, so that one lookup is enough and a change takes
-effect in one step. It consists of the fields of `PlanField` and then its `Mode`, separated by `|`.
+A serial is the unique number of a route in its slot (see `slots.py`). A plan is a string that
+encodes everything the rules need to route a request, so one lookup is enough and updates are
+atomic. It consists of the `PlanField` fields followed by a `Mode`, separated by `|`.
 """
 
 from __future__ import annotations
@@ -21,8 +22,8 @@ from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple
 
 from api.types.gateway import HostRule, RequestField, Side, Split
-from engine.gateway.core.haproxy.backends import backends_for, tasks_of
-from engine.gateway.core.haproxy.certificates import id_of
+from engine.gateway.core.haproxy.backends import side_backends, tasks_on_side
+from engine.gateway.core.haproxy.certificates import compute_certificate_id
 from engine.gateway.core.haproxy.slots import Slot
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
 from engine.gateway.core.route import ProxyRoute
@@ -31,8 +32,8 @@ ROUTES: Final = "routes.map"
 HOSTS: Final = "hosts.map"
 PROXIES: Final = "proxies.map"
 MAPS: Final = (ROUTES, HOSTS, PROXIES)
-DRAWS: Final = 2**32
-"""A request draws a number below this, and goes to the new side if that is below the limit."""
+DRAW_RANGE: Final = 2**32
+"""Each request draws a number in this range, and goes to the canary if it is below LIMIT."""
 
 
 class EntryKey(NamedTuple):
@@ -43,16 +44,18 @@ class EntryKey(NamedTuple):
 
 
 class PlanField(IntEnum):
-    """The positions of a plan's fields. A steady plan ends with STABLE.
+    """The positions of the fields in a plan. In `Mode.STEADY`, STABLE is the last field.
 
     Short fields come first, since HAProxy scans a plan from its start for each field. STABLE,
     CANARY and CHOSEN are destinations: the backend for plain requests, the backend for gRPC, and
-    the key under which the request is counted, with `~` around each.
+    the key under which the request is counted, delimited by `~`. CHOSEN is the canary
+    destination for requests that match a header or cookie.
     """
 
     TRUST = 1
     """`nobody`, `everybody`, or the serial under which the trusted proxies are listed."""
     LIMIT = 2
+    """The canary weight, scaled to `DRAW_RANGE`."""
     SEQUENCE = 3
     """The counter from which requests draw their numbers."""
     HAS_PREFIX = 4
@@ -67,15 +70,15 @@ class PlanField(IntEnum):
 
 
 class Mode(StrEnum):
-    """The rules that a plan needs: none, only the share, or also headers and cookies."""
+    """How a plan selects the canary: never, by weight, or also by headers and cookies."""
 
     STEADY = "steady"
     SHARE = "share"
     FIELDS = "fields"
 
 
-def entries_of(slot: Slot) -> dict[EntryKey, str]:
-    """Return a slot's entries, each after the entries that it refers to."""
+def build_entries(slot: Slot) -> dict[EntryKey, str]:
+    """Return a slot's map entries, ordered so that referenced entries come first."""
     if (route := slot.route) is None:
         return {}
     serial, http = str(slot.serial), route.http
@@ -84,45 +87,49 @@ def entries_of(slot: Slot) -> dict[EntryKey, str]:
         for subnet in http.trusted_proxies
         for prefix in _address_prefixes(subnet)
     }
-    entries[EntryKey(ROUTES, serial)] = _plan(slot, route, None)
+    entries[EntryKey(ROUTES, serial)] = _encode_plan(slot, route, None)
     for address in route.addresses:
         entries[EntryKey(ROUTES, f"{ip_address(address)}:{slot.port}")] = serial
     for rule in http.hosts:
-        entries[EntryKey(HOSTS, f"{rule.name}{rule.path.rstrip('/')}/")] = _plan(slot, route, rule)
+        entries[EntryKey(HOSTS, f"{rule.name}{rule.path.rstrip('/')}/")] = _encode_plan(
+            slot, route, rule
+        )
         if http.acme_thumbprint:
             entries[EntryKey(ROUTES, f"acme/{rule.name}")] = http.acme_thumbprint
-    return entries | {EntryKey(ROUTES, f"https/{name}"): "1" for name in _secure_names(slot, route)}
+    return entries | {EntryKey(ROUTES, f"https/{name}"): "1" for name in _https_names(slot, route)}
 
 
-def _secure_names(slot: Slot, route: ProxyRoute) -> list[str]:
+def _https_names(slot: Slot, route: ProxyRoute) -> list[str]:
     """Return the names of a route's certificates, and its host names that their wildcards cover."""
     accepted = (
         certificate
         for certificate in route.http.certificates
-        if id_of(certificate) in slot.certificates
+        if compute_certificate_id(certificate) in slot.certificates
     )
     names = [name for certificate in accepted for name in certificate.names]
     hosts = (rule.name for rule in route.http.hosts)
     return names + [name for name in hosts if f"*.{name.partition('.')[2]}" in names]
 
 
-def _plan(slot: Slot, route: ProxyRoute, rule: HostRule | None) -> str:
-    """Return the plan for a host rule, or without one for the route's port."""
+def _encode_plan(slot: Slot, route: ProxyRoute, rule: HostRule | None) -> str:
+    """Encode the plan for a host rule, or for the route's own port if `rule` is None."""
     trust = str(slot.serial) if route.http.trusted_proxies else "nobody"
-    if route.is_inside and rule is None:
+    if route.has_internal_clients and rule is None:
         trust = "everybody"
     has_prefix = int(rule is not None and bool(rule.path))
     if (split := route.http.split) is None:
-        return _join([trust, 0, 0, has_prefix, _destination(slot, Side.STABLE, ""), Mode.STEADY])
+        return _join(
+            [trust, 0, 0, has_prefix, _encode_destination(slot, Side.STABLE, ""), Mode.STEADY]
+        )
     key = f"{route.service_id}/{split.period}"
-    stable = _destination(slot, Side.STABLE, f"{key}/stable")
-    canary = _destination(slot, Side.CANARY, f"{key}/canary")
-    chosen = _destination(slot, Side.CANARY, f"{key}/chosen")
-    has_canaries = bool(tasks_of(route, Side.CANARY))
+    stable = _encode_destination(slot, Side.STABLE, f"{key}/stable")
+    canary = _encode_destination(slot, Side.CANARY, f"{key}/canary")
+    chosen = _encode_destination(slot, Side.CANARY, f"{key}/chosen")
+    has_canaries = bool(tasks_on_side(route, Side.CANARY))
     if rule is not None and rule.is_preview and has_canaries:
-        # Sequence 0 is no route's, so previews leave no gaps in the route's sequence.
-        return _join([trust, DRAWS, 0, has_prefix, stable, chosen, Mode.SHARE])
-    limit = _limit(route, split) if has_canaries else 0
+        # No route uses counter 0, so preview requests do not skew the route's canary weight.
+        return _join([trust, DRAW_RANGE, 0, has_prefix, stable, chosen, Mode.SHARE])
+    limit = _canary_threshold(route, split) if has_canaries else 0
     fields = [trust, limit, slot.serial, has_prefix, stable, canary]
     matches = split.matches if has_canaries else ()
     if not matches and split.sticky is None:
@@ -130,11 +137,11 @@ def _plan(slot: Slot, route: ProxyRoute, rule: HostRule | None) -> str:
     fields += [
         chosen,
         int.from_bytes(hashlib.sha256(split.salt.encode()).digest()[:4]),
-        _field_name(split.sticky) if split.sticky else "-",
+        _encode_field_name(split.sticky) if split.sticky else "-",
         int(split.sets_sticky_cookie and split.sticky is not None),
     ]
     for match in matches:
-        fields += [_field_name(match), _field_value(match)]
+        fields += [_encode_field_name(match), _encode_field_value(match)]
     fields += ["-", "-"] * (MAX_MATCHES - len(matches))
     return _join([*fields, Mode.FIELDS])
 
@@ -143,33 +150,36 @@ def _join(fields: list[object]) -> str:
     return "|".join(map(str, fields))
 
 
-def _destination(slot: Slot, side: Side, key: str) -> str:
-    return "~".join(("", *backends_for(slot, side), key, ""))
+def _encode_destination(slot: Slot, side: Side, key: str) -> str:
+    return "~".join(("", *side_backends(slot, side), key, ""))
 
 
-def _limit(route: ProxyRoute, split: Split) -> int:
-    if split.share and not tasks_of(route, Side.STABLE):
-        return DRAWS
-    return DRAWS * split.share // 100
+def _canary_threshold(route: ProxyRoute, split: Split) -> int:
+    if split.share and not tasks_on_side(route, Side.STABLE):
+        return DRAW_RANGE
+    return DRAW_RANGE * split.share // 100
 
 
-def _field_name(field: RequestField) -> str:
+def _encode_field_name(field: RequestField) -> str:
     """Return `c` for a cookie or `h` for a header, and the percent-encoded name."""
     name = field.name if field.is_cookie else field.name.lower()
     return ("c" if field.is_cookie else "h") + "".join(f"%{byte:02X}" for byte in name.encode())
 
 
-def _field_value(field: RequestField) -> str:
-    """Return in hex the value and the character before it in a request; `any` without a value."""
+def _encode_field_value(field: RequestField) -> str:
+    """Hex-encode the value with its preceding delimiter; return `any` if there is no value."""
     if not field.value:
         return "any"
     return (("=" if field.is_cookie else " ") + field.value).encode().hex().upper()
 
 
 def _address_prefixes(subnet: str) -> Iterator[str]:
-    """Yield the prefixes in hex that cover a subnet. A map of addresses cannot vary by route."""
+    """Yield the hex prefixes that cover a subnet.
+
+    Strings are used because the keys of an IP address map cannot be qualified by route.
+    """
     network = ip_network(subnet, strict=False)
     digits = -(-network.prefixlen // 4)
     for part in network.subnets(new_prefix=4 * digits):
-        text = part.network_address.packed.hex().upper()
-        yield f"{len(text)}/{text[:digits]}"
+        hex_address = part.network_address.packed.hex().upper()
+        yield f"{len(hex_address)}/{hex_address[:digits]}"

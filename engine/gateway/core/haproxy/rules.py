@@ -1,40 +1,43 @@
-"""HAProxy's rules for requests. They are the same for all routes, and read `entries` from maps.
+"""HAProxy's request rules, which implement routing, canary weights and sticky sessions.
 
-Every rule costs time, even if its condition is false. So the rules go from the common case to the
-rare one, and a request leaves them by `allow` as soon as its backend is known.
+The rules are the same for all routes. They look up a route's plan, a string with its backends and
+canary settings, in the maps that `entries.py` builds.
+
+Every rule costs time, even if its condition is false. The rules are therefore ordered from the
+common case to the rare one, and `allow` skips the rest as soon as the backend is known.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from engine.gateway.core.haproxy.entries import DRAWS, HOSTS, PROXIES, ROUTES, Mode, PlanField
+from engine.gateway.core.haproxy.entries import DRAW_RANGE, HOSTS, PROXIES, ROUTES, Mode, PlanField
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
 
 LATENCIES: Final = "latencies.map"
 GRPC_SERVER_FAULTS: Final = (2, 4, 12, 13, 14, 15)
 """UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE and DATA_LOSS."""
 
-# Multiples of the golden ratio fill a range more evenly than any others, so every run of requests
-# has the wanted share, to within a few requests.
+# Multiples of the golden ratio form a low-discrepancy sequence, so any run of consecutive requests
+# matches the canary weight to within a few requests.
 _GOLDEN_STEP: Final = 1640531527
-_WRAP: Final = f"and({DRAWS - 1})"
-# HAProxy cannot fetch a header or cookie whose name is in a variable. This expression gets the
-# name on a line before the headers, and finds it again by a back-reference. It leaves the value
-# with the character before it, or nothing.
+_MASK32: Final = f"and({DRAW_RANGE - 1})"
+# HAProxy cannot fetch a header or cookie whose name is in a variable. As a workaround, the name is
+# prepended to the headers, and this regex finds it again with a back-reference. The result is the
+# value with its preceding delimiter, or an empty string.
 _FIND_FIELD: Final = (
     r"(?s)^(?:h([^\r]*+).*?\n\1:( [^\r]*+)"
     r"|c([^\r]*+).*?\ncookie:(?:[^\r]*?;)?? *+\3(=[^;\r]*+))?.*"
 )
 _DOT_SEGMENT: Final = r"(?i)(/|\\|%2f|%5c)(\.|%2e){2}($|/|\\|;|%2f|%5c|%3b)"
-_TEXT: Final = "content-type text/plain"
+_PLAIN_TEXT: Final = "content-type text/plain"
 _COUNT_REQUEST: Final = (
     "http-request track-sc1 var(txn.plan),field(4,~),set-var(txn.key) table requests"
 )
 
 
 def route_port_rules() -> str:
-    """Return the rules of the routes' own ports, where a connection belongs to one route."""
+    """Return the rules for the per-route ports, where the connection determines the route."""
     return f"""
 tcp-request session set-var(sess.port) dst_port
 tcp-request session set-var(sess.route) dst,concat(:,sess.port),map({ROUTES})
@@ -47,7 +50,7 @@ http-request set-var(txn.plan) var(sess.route),map({ROUTES})
 
 
 def host_rules(scheme: str) -> str:
-    """Return the rules of port 80 or 443, where each request names its route."""
+    """Return the rules for port 80 or 443, where the host and path determine the route."""
     lookup = f"concat(,txn.path,/),map_beg({HOSTS})"
     return rf"""
 {_session_rules(scheme)}
@@ -57,11 +60,11 @@ http-request set-var(txn.plan) var(txn.host),{lookup}
 http-request set-var(txn.plan) \
     'var(txn.host),regsub("^[a-z0-9_-]+\.","*."),set-var(txn.wildcard),{lookup}' \
     unless {_is_set("txn.plan")}
-http-request return status 400 {_TEXT} string "the path has a .. segment\n" \
-    if {{ path_reg -- '{_DOT_SEGMENT}' }} {{ {_plan(PlanField.HAS_PREFIX)} -m str 1 }}
+http-request return status 400 {_PLAIN_TEXT} string "the path has a .. segment\n" \
+    if {{ path_reg -- '{_DOT_SEGMENT}' }} {{ {_field(PlanField.HAS_PREFIX)} -m str 1 }}
 {_drop_forged_headers()}
 {_challenges_and_redirects() if scheme == "http" else ""}
-{_forward(scheme, f'return status 404 {_TEXT} string "unknown host or path"')}
+{_forward(scheme, f'return status 404 {_PLAIN_TEXT} string "unknown host or path"')}
 """
 
 
@@ -81,7 +84,7 @@ http-request allow if {{ stopping }}
 def _challenges_and_redirects() -> str:
     thumbprint = f"str(acme/),concat(,txn.host),map({ROUTES})"
     return rf"""
-http-request return status 200 {_TEXT} lf-string '%[path,field(4,/)].%[{thumbprint}]' \
+http-request return status 200 {_PLAIN_TEXT} lf-string '%[path,field(4,/)].%[{thumbprint}]' \
     if {{ path_reg '^/\.well-known/acme-challenge/[A-Za-z0-9_-]{{1,200}}$' }} \
     {{ {thumbprint} -m found }}
 acl has_certificate str(https/),concat(,txn.host),map({ROUTES}) -m found
@@ -93,7 +96,7 @@ http-request redirect code 308 location https://%[var(txn.host)]%[pathq] \
 
 
 def _drop_forged_headers() -> str:
-    trust = _plan(PlanField.TRUST)
+    trust = _field(PlanField.TRUST)
     return rf"""
 acl is_trusted var(txn.plan) -m beg everybody
 acl is_trusted {trust},concat(/,sess.address),map_beg({PROXIES}) -m found
@@ -102,8 +105,8 @@ http-request del-header '(?i)^(forwarded$|x[-_]forwarded[-_]|x[-_]real[-_]ip$)' 
 """
 
 
-def _forward(scheme: str, refusal: str) -> str:
-    """Return the rules from the plan to the backend; `refusal` is the action without a plan."""
+def _forward(scheme: str, reject_action: str) -> str:
+    """Return the rules that select a backend. `reject_action` runs if there is no plan."""
     return rf"""
 http-request set-header x-forwarded-for '{_previous_values("x-forwarded-for")}%[var(sess.client)]'
 http-request set-header forwarded \
@@ -115,10 +118,10 @@ http-request add-header x-forwarded-host %[req.fhdr(host)] \
 http-request del-header upgrade if {{ req.hdr(upgrade) -i h2c }}
 http-request set-log-level silent
 http-request allow if {_has_mode(Mode.STEADY)}
-http-request {refusal} unless {_is_set("txn.plan")}
+http-request {reject_action} unless {_is_set("txn.plan")}
 http-request set-log-level info
 http-request set-var(txn.start) date(0,us)
-http-request set-var(txn.limit) {_plan(PlanField.LIMIT)}
+http-request set-var(txn.limit) {_field(PlanField.LIMIT)}
 {_split_by_share()}
 {_split_by_fields()}
 {_count_responses()}
@@ -130,16 +133,22 @@ use_backend %[var(txn.plan),field(2,~)]
 
 
 def _previous_values(header: str) -> str:
-    """Return a header's last lines as the start of a list: many programs read only one line."""
+    """Return a format that joins a header's last three lines, each followed by a comma.
+
+    The lines are merged because many applications read only one line of a repeated header.
+    """
     return "".join(f'%[req.fhdr({header},{line}),concat(", ")]' for line in (-3, -2, -1))
 
 
 def _split_by_share() -> str:
-    """Return rules that leave in `txn.plan` a text whose first destination is the request's."""
+    """Return the rules that split by canary weight.
+
+    After these rules, the first destination in `txn.plan` is the one selected for the request.
+    """
     return rf"""
-http-request track-sc0 {_plan(PlanField.SEQUENCE)} table sequences if {_has_mode(Mode.SHARE)}
-http-request set-var(txn.plan) {_plan(PlanField.CANARY)} \
-    if {{ sc0_inc_gpc0,mul({_GOLDEN_STEP}),{_WRAP},sub(txn.limit) lt 0 }}
+http-request track-sc0 {_field(PlanField.SEQUENCE)} table sequences if {_has_mode(Mode.SHARE)}
+http-request set-var(txn.plan) {_field(PlanField.CANARY)} \
+    if {{ sc0_inc_gpc0,mul({_GOLDEN_STEP}),{_MASK32},sub(txn.limit) lt 0 }}
 {_COUNT_REQUEST} if {{ sc0_tracked }}
 http-request allow if {{ sc0_tracked }}
 """
@@ -152,30 +161,30 @@ def _split_by_fields() -> str:
         position, variable = PlanField.MATCHES + 2 * index, f"txn.match{index}"
         matches += rf"""
 {_find_field(position, variable)}
-http-request set-var(txn.wanted) {_plan(position + 1)} if {_is_set(variable)}
-http-request set-var(txn.chosen) {_plan(PlanField.CHOSEN)} \
+http-request set-var(txn.wanted) {_field(position + 1)} if {_is_set(variable)}
+http-request set-var(txn.chosen) {_field(PlanField.CHOSEN)} \
     if {_is_set(variable)} {{ var(txn.wanted) -m str any }} \
     || {{ var({variable}),hex,strcmp(txn.wanted) eq 0 }}
 """
-    sets_cookie = f"{{ {_plan(PlanField.SETS_COOKIE)} -m str 1 }}"
+    sets_cookie = f"{{ {_field(PlanField.SETS_COOKIE)} -m str 1 }}"
     return rf"""
 http-request set-var-fmt(txn.headers) "\r\n%[req.hdrs]"
 {matches}
 {_find_field(PlanField.STICKY, "txn.user")}
-http-request set-var(txn.salt) {_plan(PlanField.SALT)}
+http-request set-var(txn.salt) {_field(PlanField.SALT)}
 # The gateway's own cookie holds the user's place in the sequence, so new users keep the share.
 http-request set-var(txn.place) var(txn.user),ltrim(=) \
     if {{ var(txn.user) -m reg '^=[0-9]{{1,10}}$' }} {sets_cookie}
-http-request set-var(txn.draw) var(txn.user),concat(/,txn.salt),xxh32,{_WRAP} \
+http-request set-var(txn.draw) var(txn.user),concat(/,txn.salt),xxh32,{_MASK32} \
     if {{ var(txn.user),length gt 1 }}
-http-request track-sc0 {_plan(PlanField.SEQUENCE)} table sequences \
+http-request track-sc0 {_field(PlanField.SEQUENCE)} table sequences \
     if !{_is_set("txn.chosen")} !{_is_set("txn.draw")}
-http-request set-var(txn.place) sc0_inc_gpc0,add(proc.first_place),{_WRAP}
+http-request set-var(txn.place) sc0_inc_gpc0,add(proc.first_place),{_MASK32}
 http-request set-var-fmt(txn.cookie) \
-    '%[{_plan(PlanField.STICKY)},ltrim(c),url_dec]=%[var(txn.place)]' \
+    '%[{_field(PlanField.STICKY)},ltrim(c),url_dec]=%[var(txn.place)]' \
     if {{ sc0_tracked }} {sets_cookie}
-http-request set-var(txn.draw) var(txn.place),{_WRAP},mul({_GOLDEN_STEP}),add(txn.salt),{_WRAP}
-http-request set-var(txn.plan) {_plan(PlanField.CANARY)} if {{ var(txn.draw),sub(txn.limit) lt 0 }}
+http-request set-var(txn.draw) var(txn.place),{_MASK32},mul({_GOLDEN_STEP}),add(txn.salt),{_MASK32}
+http-request set-var(txn.plan) {_field(PlanField.CANARY)} if {{ var(txn.draw),sub(txn.limit) lt 0 }}
 http-request set-var(txn.plan) var(txn.chosen)
 {_COUNT_REQUEST}
 http-after-response add-header set-cookie '%[var(txn.cookie)]; Path=/; HttpOnly; SameSite=Lax' \
@@ -186,13 +195,13 @@ http-after-response add-header set-cookie '%[var(txn.cookie)]; Path=/; HttpOnly;
 def _find_field(position: int, variable: str) -> str:
     return rf"""
 http-request set-var({variable},ifnotempty) \
-    '{_plan(position)},url_dec,concat(,txn.headers),regsub("{_FIND_FIELD}","\2\4")' \
-    unless {{ {_plan(position)} -m str -- - }}
+    '{_field(position)},url_dec,concat(,txn.headers),regsub("{_FIND_FIELD}","\2\4")' \
+    unless {{ {_field(position)} -m str -- - }}
 """
 
 
 def _count_responses() -> str:
-    """Return the rules that fill the tables which `counts` reads."""
+    """Return the rules that fill the stick tables which `counts.py` parses."""
     faults = " ".join(map(str, GRPC_SERVER_FAULTS))
     return rf"""
 http-response allow unless {{ sc1_tracked }}
@@ -208,7 +217,7 @@ log-format %[sc2_inc_gpc1]/%[sc1_inc_gpc0]/%B
 """
 
 
-def _plan(position: int) -> str:
+def _field(position: int) -> str:
     return f"var(txn.plan),field({position},|)"
 
 

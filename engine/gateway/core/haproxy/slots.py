@@ -1,4 +1,7 @@
-"""The pool of slots. A slot is a port and a set of backends, which serve one route at a time."""
+"""The pool of slots. A slot is a port and a set of backends that serve one route at a time.
+
+Slots are preallocated in HAProxy's configuration, so that adding a route needs no reload.
+"""
 
 from __future__ import annotations
 
@@ -11,17 +14,18 @@ from msgspec.structs import replace
 from engine.gateway.core.route import ProxyRoute
 
 FIRST_PORT: Final = 20000
-FIRST_POOL_SIZE: Final = 128
+INITIAL_POOL_SIZE: Final = 128
 MAX_POOL_SIZE: Final = 8192
-"""Keeps all ports below the kernel's range for outgoing connections."""
+"""Keeps all ports below the kernel's ephemeral port range."""
 
 
 class Slot(Struct, frozen=True, kw_only=True):
     """A slot and its route, if it has one.
 
-    serial:       is new for each owner, so a kept connection never reaches the next one.
+    serial:       changes when the slot is reassigned, so that a keep-alive connection to the
+                  previous route never reaches the new route.
     certificates: the ids of the route's certificates that HAProxy has accepted.
-    speaks_http1: the probed tasks; False for those that speak only HTTP/2.
+    speaks_http1: the probe result by task id; False if the task speaks only HTTP/2.
     """
 
     number: int
@@ -37,23 +41,23 @@ class Slot(Struct, frozen=True, kw_only=True):
         return FIRST_PORT + self.number
 
     def with_route(self, route: ProxyRoute, certificates: frozenset[str]) -> Slot:
-        """Return the slot with a new version of its route, and the probes that still hold."""
+        """Return a copy with an updated route, keeping the probe results that are still valid."""
         previous = (
             self.speaks_http1 if self.route and self.route.http.port == route.http.port else {}
         )
-        # The results of tasks that have left stay as a guide until a current task has one.
+        # Keep the results of removed tasks as a default until a current task has been probed.
         probed = {task: previous[task] for task in previous.keys() & route.tasks.keys()} or previous
         return replace(self, route=route, certificates=certificates, speaks_http1=probed)
 
     def with_probes(self, results: dict[str, bool]) -> Slot:
-        """Return the slot with these results of probes, and none of tasks that have left."""
+        """Return a copy with these probe results added, and results of removed tasks dropped."""
         previous = self.speaks_http1 | results
         tasks = previous.keys() & self.route.tasks.keys() if self.route else ()
         return replace(self, speaks_http1={task: previous[task] for task in tasks})
 
 
 class SlotPool:
-    """All slots. The slot that has been free for the longest time is taken first."""
+    """Allocates slots to routes, least recently freed first."""
 
     def __init__(self, stored: Iterable[Slot] = ()) -> None:
         slots = {slot.number: slot for slot in stored}
@@ -109,6 +113,6 @@ class SlotPool:
 
     def _grow(self) -> None:
         size = len(self._slots)
-        for number in range(size, 2 * size or FIRST_POOL_SIZE):
+        for number in range(size, 2 * size or INITIAL_POOL_SIZE):
             self._slots.append(Slot(number=number))
             self._free[number] = None

@@ -1,4 +1,7 @@
-"""The desired state of routes, a worker's loaded state, and the commands that reconcile them."""
+"""The desired state of routes, a worker's loaded state, and the commands that reconcile them.
+
+The state consists of map entries and servers, which are derived from slots (see `slots.py`).
+"""
 
 from __future__ import annotations
 
@@ -7,26 +10,32 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
-from engine.gateway.core.haproxy.backends import backends_of, servers_of, slot_number, task_of
-from engine.gateway.core.haproxy.entries import MAPS, EntryKey, entries_of
+from engine.gateway.core.haproxy.backends import (
+    build_servers,
+    parse_slot_number,
+    parse_task_id,
+    slot_backends,
+)
+from engine.gateway.core.haproxy.entries import MAPS, EntryKey, build_entries
 from engine.gateway.core.haproxy.slots import Slot
 
 SHOW_STATE: Final = (*(f"show map {name}" for name in MAPS), "show servers state")
-# `del server` waits until no thread is running rules, even if there is no such server.
+# A synchronization barrier: `del server` waits until no thread is running rules, even if the server
+# does not exist.
 BARRIER: Final = "del server requests/none"
 _MAINTENANCE: Final = 0x01
 
 
 @dataclass
 class ChangeScope:
-    """The entries and backends that may differ. Entries are in the order in which to add them."""
+    """The map entries and backends to reconcile. Entries are listed in insertion order."""
 
     entries: dict[EntryKey, None] = field(default_factory=dict)
     backends: set[str] = field(default_factory=set)
 
 
 class DesiredState:
-    """The entries, servers and certificates of all slots. Several slots may want one entry."""
+    """The map entries, servers and certificates of all slots. Slots may share an entry key."""
 
     def __init__(self) -> None:
         self.servers: dict[str, dict[str, str]] = {}
@@ -36,14 +45,14 @@ class DesiredState:
 
     def replace(self, old: Slot, new: Slot, scope: ChangeScope) -> None:
         """Replace a slot's part of the state, and add that part to the scope."""
-        old_entries, new_entries = entries_of(old), entries_of(new)
+        old_entries, new_entries = build_entries(old), build_entries(new)
         for key in old_entries:
             del self._entries[key][old.number]
             if not self._entries[key]:
                 del self._entries[key]
         for key, value in new_entries.items():
             self._entries.setdefault(key, {})[new.number] = value
-        servers = servers_of(new)
+        servers = build_servers(new)
         self.servers |= servers
         scope.entries |= dict.fromkeys([*new_entries, *old_entries])
         scope.backends.update(servers)
@@ -51,16 +60,16 @@ class DesiredState:
         _recount(self.split_services, _split_service(old), _split_service(new))
 
     def value(self, key: EntryKey) -> str | None:
-        """Return an entry's value: if several slots differ, the first in sort order."""
+        """Return an entry's value. If slots conflict, the smallest value wins."""
         return min(self._entries.get(key, {}).values(), default=None)
 
     def has_task(self, backend: str, server: str) -> bool:
         """Return whether a server's task is in any backend of the same slot."""
-        backends = backends_of(slot_number(backend))
+        backends = slot_backends(parse_slot_number(backend))
         names = (name for other in backends for name in self.servers.get(other, ()))
-        return task_of(server) in map(task_of, names)
+        return parse_task_id(server) in map(parse_task_id, names)
 
-    def whole_scope(self, loaded: LoadedState) -> ChangeScope:
+    def full_scope(self, loaded: LoadedState) -> ChangeScope:
         """Return the scope of everything that is desired or loaded."""
         return ChangeScope(
             dict.fromkeys([*self._entries, *loaded.entries]), {*self.servers, *loaded.enabled}
@@ -69,36 +78,36 @@ class DesiredState:
 
 @dataclass
 class LoadedState:
-    """The entries and servers of one worker.
+    """The map entries and servers that a worker has loaded.
 
-    enabled: the names of the servers that take requests, by backend.
-    retired: since when each other server has been disabled, by backend and name.
+    enabled: the names of the enabled servers, by backend.
+    disabled: the time at which each disabled server was disabled, by backend and name.
     """
 
     entries: dict[EntryKey, str] = field(default_factory=dict)
     enabled: dict[str, set[str]] = field(default_factory=dict)
-    retired: dict[tuple[str, str], float] = field(default_factory=dict)
+    disabled: dict[tuple[str, str], float] = field(default_factory=dict)
 
     def advance(self, desired: DesiredState, scope: ChangeScope, now_s: float) -> list[str]:
-        """Return the commands that reach the desired state, and assume that they succeed.
+        """Return the commands that apply the desired state, and record them as applied.
 
-        No request meets an empty backend: new servers come first, and a backend loses its last
-        server only after the entries have stopped leading to it.
+        The order ensures that no request reaches an empty backend: new servers are added first, and
+        a backend's last server is disabled only after no map entry refers to the backend.
         """
-        first: list[str] = []
-        last: list[str] = []
+        before_maps: list[str] = []
+        after_maps: list[str] = []
         for backend in sorted(scope.backends):
             servers = desired.servers.get(backend, {})
-            first += self._enable(backend, servers)
-            (first if servers else last).extend(self._disable(backend, servers, now_s))
+            before_maps += self._enable(backend, servers)
+            (before_maps if servers else after_maps).extend(self._disable(backend, servers, now_s))
         entries = self._set_entries(desired, scope.entries)
-        return [*first, *entries, *([BARRIER, *last] if last else [])]
+        return [*before_maps, *entries, *([BARRIER, *after_maps] if after_maps else [])]
 
     def _enable(self, backend: str, servers: dict[str, str]) -> Iterator[str]:
         for name, settings in servers.items():
             if name not in self.enabled.setdefault(backend, set()):
                 self.enabled[backend].add(name)
-                if self.retired.pop((backend, name), None) is None:
+                if self.disabled.pop((backend, name), None) is None:
                     yield f"add server {backend}/{name} {settings}"
                 yield f"enable health {backend}/{name}"
                 yield f"enable server {backend}/{name}"
@@ -108,7 +117,7 @@ class LoadedState:
     def _disable(self, backend: str, servers: dict[str, str], now_s: float) -> Iterator[str]:
         for name in sorted(self.enabled.get(backend, set()).difference(servers)):
             self.enabled[backend].remove(name)
-            self.retired[backend, name] = now_s
+            self.disabled[backend, name] = now_s
             yield f"disable server {backend}/{name}"
 
     def _set_entries(self, desired: DesiredState, keys: Iterable[EntryKey]) -> list[str]:
@@ -129,14 +138,14 @@ def parse_state(responses: list[str], now_s: float) -> LoadedState:
     state = LoadedState()
     for name, response in zip(MAPS, responses, strict=False):
         for _, key, value in _rows(response, 3):
-            # A key with two values gets one that is never desired, so that both are set again.
+            # Record a duplicate key as "", which is never desired, to force `set map` on it.
             is_first = EntryKey(name, key) not in state.entries
             state.entries[EntryKey(name, key)] = value if is_first else ""
     for _, backend, _, server, _, _, admin_state in _rows(responses[-1], 7):
         if not backend[0].isdigit():
             continue
         if int(admin_state) & _MAINTENANCE:
-            state.retired[backend, server] = now_s
+            state.disabled[backend, server] = now_s
         else:
             state.enabled.setdefault(backend, set()).add(server)
     return state

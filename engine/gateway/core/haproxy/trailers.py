@@ -1,7 +1,7 @@
-"""A Lua filter that counts the gRPC calls whose trailers blame the server.
+"""An HAProxy Lua filter that counts gRPC calls whose `grpc-status` trailer is a server error.
 
-HAProxy's rules cannot see trailers. The filter reads them from the blocks of the response's buffer,
-and changes nothing. Only the backends that take gRPC calls during a rollout have it.
+HAProxy's rules cannot see trailers. The filter reads them from the HTX blocks of the response
+without modifying it. It is only attached to the gRPC backends that are used during a rollout.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Checks of the parts of a route that are written into maps and commands without encoding."""
+"""Validate the route fields that are written unescaped into HAProxy maps and commands."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def _check_split(split: Split) -> None:
     _check("header or cookie value", _FIELD_VALUE, (field.value for field in fields))
 
 
-def _check(kind: str, pattern: re.Pattern[str], texts: Iterable[str]) -> None:
-    for text in texts:
-        if not pattern.fullmatch(text):
-            raise ValueError(f"{text[:100]!r} is not a valid {kind}")
+def _check(kind: str, pattern: re.Pattern[str], values: Iterable[str]) -> None:
+    for value in values:
+        if not pattern.fullmatch(value):
+            raise ValueError(f"{value[:100]!r} is not a valid {kind}")

@@ -97,14 +97,14 @@ class GatewayHarness:
             self._runners.append(runner)
 
     def route(
-        self, *tasks: str, service: str = "web", is_inside: bool = False, **http: Any
+        self, *tasks: str, service: str = "web", has_internal_clients: bool = False, **http: Any
     ) -> ProxyRoute:
         return ProxyRoute(
             service_id=service,
             http=HttpRoute(port=TASK_PORT, **http),
             tasks={task: self.address_of(task) for task in tasks},
             addresses=(GATEWAY,),
-            is_inside=is_inside,
+            has_internal_clients=has_internal_clients,
         )
 
     async def serve(self, *tasks: str, service: str = "web", **settings: Any) -> None:

@@ -16,7 +16,7 @@ from aiohttp import ClientError
 from api.errors import Internal, Unsupported
 from api.types.gateway import HostRule, Split
 from engine.adapters.runtime import pidfd
-from engine.gateway.core.haproxy.slots import FIRST_POOL_SIZE
+from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE
 from engine.gateway.haproxy import process
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
@@ -144,7 +144,7 @@ async def test_growing_pool_fails_no_request_and_keeps_websockets(harness: Gatew
     await harness.serve("a")
     await harness.serve("b", service="chat")
     await harness.serve("a", service="idle")
-    others = {f"s{n}": harness.route(service=f"s{n}") for n in range(FIRST_POOL_SIZE)}
+    others = {f"s{n}": harness.route(service=f"s{n}") for n in range(INITIAL_POOL_SIZE)}
 
     async with harness.client.ws_connect(harness.url("/socket", "chat")) as chat:
         await harness.get(key="idle")
@@ -182,7 +182,7 @@ async def test_https_connection_from_before_a_reload_follows_later_changes(
     await harness.serve("a", **settings)
     await asyncio.gather(get("/"), get("/"))
 
-    await harness.proxy.apply({f"s{n}": harness.route() for n in range(FIRST_POOL_SIZE)})
+    await harness.proxy.apply({f"s{n}": harness.route() for n in range(INITIAL_POOL_SIZE)})
     await harness.serve("b", **settings)
 
     name, headers = await asyncio.gather(get("/"), get("/headers"))

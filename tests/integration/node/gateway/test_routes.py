@@ -49,14 +49,14 @@ async def test_forwarding_headers_of_containers_and_trusted_proxies_are_extended
         "forwarded": ['for=9.9.9.9, for=127.0.0.1;proto=http;host="web"'],
         "x-forwarded-for": ["9.9.9.9, 127.0.0.1"],
     }
-    for settings in ({"is_inside": True}, {"trusted_proxies": ("126.0.0.0/7",)}):
+    for settings in ({"has_internal_clients": True}, {"trusted_proxies": ("126.0.0.0/7",)}):
         await harness.serve("a", **settings)
 
         assert await forwarding_headers(harness) == expected
 
 
 async def test_requests_by_host_name_are_never_trusted_as_internal(harness: GatewayHarness) -> None:
-    await harness.serve("a", is_inside=True, hosts=(HostRule(name="shop.test"),))
+    await harness.serve("a", has_internal_clients=True, hosts=(HostRule(name="shop.test"),))
 
     _, body = await raw_request("shop.test", "/headers", "X-Forwarded-For: 9.9.9.9")
 

@@ -25,7 +25,7 @@ from api.types.objects import Driver
 from api.types.overlay import Member, NetworkUpdate, OverlayService, OverlayUpdate, TargetsChange
 from engine.core.networks.bindings import PortInUse
 from engine.gateway.gateway import Gateway
-from engine.gateway.sandbox import attachments, gwbridge_addresses, has_sandbox
+from engine.gateway.sandbox import gwbridge_addresses, has_sandbox, overlay_endpoints
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST, SandboxRequest
 from engine.networks.shut_down import shut_down
@@ -99,7 +99,7 @@ class Node:
         await self.update(NetworkUpdate(network_id="net1", **fields))
 
     async def start_client(self):
-        self.env.state.placed.add("client")
+        self.env.state.preallocated.add("client")
         settings = EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.1.7"))
         request = SandboxRequest(
             container_id="client", container_name="c", hostname="c", endpoints={"net1": settings}
@@ -159,7 +159,7 @@ async def test_virtual_address_leads_to_the_route_in_running_and_new_containers(
 
     assert await node.in_client() == {*STEERED, "routes4 10.0.1.10 . 80 : 10.0.1.2 . 20001"}
     assert node.plane.attachments() == set()
-    assert await node.env.state.gateway.examine() == []
+    assert await node.env.state.gateway.diagnose() == []
 
 
 async def test_container_is_not_redirected_to_routes_of_other_networks(node):
@@ -319,7 +319,7 @@ async def test_gateway_leaves_a_removed_network_and_stays_on_the_others(node):
 
     await node.update(NetworkUpdate(network_id="net2", is_gone=True))
 
-    assert ([*attachments(node.env)], [*node.proxy.routes]) == (["net1"], ["web/net1"])
+    assert ([*overlay_endpoints(node.env)], [*node.proxy.routes]) == (["net1"], ["web/net1"])
     assert await node.plane.drop("net2")
 
 
@@ -376,8 +376,8 @@ async def test_lost_tables_are_reported_and_rebuilt_with_the_next_change(node):
     await node.start_client()
     node.tables.tables.clear()
     missing = "HTTP gateway: in container c: routes4 10.0.1.9 . 80 : 10.0.1.2 . 20000 is missing"
-    assert missing in await node.env.state.gateway.examine()
+    assert missing in await node.env.state.gateway.diagnose()
 
     await node.change(services=(replace(WEB, id="api", addresses=("10.0.1.10",)),))
 
-    assert await node.env.state.gateway.examine() == []
+    assert await node.env.state.gateway.diagnose() == []

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.types.networks import EndpointSettings
 from engine.networks.default_gateway import choose_gateways, publish_target, sort_by_priority
-from engine.networks.dns_names import dns_names, entries_of, view_of
+from engine.networks.dns_names import build_dns_entries, build_dns_view, dns_names
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 
 
@@ -73,8 +73,8 @@ def test_default_bridge_has_no_dns_names_but_forwards_queries() -> None:
     bridge, inner = pair("bridge"), pair("inner", internal=True)
     record = SandboxRecord(container_id="c1", container_name="web", endpoints=[bridge[1], inner[1]])
 
-    view = view_of(record, {network.id: network for network in (bridge[0], inner[0])})
+    view = build_dns_view(record, {network.id: network for network in (bridge[0], inner[0])})
 
     assert view.networks == (("id-inner", "inner"),)
     assert view.may_forward
-    assert set(entries_of(record)) == {"id-inner"}
+    assert set(build_dns_entries(record)) == {"id-inner"}

@@ -50,12 +50,12 @@ async def test_address_stays_granted_until_the_sandbox_is_registered(
     env = cluster.daemon.env.networks
     state = cluster.daemon.overlay.state
     snapshots: list[set[tuple[str, str]]] = []
-    cluster.daemon.machine.records.on_apply = lambda: snapshots.append(set(state.granted))
+    cluster.daemon.machine.records.on_apply = lambda: snapshots.append(set(state.pending_grants))
 
     await open_sandbox(env, request("bridge", "shop_net"))
 
     assert {("box", "shop")} in snapshots
-    assert set() == state.granted
+    assert set() == state.pending_grants
     sandbox = env.store.sandbox("box")
     assert sandbox is not None
     assert ["bridge", "shop_net"] == [endpoint.network_name for endpoint in sandbox.endpoints]
@@ -69,7 +69,7 @@ async def test_failed_start_releases_the_address(cluster: FakeAttachments) -> No
     with pytest.raises(Internal):
         await open_sandbox(cluster.daemon.env.networks, request("shop_net"))
 
-    assert set() == cluster.daemon.overlay.state.granted
+    assert set() == cluster.daemon.overlay.state.pending_grants
     assert 1 == cluster.detach_count
 
 
@@ -91,7 +91,7 @@ async def test_failed_connect_releases_the_address(cluster: FakeAttachments) -> 
     with pytest.raises(Internal):
         await connect(env, "box", "shop_net", EndpointSettings())
 
-    assert set() == cluster.daemon.overlay.state.granted
+    assert set() == cluster.daemon.overlay.state.pending_grants
     assert 1 == cluster.detach_count
 
 

@@ -11,7 +11,7 @@ from api.types.overlay import Member, OverlayService
 from engine.networks.dns_names import GWBRIDGE
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.env import OverlayEnv
-from engine.overlay.ingress import open_ingress, published_targets, set_published
+from engine.overlay.ingress import compute_published_targets, open_ingress, set_published
 from engine.overlay.networks import put_overlay, set_members
 from tests.fakes.node import Daemon, Machine
 from tests.fakes.overlay import overlay_network
@@ -50,7 +50,7 @@ def host_targets(env: OverlayEnv) -> list[str]:
         ports=(PortConfig(Protocol="tcp", PublishedPort=8080, TargetPort=80),),
         targets={"t": 1},
     )
-    on_host, _ = published_targets(env, env.networks.store.get("mesh"), [service])
+    on_host, _ = compute_published_targets(env, env.networks.store.get("mesh"), [service])
     return sorted(on_host["tcp", 8080])
 
 
@@ -94,6 +94,6 @@ async def test_local_only_service_has_no_remote_targets(env: OverlayEnv) -> None
 
     assert [{}, {}] == [
         dict(targets["tcp", 8080])
-        for targets in published_targets(env, env.networks.store.get("mesh"), [service])
+        for targets in compute_published_targets(env, env.networks.store.get("mesh"), [service])
     ]
     assert {90: ("web", 0)} == env.health.counts

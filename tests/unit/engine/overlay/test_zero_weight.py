@@ -6,7 +6,7 @@ import pytest
 
 from api.types.overlay import OverlayService, TargetsChange
 from engine.overlay.networks import set_services, set_targets
-from engine.overlay.zero_weight import GRACE_CALLS, reset_unweighted
+from engine.overlay.zero_weight import GRACE_CALLS, reset_zero_weight_connections
 from tests.unit.engine.overlay.test_flows import BOX, env
 
 __all__ = ["env"]
@@ -19,7 +19,7 @@ async def set_weights(env, **targets):
 
 async def resets_after(env, calls):
     for _ in range(calls):
-        await reset_unweighted(env)
+        await reset_zero_weight_connections(env)
     return env.flows.resets
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from engine.core.networks.dns import FORWARD, DnsDirectory, DnsEntry, DnsView, answer_query
-from engine.core.networks.dns_cache import LIMIT, AnswerCache
+from engine.core.networks.dns_cache import MAX_ENTRIES, AnswerCache
 from engine.core.networks.dns_message import A
 from tests.unit.engine.core.networks.test_dns_message import pack_query
 
@@ -62,8 +62,8 @@ def test_cache_size_is_bounded(directory: DnsDirectory) -> None:
     """A hostile container can send any number of distinct queries."""
     cache = AnswerCache()
 
-    for number in range(3 * LIMIT):
+    for number in range(3 * MAX_ENTRIES):
         cache.answer(pack_query(f"x{number}.front_", A), directory, VIEW, 0)
         cache.answer(pack_query("web", A) + number.to_bytes(4), directory, VIEW, 0)
 
-    assert len(cache._answers) <= LIMIT
+    assert len(cache._answers) <= MAX_ENTRIES

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from engine.core.networks.foreign_firewall import (
-    add_accept_rules_text,
+    add_accept_rules_script,
     is_foreign_table,
-    remove_accept_rules_text,
+    remove_accept_rules_script,
 )
 
 TABLE = {"family": "ip", "table": "filter"}
@@ -54,7 +54,7 @@ def ruleset(*rules: list[dict[str, Any]], policy: str = "drop") -> dict[str, Any
 
 def test_chain_with_drop_policy_gets_accept_rules_at_its_end() -> None:
     """The rules have a form that iptables can list, and the user's drop rules still apply."""
-    assert add_accept_rules_text(ruleset(USERS, CLOSED_PORT), ["skep0"]).splitlines() == [
+    assert add_accept_rules_script(ruleset(USERS, CLOSED_PORT), ["skep0"]).splitlines() == [
         'add rule ip filter FORWARD iifname "skep0" counter accept',
         'add rule ip filter FORWARD oifname "skep0" counter accept',
     ]
@@ -65,7 +65,7 @@ def test_chain_with_drop_policy_gets_accept_rules_at_its_end() -> None:
 def test_accept_rules_are_inserted_before_a_final_reject(
     end: list[dict[str, Any]], policy: str
 ) -> None:
-    assert add_accept_rules_text(
+    assert add_accept_rules_script(
         ruleset(CLOSED_PORT, end, policy=policy), ["skep0"]
     ).splitlines() == [
         'insert rule ip filter FORWARD handle 8 iifname "skep0" counter accept',
@@ -74,7 +74,7 @@ def test_accept_rules_are_inserted_before_a_final_reject(
 
 
 def test_chain_with_accept_policy_is_unchanged() -> None:
-    assert add_accept_rules_text(ruleset(USERS, CLOSED_PORT, policy="accept"), ["skep0"]) == ""
+    assert add_accept_rules_script(ruleset(USERS, CLOSED_PORT, policy="accept"), ["skep0"]) == ""
 
 
 @pytest.mark.parametrize(
@@ -83,12 +83,12 @@ def test_chain_with_accept_policy_is_unchanged() -> None:
 )
 def test_existing_accept_rules_are_not_duplicated(rules: tuple[list[dict[str, Any]], ...]) -> None:
     """Every change of the ruleset triggers the check, including our own."""
-    assert add_accept_rules_text(ruleset(*rules), ["skep0"]) == ""
+    assert add_accept_rules_script(ruleset(*rules), ["skep0"]) == ""
 
 
 def test_accept_rules_move_behind_rules_added_later() -> None:
     """The first release put our rules first; ufw appends its rules when it is enabled."""
-    assert add_accept_rules_text(ruleset(OUT, IN, USERS), ["skep0"]).splitlines() == [
+    assert add_accept_rules_script(ruleset(OUT, IN, USERS), ["skep0"]).splitlines() == [
         "delete rule ip filter FORWARD handle 7",
         "delete rule ip filter FORWARD handle 8",
         'add rule ip filter FORWARD iifname "skep0" counter accept',
@@ -102,14 +102,14 @@ def test_skep_tables_get_no_accept_rules(name: str) -> None:
     present = ruleset(IN, REJECT)
     present["nftables"].append({"set": {**TABLE, "name": name}})
 
-    assert add_accept_rules_text(present, ["skep0"]) == ""
-    assert remove_accept_rules_text(present, "skep0") == ""
+    assert add_accept_rules_script(present, ["skep0"]) == ""
+    assert remove_accept_rules_script(present, "skep0") == ""
 
 
 def test_only_rules_of_the_removed_bridge_are_deleted() -> None:
     present = ruleset(accept_rule("iifname", "docker0"), OUT, CLOSED_PORT, policy="accept")
 
-    assert remove_accept_rules_text(present, "skep0") == "delete rule ip filter FORWARD handle 8"
+    assert remove_accept_rules_script(present, "skep0") == "delete rule ip filter FORWARD handle 8"
 
 
 @pytest.mark.parametrize(

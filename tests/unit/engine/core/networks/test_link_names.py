@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from api.errors import InvalidArgument
-from engine.core.networks.link_names import host_link_name, mac_of, parse_mac
+from engine.core.networks.link_names import host_link_name, mac_from_ipv4, parse_mac
 
 
 def test_host_link_name_is_deterministic_and_fits_ifnamsiz() -> None:
@@ -18,7 +18,7 @@ def test_host_link_name_is_deterministic_and_fits_ifnamsiz() -> None:
 
 def test_mac_is_derived_from_the_ipv4_address() -> None:
     """Docker's default is the same."""
-    assert mac_of("172.17.0.2") == "02:42:ac:11:00:02"
+    assert mac_from_ipv4("172.17.0.2") == "02:42:ac:11:00:02"
 
 
 @pytest.mark.parametrize(

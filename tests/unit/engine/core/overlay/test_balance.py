@@ -25,21 +25,21 @@ def test_unchanged_service_gives_an_empty_transaction() -> None:
     balance = BalancerTable()
     balance.rebuild({VIP: {"10.0.7.2": 1}})
 
-    assert balance.change({VIP: {"10.0.7.2": 1}}, gone=["10.0.7.200"]) == ""
+    assert balance.change({VIP: {"10.0.7.2": 1}}, removed=["10.0.7.200"]) == ""
 
 
 def test_removed_service_deletes_all_its_elements() -> None:
     balance = BalancerTable()
     balance.rebuild({VIP: {"10.0.7.2": 1}})
 
-    text = balance.change({}, gone=[VIP])
+    text = balance.change({}, removed=[VIP])
 
     assert sorted(text.splitlines()) == [
         "delete element inet skep-vip services4 { 10.0.7.100 }",
         "delete element inet skep-vip slots4 { 10.0.7.100 . 0 }",
         "delete element inet skep-vip virtual4 { 10.0.7.100 }",
     ]
-    assert balance.change({}, gone=[VIP]) == ""
+    assert balance.change({}, removed=[VIP]) == ""
 
 
 def test_ipv6_virtual_address_uses_the_ipv6_maps() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.types.overlay import Member, OverlayService
 from engine.core.networks.dns import DnsEntry
-from engine.core.overlay.discovery import service_entries, targets_by_address
+from engine.core.overlay.discovery import build_service_entries, targets_by_address
 
 MEMBERS = {
     "t1": Member(id="t1", names=("web.1.t1",), addresses=("10.0.7.2", "fd07::2")),
@@ -34,10 +34,10 @@ def test_dns_entries_in_vip_and_dnsrr_mode() -> None:
     )
     dnsrr = OverlayService(id="web", names=("web",), targets={"t2": 1})
 
-    assert service_entries("s", virtual, MEMBERS) == {
+    assert build_service_entries("s", virtual, MEMBERS) == {
         "service/s": DnsEntry(("web", "w"), "10.0.7.9"),
         "service/s/t2": DnsEntry(("tasks.web", "tasks.w"), "10.0.7.3", is_main=False),
     }
-    assert service_entries("s", dnsrr, MEMBERS) == {
+    assert build_service_entries("s", dnsrr, MEMBERS) == {
         "service/s/t2": DnsEntry(("tasks.web", "web"), "10.0.7.3", is_main=False)
     }

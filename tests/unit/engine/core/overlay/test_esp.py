@@ -11,8 +11,8 @@ from engine.core.overlay.esp import (
     AssociationsChange,
     derive_associations,
     difference,
-    guard_text,
-    sending_key,
+    encryption_filter_script,
+    select_sending_key,
 )
 
 A, B, C = "198.51.100.1", "198.51.100.2", "198.51.100.3"
@@ -78,7 +78,7 @@ def test_node_sends_with_second_newest_key_and_receives_with_all() -> None:
 
     assert len([key for key in states if key[0] == A]) == 1
     assert len([key for key in states if key[0] == B]) == 3
-    assert sending_key(KEYS[2::-1]).clock == 2
+    assert select_sending_key(KEYS[2::-1]).clock == 2
 
 
 def test_no_associations_without_keys_to_self_or_across_families() -> None:
@@ -115,7 +115,7 @@ def test_rotation_keeps_states_that_are_still_in_use() -> None:
 
 
 def test_guard_table_is_replaced_in_one_transaction() -> None:
-    text = guard_text("t", [4098, 4097], [4789])
+    text = encryption_filter_script("t", [4098, 4097], [4789])
 
     assert text.startswith("add table inet t\ndelete table inet t\ntable inet t {")
     assert "elements = { 4097, 4098 }" in text

@@ -25,8 +25,8 @@ def test_port_without_targets_or_unpublished_is_removed() -> None:
     mesh.rebuild({WEB: {"10.0.0.3 . 80": 1}})
 
     assert "delete element inet t ports4 { tcp . 8080 }" in mesh.change({WEB: {}})
-    mesh.change({}, gone=[WEB])
-    assert "8080" not in mesh.change({}, gone=[WEB])
+    mesh.change({}, removed=[WEB])
+    assert "8080" not in mesh.change({}, removed=[WEB])
 
 
 def test_table_is_rebuilt_with_twice_the_chains_when_it_needs_more() -> None:

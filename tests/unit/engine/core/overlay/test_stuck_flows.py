@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from engine.core.overlay.stuck_flows import Suspects
+from engine.core.overlay.stuck_flows import StuckFlowDetector
 
 
 def test_unanswered_syn_is_stuck_at_the_second_check() -> None:
-    suspects = Suspects()
+    suspects = StuckFlowDetector()
 
     results = [
         suspects.is_stuck(b"a", is_answered=False, unacked_s=None, now_s=now_s)
@@ -17,7 +17,7 @@ def test_unanswered_syn_is_stuck_at_the_second_check() -> None:
 
 
 def test_answered_syn_is_no_longer_suspected() -> None:
-    suspects = Suspects()
+    suspects = StuckFlowDetector()
 
     suspects.is_stuck(b"a", is_answered=False, unacked_s=None, now_s=5.0)
     assert suspects
@@ -28,7 +28,7 @@ def test_answered_syn_is_no_longer_suspected() -> None:
 
 def test_unacknowledged_data_is_stuck_only_after_silence() -> None:
     """A recent retransmit may still get a reply, however old the flow is."""
-    suspects = Suspects()
+    suspects = StuckFlowDetector()
 
     results = [
         suspects.is_stuck(b"a", is_answered=True, unacked_s=unacked_s, now_s=now_s)
@@ -39,11 +39,11 @@ def test_unacknowledged_data_is_stuck_only_after_silence() -> None:
 
 
 def test_suspect_expires_after_a_minute() -> None:
-    suspects = Suspects()
+    suspects = StuckFlowDetector()
     suspects.is_stuck(b"a", is_answered=True, unacked_s=1, now_s=5.0)
 
-    suspects.forget_old(64.0)
+    suspects.expire(64.0)
     assert suspects
-    suspects.forget_old(65.0)
+    suspects.expire(65.0)
 
     assert not suspects

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from api.types.cluster_networks import PortConfig
 from api.types.gateway import HostRule, HttpRoute, Split
 from api.types.overlay import Member, OverlayService
-from engine.gateway.core.plan import GatewayEndpoint, plans_of
+from engine.gateway.core.plan import GatewayEndpoint, build_route_plans
 
 INGRESS = GatewayEndpoint(
     network_id="net",
@@ -33,7 +33,7 @@ LOCAL = OverlayService(
 
 
 def test_local_policy_limits_the_published_port_but_not_the_host_names():
-    by_name, published = plans_of(INGRESS, "web", LOCAL, MEMBERS).values()
+    by_name, published = build_route_plans(INGRESS, "web", LOCAL, MEMBERS).values()
 
     assert (by_name.route.tasks.keys(), by_name.route.addresses) == ({"here", "there"}, ())
     assert (published.route.tasks, published.published_ports) == ({"here": "10.0.0.3"}, (8080,))
@@ -43,22 +43,24 @@ def test_local_policy_limits_the_published_port_but_not_the_host_names():
 def test_local_policy_closes_the_port_without_a_local_task_that_has_a_share():
     service = replace(LOCAL, targets={"here": 0, "there": 1})
 
-    assert plans_of(INGRESS, "web", service, MEMBERS)["web/net/local"].published_ports == ()
+    assert (
+        build_route_plans(INGRESS, "web", service, MEMBERS)["web/net/local"].published_ports == ()
+    )
 
 
 def test_published_route_accepts_connections_from_the_outside_only():
     service = replace(LOCAL, is_local_only=False, addresses=("10.0.0.9",))
 
-    plan = plans_of(INGRESS, "web", service, MEMBERS)["web/net"]
+    plan = build_route_plans(INGRESS, "web", service, MEMBERS)["web/net"]
 
     assert (plan.route.addresses, plan.virtual_addresses) == (("172.18.0.3",), ())
-    assert not plan.route.is_inside
+    assert not plan.route.has_internal_clients
 
 
 def test_tasks_are_reached_by_ipv6_on_a_network_without_ipv4():
     attachment = replace(INGRESS, is_ingress=False, addresses=("fd00::2",))
     service = replace(LOCAL, addresses=("fd00::9",), targets={"here": 0, "unknown": 1})
 
-    route = plans_of(attachment, "web", service, MEMBERS)["web/net"].route
+    route = build_route_plans(attachment, "web", service, MEMBERS)["web/net"].route
 
     assert (route.tasks, route.addresses) == ({"here": "fd00::3"}, ("fd00::2",))

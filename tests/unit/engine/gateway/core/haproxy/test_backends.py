@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from api.types.gateway import HttpRoute, Split, TaskProtocol
-from engine.gateway.core.haproxy.backends import reads_trailers, servers_of
+from engine.gateway.core.haproxy.backends import build_servers, reads_trailers
 from engine.gateway.core.haproxy.slots import Slot
 from engine.gateway.core.route import ProxyRoute
 
@@ -17,7 +17,7 @@ def slot_with(slot: Slot, *tasks: str, **http: object) -> Slot:
 
 
 def protocols(slot: Slot) -> dict[str, list[str]]:
-    servers = servers_of(slot).items()
+    servers = build_servers(slot).items()
     return {backend: [name[-2:] for name in names] for backend, names in servers if names}
 
 

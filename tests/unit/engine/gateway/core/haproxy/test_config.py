@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from api.types.gateway import HostRule, HttpRoute, RequestField, Split
-from engine.gateway.core.haproxy.config import parse_slot_file, slot_file
+from engine.gateway.core.haproxy.config import parse_slot_file, render_slot_file
 from engine.gateway.core.haproxy.slots import Slot
 from engine.gateway.core.haproxy.validation import check_route
 from engine.gateway.core.route import ProxyRoute
@@ -68,7 +68,7 @@ def test_route_text_is_rejected_or_cannot_inject_configuration(suffix: str) -> N
         except ValueError:
             continue
 
-        lines = slot_file(slot).splitlines()[1:]
+        lines = render_slot_file(slot).splitlines()[1:]
 
         assert [x for x in lines if not _ENTRY.fullmatch(x) and not _SYNTAX.fullmatch(x)] == []
-        assert parse_slot_file(slot_file(slot)) == slot
+        assert parse_slot_file(render_slot_file(slot)) == slot

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from api.types.gateway import HttpRoute
-from engine.gateway.core.haproxy.slots import FIRST_POOL_SIZE, MAX_POOL_SIZE, Slot, SlotPool
+from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE, MAX_POOL_SIZE, Slot, SlotPool
 from engine.gateway.core.route import ProxyRoute
 
 ROUTE = ProxyRoute(service_id="web", http=HttpRoute(port=80))
@@ -21,11 +21,11 @@ def test_freed_slot_is_taken_last_and_with_a_new_serial_also_after_a_restart() -
     pool.put(pool.emptied(first))
 
     for continued in (SlotPool(reversed(list(pool))), pool):
-        slots = [add(continued, str(n)) for n in range(FIRST_POOL_SIZE)]
+        slots = [add(continued, str(n)) for n in range(INITIAL_POOL_SIZE)]
 
         assert slots[-1].port == first.port
-        assert len({first.serial, *(slot.serial for slot in slots)}) == FIRST_POOL_SIZE + 1
-        assert (len(continued), continued.find("first")) == (FIRST_POOL_SIZE, None)
+        assert len({first.serial, *(slot.serial for slot in slots)}) == INITIAL_POOL_SIZE + 1
+        assert (len(continued), continued.find("first")) == (INITIAL_POOL_SIZE, None)
 
 
 def test_full_pool_doubles_up_to_its_limit() -> None:
@@ -41,4 +41,4 @@ def test_full_pool_doubles_up_to_its_limit() -> None:
 
 
 def test_partly_written_pool_is_restored_to_its_full_size() -> None:
-    assert len(SlotPool([Slot(number=FIRST_POOL_SIZE)])) == 2 * FIRST_POOL_SIZE
+    assert len(SlotPool([Slot(number=INITIAL_POOL_SIZE)])) == 2 * INITIAL_POOL_SIZE

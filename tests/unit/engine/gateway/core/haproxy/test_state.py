@@ -44,8 +44,7 @@ def test_change_of_share_is_one_command_among_a_thousand_routes() -> None:
     assert verbs(harness.put(7, "old", "new", split=canary(50))) == ["set map"]
     assert harness.put(7, "old", "new", split=canary(50)) == []
     assert (
-        harness.loaded.advance(harness.desired, harness.desired.whole_scope(harness.loaded), 0)
-        == []
+        harness.loaded.advance(harness.desired, harness.desired.full_scope(harness.loaded), 0) == []
     )
 
 
@@ -97,5 +96,5 @@ def test_state_is_parsed_from_worker_responses() -> None:
     assert state == LoadedState(
         entries={EntryKey(ROUTES, "1"): "plan", EntryKey(ROUTES, "twice"): ""},
         enabled={"0.stable": {"a"}},
-        retired={("0.stable", "b"): 9},
+        disabled={("0.stable", "b"): 9},
     )
