@@ -12,7 +12,7 @@ from process.times import to_api_time
 
 
 def find_network(view: View | Transaction, network_id: str) -> Network | None:
-    """Return a task's network: one of the cluster's, or a node-local one."""
+    """Return a network by id: a swarm-scoped network, or a node-local one such as `host`."""
     return NODE_LOCAL.get(network_id) or view.networks.get(network_id)
 
 

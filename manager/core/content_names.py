@@ -1,4 +1,8 @@
-"""Names of older versions of secrets and configs."""
+"""Names of the older versions of a secret or config.
+
+Rotating a secret or config creates a new object under the same name. The previous object is kept
+under a suffixed name, with a label that holds the original name.
+"""
 
 from __future__ import annotations
 
@@ -8,16 +12,16 @@ from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 
 VERSION_OF: Final = "skep.version-of"
-"""The label of an older version that names its secret or config."""
+"""The label on an older version that holds the original name of the secret or config."""
 ROTATE: Final = "skep.rotate"
-"""If this label is `auto`, an update with new content creates a version."""
+"""If this label is `auto`, an update with new data creates a new version."""
 
 _MAX_NAME_LENGTH: Final = 64
 _ID_CHARACTERS: Final = 12
 
 
 def old_version_name(name: str, object_id: str) -> str:
-    """Return the name of an older version."""
+    """Return the name of an older version: the original name and a prefix of its id."""
     suffix = f".{object_id[:_ID_CHARACTERS]}"
     return name[: _MAX_NAME_LENGTH - len(suffix)] + suffix
 

@@ -1,4 +1,7 @@
-"""A task spec's references to secrets and configs, and to their versions."""
+"""A task spec's references to secrets and configs.
+
+Rotating a secret or config creates a new *version*: an object with the same name and a new id.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ def secret_and_config_ids(spec: TaskSpec) -> list[str]:
 
 
 def with_versions(spec: TaskSpec, new_ids: Mapping[str, str]) -> TaskSpec:
-    """Return a spec with other versions of secrets and configs; `new_ids` is keyed by old id."""
+    """Return a spec that refers to other versions; `new_ids` maps old ids to new ids."""
     container = spec.ContainerSpec
     if container is None or new_ids.keys().isdisjoint(secret_and_config_ids(spec)):
         return spec
@@ -36,12 +39,12 @@ def with_versions(spec: TaskSpec, new_ids: Mapping[str, str]) -> TaskSpec:
 
 
 def without_versions(spec: TaskSpec) -> TaskSpec:
-    """Return a spec that refers to secrets and configs by name alone, for comparisons."""
+    """Return a spec with the ids of its secrets and configs cleared, for comparisons."""
     return with_versions(spec, dict.fromkeys(secret_and_config_ids(spec), ""))
 
 
 def newest_versions(view: View | Transaction, spec: TaskSpec) -> dict[str, Secret | Config]:
-    """Return the newest version of each older version that a spec uses, by the older one's id."""
+    """Map the id of each outdated secret or config in a spec to its newest version."""
     newest: dict[str, Secret | Config] = {}
     for content_id in secret_and_config_ids(spec):
         for rows in (view.secrets, view.configs):

@@ -1,4 +1,4 @@
-"""Credentials for other servers, read from a secret that users write by hand.
+"""Parse HTTP credentials from a user-provided secret in one of these formats.
 
 Authorization: Bearer abc      headers, one per line
 user:password                  basic authentication
@@ -107,7 +107,7 @@ def _split_certificates(text: str) -> tuple[list[tuple[int, str]], list[str]]:
                 block = []
         elif line.startswith("-----BEGIN"):
             raise ValueError(f"line {number}: only certificates of authorities may be in PEM")
-        elif not line.startswith(("subject=", "issuer=")):  # OpenSSL's notes on a certificate
+        elif not line.startswith(("subject=", "issuer=")):  # printed by `openssl x509`
             lines.append((number, line))
     if block:
         raise ValueError("its last certificate is incomplete")
@@ -117,7 +117,7 @@ def _split_certificates(text: str) -> tuple[list[tuple[int, str]], list[str]]:
 def _iter_lines(text: str) -> Iterator[tuple[int, str]]:
     for number, line in enumerate(re.split(r"\r\n?|\n", text), start=1):
         if not line.lstrip().startswith("#"):
-            # `cat` joins files that lack their last line break, and keeps each byte order mark.
+            # Concatenated files may lack a trailing newline, and may each start with a BOM.
             parts = (part.strip().strip("\ufeff") for part in re.split(f"({_BEGIN}|{_END})", line))
             yield from ((number, part) for part in parts if part)
 

@@ -36,7 +36,7 @@ class Overlap(StrEnum):
 class CronSchedule(Struct, frozen=True, kw_only=True):
     """The schedule of a job.
 
-    runs_missed: if a run was due while there was no leader, run once late.
+    catches_up: if runs were missed while there was no leader, start one run late.
     """
 
     cron: str
@@ -47,7 +47,7 @@ class CronSchedule(Struct, frozen=True, kw_only=True):
     def next_ns(self, after_ns: int) -> int:
         """Return the first due time after `after_ns`; 0 for never."""
         after = datetime.fromtimestamp(after_ns // _NS, UTC).astimezone(ZoneInfo(self.zone))
-        # While an hour repeats, cronsim first yields the fixed times of its earlier pass.
+        # In the repeated hour at the end of DST, cronsim first yields times that have passed.
         times_ns = (int(time.timestamp()) * _NS for time in CronSim(self.cron, after))
         return next((time_ns for time_ns in times_ns if time_ns > after_ns), 0)
 
@@ -69,12 +69,12 @@ def schedule_of(spec: ServiceSpec) -> CronSchedule | None:
 
 
 def has_seconds(spec: ServiceSpec) -> bool:
-    """Return whether a schedule has six fields, which users of other crons read differently."""
+    """Return whether a schedule has six fields. The first is seconds, unlike in some crons."""
     return len(spec.Labels.get(LABEL, "").replace(", ", ",").split(maxsplit=6)) == 6
 
 
 def uses_new_syntax(spec: ServiceSpec) -> bool:
-    """Return whether a valid schedule is spelled in a way that release 0.2.0 cannot read."""
+    """Return whether a valid schedule uses syntax that release 0.2.0 cannot parse."""
     try:
         schedule = schedule_of(spec)
     except InvalidSpec:
@@ -152,7 +152,7 @@ def due_ns(schedule: CronSchedule, run: JobRun, now_ns: int) -> int:
 
 
 def next_run(schedule: CronSchedule, run: JobRun, *, is_running: bool, now_ns: int) -> JobRun:
-    """Return the state of a job's run when the next one is due."""
+    """Return the job's run state after a scheduled time, according to the overlap policy."""
     if is_running and schedule.overlap is Overlap.SKIP:
         return replace(run, considered_ns=now_ns)
     if is_running and schedule.overlap is Overlap.WAIT:

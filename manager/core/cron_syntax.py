@@ -22,7 +22,7 @@ _MONTHS: Final = (
     "JULY", "AUGUST", "SEPTEMBER", "OCTOBER", "NOVEMBER", "DECEMBER",
 )  # fmt: skip
 _WEEKDAYS: Final = ("SUNDAY", "MONDAY", "TUESDAY", "WEDNESDAY", "THURSDAY", "FRIDAY", "SATURDAY")
-# The values of second, minute, hour, day, month and weekday, and their names.
+# The range and the value names of each field: second, minute, hour, day, month, weekday.
 _FIELDS: Final[Sequence[tuple[range, Sequence[str]]]] = (
     (range(60), ()),
     (range(60), ()),

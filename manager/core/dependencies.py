@@ -1,4 +1,4 @@
-"""The order in which services start: `skep.depends_on=db:healthy,migrate:complete`."""
+"""Startup dependencies between services: `skep.depends_on=db:healthy,migrate:complete`."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Condition(StrEnum):
 
 
 class Dependency(Struct, frozen=True):
-    """Another service, by its name in the label, and the condition."""
+    """A dependency: the service name as written in the label, and the required condition."""
 
     name: str
     condition: Condition
@@ -52,7 +52,7 @@ _CONDITIONS: Final = {
 
 
 def dependencies_of(spec: ServiceSpec) -> list[Dependency]:
-    """Return a service's dependencies, without invalid ones that an older release stored."""
+    """Return a service's dependencies, skipping invalid entries stored by older releases."""
     return [dependency for item in _split_label(spec) if (dependency := _parse_dependency(item))]
 
 
@@ -68,7 +68,7 @@ def check_dependencies(spec: ServiceSpec) -> None:
 
 
 def uses_new_syntax(spec: ServiceSpec) -> bool:
-    """Return whether release 0.2.0 would refuse the label, or read other dependencies from it."""
+    """Return whether release 0.2.0 would reject the label, or parse it differently."""
     text = spec.Labels.get(LABEL, "")
     if len(text) > LENGTH_LIMIT:
         return False
@@ -81,7 +81,7 @@ def uses_new_syntax(spec: ServiceSpec) -> bool:
 def _split_label(spec: ServiceSpec) -> list[str]:
     """Split the label at commas and whitespace; it may be quoted, or a list in brackets."""
     text = spec.Labels.get(LABEL, "")
-    if not text or len(text) > LENGTH_LIMIT:  # an older release's label; it had commas only
+    if not text or len(text) > LENGTH_LIMIT:  # older releases split at commas only
         return [item.strip() for item in text.split(",")] if text else []
     text = ":".join(part.strip() for part in text.split(":"))
     return re.findall(r"""[^\s,"'\[\]]+""", text)
@@ -94,7 +94,7 @@ def _parse_dependency(item: str) -> Dependency | None:
 
 
 def check_cycles(tx: Transaction, service: Service) -> None:
-    """Reject dependencies that lead back to the service. Errors: InvalidSpec."""
+    """Reject a dependency cycle that includes the service. Errors: InvalidSpec."""
     dependents: dict[str, Service] = {}
     queue = [service]
     for dependent in queue:
@@ -122,7 +122,7 @@ def describe_unmet_dependencies(view: View, service: Service) -> str:
 
 
 def find_service(view: View | Transaction, spec: ServiceSpec, name: str) -> Service | None:
-    """Return the service with this name, preferring one of the same stack."""
+    """Return the service with this name, looking in the stack of `spec` first."""
     stack = spec.Labels.get(_STACK, "")
     for full_name in (f"{stack}_{name}", name) if stack else (name,):
         matches = view.services.by(name=full_name)
@@ -132,7 +132,7 @@ def find_service(view: View | Transaction, spec: ServiceSpec, name: str) -> Serv
 
 
 def is_met(view: View | Transaction, service: Service | None, condition: Condition) -> bool:
-    """Return whether a service meets the condition; a missing one does not."""
+    """Return whether a service meets the condition; False if the service does not exist."""
     if service is None:
         return False
     tasks = view.tasks.by(service=service.id)

@@ -1,7 +1,7 @@
-"""Features that need a newer release on all managers, and the requests that use them.
+"""Feature gates: features that require a minimum release on all managers.
 
 An older leader ignores labels that it does not know, so the manager that receives a request must
-refuse it. The schema of the cluster's state shows when all managers are new enough.
+reject it. The schema version of the cluster's state is raised once all managers support it.
 
 To add a feature: raise `CLUSTER_SCHEMA` if this release has not done so yet, and add a row to
 FEATURES. A test fails for each new label and each new write route without a row.
@@ -38,8 +38,8 @@ class Feature(Struct, frozen=True, kw_only=True):
     """A feature, the schema that it needs, and the ways in which a request uses it.
 
     routes:   patterns of paths, with `*` for a variable part.
-    label:    a label of specs of the types `kinds`; the labels `label.…` count too.
-    is_used:  a predicate for services whose specs use the feature in another way.
+    label:    the label, or label prefix, that enables the feature on specs of the types `kinds`.
+    is_used:  if set, decides whether a service spec uses the feature, instead of the label.
     """
 
     name: str
@@ -129,7 +129,7 @@ class FeatureUnavailable(Conflict):
 def find_missing_feature(
     write: WriteRequest, schema: int, features: Iterable[Feature] = FEATURES
 ) -> Feature | None:
-    """Return a feature that the request uses and a cluster with this schema lacks."""
+    """Return a feature that the request uses but this schema does not support, if any."""
     return next(
         (
             feature
@@ -146,7 +146,7 @@ def _uses_feature(write: WriteRequest, feature: Feature) -> bool:
     spec, stored = write.spec, write.stored
     if spec is None or not _is_in_spec(feature, spec):
         return False
-    # An older release may have stored the labels: such a service can still be scaled.
+    # An older release may have stored the labels. Such a service must remain scalable.
     return (
         stored is None
         or _labels(feature, spec) != _labels(feature, stored)

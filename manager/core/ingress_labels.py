@@ -27,7 +27,7 @@ def is_local_only(spec: ServiceSpec) -> bool:
 
 
 def health_port(spec: ServiceSpec) -> int:
-    """Return the port where nodes report whether they have tasks of the service, 0 for none."""
+    """Return the port on which a node reports whether it runs the service's tasks; 0 if unset."""
     text = spec.Labels.get(HEALTH_PORT, "")
     is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(_MAX_PORT))
     return int(text) if is_number and int(text) <= _MAX_PORT else 0

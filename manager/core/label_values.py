@@ -1,4 +1,4 @@
-"""Parse label values leniently, as users write them."""
+"""Lenient parsers for label values: quoted strings and durations."""
 
 from __future__ import annotations
 
@@ -44,6 +44,6 @@ def parse_duration(text: str) -> int | None:
 
 
 def _part_ns(number: str, unit: str) -> int | None:
-    """Convert one number and unit. `duration_ns` would reject an overflow that we want to cap."""
+    """Convert a number and its unit. `duration_ns` rejects overflows, which are clamped here."""
     unit_ns = duration_ns("24h" if unit in _DAYS else f"1{_UNITS.get(unit, unit)}")
     return None if unit_ns is None else int(Fraction(number) * unit_ns)

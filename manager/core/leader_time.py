@@ -9,9 +9,10 @@ _MAX_AHEAD_NS = 3600 * 10**9
 class LeaderTime:
     """A clock that never falls behind the cluster's latest timestamp.
 
-    Otherwise, a leader with a slower clock than the previous one, or one that was set back, would
-    wait for times that have long passed. The lead over its own clock shrinks gradually, by 1/16 of
-    the time that passes. Timestamps more than an hour ahead are ignored.
+    Without it, a leader whose clock is behind the previous leader's, or was set back, would wait
+    for deadlines that have already passed. The offset from the local clock is slewed away at 1/16
+    of the elapsed time. Timestamps more than an hour ahead are ignored.
+
     Units:   nanoseconds since the epoch.
     """
 
@@ -25,7 +26,7 @@ class LeaderTime:
         self._newest_ns = max(self._newest_ns, timestamp_ns)
 
     def now_ns(self, clock_ns: int) -> int:
-        """Return the time for a reading of this manager's own clock."""
+        """Return the cluster time that corresponds to a reading of the local clock."""
         elapsed_ns = max(clock_ns - self._since_ns, 0)
         ahead_ns = max(self._ahead_ns - elapsed_ns // _SLEW_DIVISOR, self._newest_ns - clock_ns, 0)
         if ahead_ns > _MAX_AHEAD_NS:

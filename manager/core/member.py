@@ -8,10 +8,10 @@ from msgspec import Struct
 
 
 class RaftMember(Struct, frozen=True, kw_only=True):
-    """One manager.
+    """A manager as a member of the Raft cluster.
 
     is_reachable: whether the leader has heard from it recently; None if unknown.
-    match_index:  the last index where its log agrees with the leader's; 0 if unknown.
+    match_index:  the highest log index known to be replicated on it; 0 if unknown.
     """
 
     raft_id: int
@@ -24,7 +24,7 @@ class RaftMember(Struct, frozen=True, kw_only=True):
 
 
 def can_remove_member(members: Sequence[RaftMember], raft_id: int) -> bool:
-    """Return whether the remaining members have a quorum among themselves, as the leader sees them.
+    """Return whether a quorum of the remaining voters is reachable from the leader.
 
     Learners have no vote, so any of them can be removed. Members of unknown state count as
     unreachable.

@@ -1,10 +1,10 @@
-"""Keys of encrypted overlay networks: nodes hold three, so that a rotation loses no packet.
+"""IPsec keys of encrypted overlay networks. Nodes hold three, so that rotation drops no packets.
 
     next       nodes can decrypt with it, but do not encrypt yet
     current    nodes encrypt with it
-    previous   nodes without the latest update still encrypt with it
+    previous   nodes that missed the latest rotation still encrypt with it
 
-A rotation adds a new `next` key, moves the others down, and deletes the oldest. So a node can miss
+A rotation adds a new `next` key, shifts the other keys, and deletes the oldest. So a node can miss
 one rotation. Keys exist only while there is an encrypted network.
 """
 
@@ -23,7 +23,7 @@ KEYRING_SIZE = 3
 SECRET_BYTES = 32
 ENCRYPTED = "encrypted"
 ROTATION_LABEL = "skep.overlay.key-rotation"
-"""A label of the swarm: how long nodes encrypt with one key, such as `90s`, `15m` or `6h`."""
+"""The swarm label that sets the key rotation interval, such as `90s`, `15m` or `6h`."""
 
 _SUBSYSTEM = "ipsec"
 _DEFAULT_ROTATION_S = 12 * 3600
@@ -51,8 +51,8 @@ def keys_of(cluster: Cluster | None) -> tuple[NetworkKey, ...]:
 def due_ns(cluster: Cluster, *, is_needed: bool, is_overused: bool = False) -> int:
     """Return when the next rotation is due: 0 for now, NEVER_NS for none.
 
-    Keys that have encrypted many packets are worn: they rotate as soon as all nodes can have the
-    newest one.
+    is_overused: the current key has encrypted so many packets that it must be rotated early, as
+    soon as all nodes have had time to receive the next key.
     """
     keys = keys_of(cluster)
     if not is_needed:
@@ -71,8 +71,8 @@ def rotate_keys(
 ) -> Cluster:
     """Return the cluster after a due rotation.
 
-    Without an encrypted network it has no keys. Otherwise, it gets one new key, or three at first,
-    from the three new `secrets`. Clocks only grow, so that no two keys are confused.
+    Without an encrypted network, all keys are deleted. Otherwise the keyring gets one new key from
+    `secrets`, or three if it was empty. Each key has a unique, increasing Lamport `clock`.
     """
     if not is_needed:
         return replace(cluster, network_keys=[])

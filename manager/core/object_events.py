@@ -1,7 +1,7 @@
 """Convert changes of the cluster's objects into events for `docker events`.
 
-Source:  Docker's events of scope swarm: their types, actions and attributes. Changes that users do
-         not see (an agent registers again, an endpoint gets its addresses) cause no event.
+Source:  the types, actions and attributes of Docker's swarm-scoped events. Internal changes (an
+         agent registers again, an endpoint is allocated) produce no event.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ class ObjectEvent(Struct, frozen=True):
 
 
 def to_object_event(event: StoreEvent) -> ObjectEvent | None:
-    """Return the event for a change; None if users do not see it.
+    """Return the event for a store change; None if the change is not visible to users.
 
-    A service or network that waits for its last task is reported as removed immediately.
+    A removed service or network is reported immediately, even while its tasks are stopping.
     """
     new, old = event.object, event.old
     action = _ACTIONS[event.action]

@@ -1,4 +1,4 @@
-"""The revisions of a service: when a new one is stored, and which are kept."""
+"""The revision history of a service: record new revisions and prune old revisions."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ def revisions_of(view: View | Transaction, service_id: str) -> list[Revision]:
 def record_revision(
     tx: Transaction, before: Service | None, after: Service, author: str = ""
 ) -> None:
-    """Store a changed spec as a revision, if it replaces tasks; scaling does not, for example.
+    """Store a changed spec as a revision if the change replaces tasks (scaling does not).
 
-    A service without a history starts with its former spec. While an older manager could not read
-    revisions, none are stored.
+    If the service has no history yet, its previous spec is recorded first. Nothing is stored until
+    all managers support revisions.
     """
     if tx.schema < KINDS[REVISIONS.kind]:
         return

@@ -14,33 +14,30 @@ from manager.core.objects.node import ManagerMember, Node
 
 
 class UpdateNode(Struct, frozen=True):
-    """The node's object is outdated; `reconcile_role` returns the correct one."""
+    """Update the node object to the result of `reconcile_role`."""
 
     node_id: str
 
 
 class RemoveMember(Struct, frozen=True):
-    """Remove a raft member before anything else happens to its node."""
+    """Remove a Raft member. This must precede any other change to its node."""
 
     raft_id: int
     node_id: str
 
 
 class TransferLeadership(Struct, frozen=True):
-    """The leader itself is to become a worker: transfer leadership.
-
-    The next leader does the rest.
-    """
+    """Transfer leadership because the leader is being demoted. The next leader demotes it."""
 
 
 Action: TypeAlias = UpdateNode | RemoveMember | TransferLeadership
 
 
 def plan(nodes: Iterable[Node], members: Sequence[RaftMember], own_id: str) -> list[Action]:
-    """Return the steps that the leader, node `own_id`, must take; [] if all roles are right.
+    """Return the steps that the leader, node `own_id`, must take; [] if all roles match.
 
-    Removes at most one member at a time, and none whose loss would cost the quorum. A member
-    without a node belongs to a node that was removed while it joined.
+    Removes at most one member at a time, and only if the quorum survives. A member has no node
+    object if the node was removed while it was joining.
     """
     nodes_by_id = {node.id: node for node in nodes}
     by_node = {member.node_id: member for member in members}
@@ -61,10 +58,10 @@ def plan(nodes: Iterable[Node], members: Sequence[RaftMember], own_id: str) -> l
 def reconcile_role(node: Node, member: RaftMember | None) -> Node:
     """Return the node with its actual role and its Raft membership.
 
-    A promoted node gets its role immediately, so that it can obtain a manager's certificate and
-    join. A demoted node keeps its role until it has left raft. If it is promoted again before it
-    has a worker's certificate, it must obtain that first: the certificate tells the node that its
-    old manager was removed, and that it needs a new one.
+    A promoted node gets its role immediately, so that it can obtain a manager certificate and
+    join. A demoted node keeps its role until it has left Raft. If it is promoted again, it must
+    first obtain a worker certificate: that is how the node learns that its Raft member was
+    removed, and that it has to join as a new member.
     """
     membership = (
         None if member is None else ManagerMember(raft_id=member.raft_id, address=member.address)

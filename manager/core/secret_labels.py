@@ -1,7 +1,7 @@
-"""Labels that name secrets which the managers read themselves.
+"""Labels that refer to secrets which the managers read, such as credentials for Prometheus.
 
-A label refers to a secret by name, so it always means the newest version. Such a secret cannot be
-removed, and a rotation to content that the label cannot use is refused.
+A label refers to a secret by name, so it always resolves to the newest version. A referenced secret
+cannot be removed, and cannot be rotated to data that is invalid for the label.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from manager.notifications.core.labels import parse_receiver_secret
 
 Labels: TypeAlias = Mapping[str, str]
 Validator: TypeAlias = Callable[[bytes, Labels], object]
-"""Takes a secret's content and its user's labels. Raises ValueError, which never quotes content."""
+"""Validates secret data, given the referrer's labels. Its ValueError never quotes the data."""
 
 SECRET_LABELS: Final[Mapping[str, Validator]] = {
     "skep.rollout.notify.secret": parse_receiver_secret,
@@ -33,7 +33,7 @@ _STACK: Final = "com.docker.stack.namespace"
 
 
 def find_secret(view: View | Transaction, labels: Labels, name: str) -> Secret | None:
-    """Return the secret with this name, preferring one of the stack that `labels` belong to."""
+    """Return the secret with this name, looking first in the stack that `labels` name."""
     stack = labels.get(_STACK, "")
     for full_name in (f"{stack}_{name}", name) if stack else (name,):
         secret = view.secrets.find(name=full_name)
@@ -48,7 +48,7 @@ def read_credentials(
     name: str,
     parse: Callable[[bytes], HttpCredentials] = parse_credentials,
 ) -> HttpCredentials:
-    """Return the credentials in a secret; none without a name. Errors: InvalidArgument."""
+    """Return the credentials in a secret, empty if `name` is "". Errors: InvalidArgument."""
     if not name:
         return NO_CREDENTIALS
     secret = find_secret(view, labels, name)
@@ -68,7 +68,8 @@ def secret_names(labels: Labels, label: str) -> list[str]:
 def check_named_secrets(view: View | Transaction, labels: Labels, stored: Labels) -> None:
     """Reject a label that names a missing or unusable secret.
 
-    stored: the object's current labels. They pass unchanged: an older release did not check them.
+    stored: the object's current labels. Unchanged labels are skipped, since an older release may
+    have stored them without validation.
     Errors:  InvalidSpec.
     """
     for label, name in _iter_references(labels):
@@ -81,12 +82,12 @@ def check_named_secrets(view: View | Transaction, labels: Labels, stored: Labels
 
 
 def find_label_referrers(view: View | Transaction, secret: Secret) -> list[str]:
-    """Return the names of the services whose labels name a secret; "(the swarm)" for its labels."""
+    """Return the names of services whose labels refer to a secret, or "(the swarm)"."""
     return sorted({referrer for referrer, _, _ in _iter_uses(view, secret)})
 
 
 def check_new_version(view: View | Transaction, secret: Secret) -> None:
-    """Reject a secret's content if a label that names it cannot use it. Errors: InvalidSpec."""
+    """Reject secret data that is invalid for a referring label. Errors: InvalidSpec."""
     for referrer, label, labels in _iter_uses(view, secret):
         _validate(label, secret, labels, f" of {referrer}")
 
@@ -101,7 +102,7 @@ def _validate(label: str, secret: Secret, labels: Labels, owner: str = "") -> No
 
 
 def _related_values(labels: Labels, label: str) -> tuple[str | None, ...]:
-    """Return the values of a label such as `a.b.secret`, and of the label `a.b` that it serves."""
+    """Return the values of a label such as `a.b.secret`, and of its parent label `a.b`."""
     return labels.get(label), labels.get(label.rpartition(".")[0])
 
 
@@ -112,7 +113,7 @@ def _iter_references(labels: Labels) -> Iterator[tuple[str, str]]:
 
 
 def _iter_uses(view: View | Transaction, secret: Secret) -> Iterator[tuple[str, str, Labels]]:
-    """Yield the user's name, the label and all of the user's labels, for each use of a secret."""
+    """Yield (referrer name, label, all labels of the referrer) for each use of a secret."""
     referrers = [(s.spec.Name, s.spec.Labels) for s in view.services if not s.is_removed]
     referrers += [("(the swarm)", cluster.spec.Labels) for cluster in view.clusters]
     for referrer, labels in referrers:

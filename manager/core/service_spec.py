@@ -26,9 +26,9 @@ MONITOR_NS = 5 * _SECOND_NS
 
 
 def normalize_spec(spec: ServiceSpec) -> ServiceSpec:
-    """Return the spec in its stored form, in which equal meanings have equal values, as in Docker.
+    """Return the spec in the canonical form in which it is stored, as in Docker.
 
-    So an update without a real change creates no tasks.
+    Equivalent specs compare equal afterwards, so a no-op update replaces no tasks.
     """
     return replace(
         spec,
@@ -53,7 +53,7 @@ def with_defaults(spec: ServiceSpec) -> ServiceSpec:
 
 
 def stop_grace_ns(task: TaskSpec) -> int:
-    """Return how long a task's container may take to stop by itself."""
+    """Return a task's `--stop-grace-period`: the time before its container is killed."""
     grace = None if task.ContainerSpec is None else task.ContainerSpec.StopGracePeriod
     return STOP_GRACE_PERIOD_NS if grace is None else grace
 

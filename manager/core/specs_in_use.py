@@ -1,4 +1,7 @@
-"""The specs that a service may still start tasks from. Objects that they use cannot be removed."""
+"""The specs from which a service may still start tasks.
+
+The secrets, configs and networks that these specs refer to cannot be removed.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +14,10 @@ from manager.core.store.transaction import Transaction
 
 
 def specs_in_use(view: View | Transaction, service: Service) -> list[ServiceSpec]:
-    """Return a service's spec, and the spec that the managers return to if its update fails.
+    """Return a service's current spec, and its rollback spec while an update is in progress.
 
-    The previous spec of a finished update is not needed: as in Docker, users remove its secrets,
-    and a rollback to it is then refused.
+    The previous spec of a completed update is not included. As in Docker, users may remove its
+    secrets, and a rollback to that spec is then rejected.
     """
     if service.is_removed:
         return []
@@ -27,7 +30,7 @@ def specs_in_use(view: View | Transaction, service: Service) -> list[ServiceSpec
 
 
 def task_specs_in_use(view: View | Transaction, service: Service) -> list[TaskSpec]:
-    """Return the task templates of `specs_in_use`, and those of older tasks that should run."""
+    """Return the task templates of `specs_in_use`, and the specs of older live tasks."""
     specs = [spec.TaskTemplate for spec in specs_in_use(view, service)]
     return [*specs, *_older_task_specs(view, service)] if specs else []
 

@@ -37,7 +37,7 @@ _T = TypeVar("_T", bound=msgspec.Struct)
 
 
 def merge_spec(update: SwarmSpec, current: SwarmSpec) -> SwarmSpec:
-    """Return the spec after an update; omitted values stay.
+    """Return the spec after an update; omitted fields keep their current values.
 
     Zero and "" count as omitted. Some values are always replaced: labels, ForceRotate, the external
     CAs, the signing certificate and key (which request a rotation), and autolock.

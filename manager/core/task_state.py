@@ -1,8 +1,8 @@
 """The task state machine: states, their order, and the managers' timestamps.
 
 Managers set the desired state, and agents report the observed state; both only move forward,
-independently. An agent may skip states, since it reports in batches. Later reports of an ended task
-change nothing.
+independently. An agent may skip states, since it reports in batches. Reports for a task in a
+terminal state are ignored.
 
     new -> pending -> assigned -> accepted -> preparing -> ready -> starting -> running
                           |            (any of them)                                |
@@ -52,5 +52,5 @@ def apply_status(task: Task, status: TaskStatus, now_ns: int) -> Task:
 
 
 def is_terminal(state: TaskState) -> bool:
-    """Return whether a task has ended."""
+    """Return whether a state is terminal: the task has ended."""
     return state in _TERMINAL

@@ -1,7 +1,7 @@
-"""Allocate addresses on the cluster's networks.
+"""IPAM: allocate IP addresses on the cluster's networks.
 
-A released address is reused as late as possible: a node that the managers have not reached may
-still have it in its tables.
+A released address is reused as late as possible, because a disconnected node may still have it in
+its neighbor and forwarding tables.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from api.types.cluster_networks import ClusterIPAMConfig
 from manager.core.objects.network import Network
 
 Attachments = Mapping[str, Sequence[str]]
-"""Addresses in CIDR form by network."""
+"""Maps network ids to addresses in CIDR form."""
 
 
 class AddressesExhausted(FailedPrecondition):
@@ -54,10 +54,10 @@ class AddressAllocator:
         self._networks.pop(network_id, None)
 
     def allocate(self, owner: str, network_id: str, requested: Iterable[str] = ()) -> list[str]:
-        """Allocate an address of each of the network's families; return them in CIDR form.
+        """Allocate one address per IP version of the network; return them in CIDR form.
 
-        An owner that already has addresses keeps them; otherwise, `requested` names addresses,
-        without prefix length.
+        An owner that already has addresses keeps them. `requested` lists static addresses, without
+        a prefix length.
         Errors:  AddressesExhausted, AddressTaken, NetworkGone.
         """
         owned = self._owned.get(owner, {})
@@ -77,7 +77,7 @@ class AddressAllocator:
         return addresses
 
     def reserve(self, owner: str, attachments: Attachments) -> None:
-        """Record an owner's current addresses, and release its former ones."""
+        """Record an owner's current addresses, and release those that it no longer has."""
         before = self._owned.pop(owner, {})
         if not before and not attachments:
             return
@@ -122,7 +122,7 @@ class _Pool:
         self.owners: dict[int, str] = {}
 
     def is_free(self, number: int) -> bool:
-        """Return whether an address of the subnet, inside the range or not, has no owner."""
+        """Return whether an address is unallocated, even if it is outside of `--ip-range`."""
         return number not in self.owners and number != self._gateway
 
     def allocate(self) -> str | None:

@@ -1,7 +1,7 @@
-"""All allocated ports and addresses, with their owners: services, tasks and nodes.
+"""The allocator's state: all allocated ports and addresses, with their owners.
 
-The stored objects contain all of it. A planned allocation counts as taken; if it is never
-committed, the resources become free when the state is read again.
+The state is rebuilt from the stored services, tasks and nodes. A planned allocation is reserved
+immediately; if it is never committed, it is released by the next rebuild.
 """
 
 from __future__ import annotations
@@ -46,14 +46,14 @@ def has_same_allocations(old: Task | None, task: Task) -> bool:
 
 
 class IngressMissing(FailedPrecondition):
-    """Publishing ports on all nodes needs the ingress network, which was removed."""
+    """The routing mesh needs the ingress network, which was removed."""
 
     def __init__(self) -> None:
         super().__init__("ingress network is missing")
 
 
 class Allocation:
-    """The allocations in a state; the `note_*` methods record later changes."""
+    """The allocations in a view of the store; the `record_*` methods apply later changes."""
 
     def __init__(self, view: View) -> None:
         services = [service for service in view.services if not service.is_removed]
@@ -79,7 +79,7 @@ class Allocation:
             self.ingress_id = "" if is_deleted else network.id
 
     def record_service(self, service: Service, *, is_deleted: bool = False) -> None:
-        """Record a service's current allocations; a removed service releases its own."""
+        """Record a service's current allocations, or release them if it was removed."""
         if is_deleted or service.is_removed:
             self.ports.release(service.id)
             self.addresses.release(service.id)
@@ -150,7 +150,7 @@ class Allocation:
         return [*attachments, *(self._allocate_attachment(task, config) for config in configs)]
 
     def plan_attachment(self, task: Task) -> list[TaskNetwork]:
-        """Allocate addresses for a container without a service; return its attachments.
+        """Allocate addresses for a standalone container; return its network attachments.
 
         Errors:  AddressesExhausted, AddressTaken, NetworkGone.
         """
@@ -183,6 +183,6 @@ class Allocation:
         return [TaskNetwork(network_id=self.ingress_id, addresses=addresses)]
 
     def is_node_allocated(self, node: Node) -> bool:
-        """Return whether the node has addresses on the ingress network, and on no former one."""
+        """Return whether the node is attached to exactly the current ingress network."""
         network_ids = {network.network_id for network in node.networks}
         return network_ids == ({self.ingress_id} if self.ingress_id else set())

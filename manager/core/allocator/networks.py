@@ -24,7 +24,7 @@ from manager.core.objects.network import Network
 OVERLAY = "overlay"
 DEFAULT_VXLAN_PORT = 4789
 PORT_OPTION = "skep.overlay.port"
-"""The driver option for a UDP port of the tunnels other than the default."""
+"""The driver option that carries a non-default VXLAN UDP port (`--data-path-port`)."""
 INGRESS_SUBNET = "10.0.0.0/24"
 # RFC 4193: a unique local range. Its bits come from the cluster's id, so that the ranges of two
 # clusters differ.
@@ -68,9 +68,9 @@ def allocate_network(network: Network, others: Sequence[Network], cluster: Clust
 
 
 def record_last_allocated(cluster: Cluster, network: Network) -> Cluster:
-    """Return the cluster with the network's subnets and VXLAN ids as the last assigned ones.
+    """Return the cluster with the network's subnets and VNIs recorded as last allocated.
 
-    Ignores the ones that a user requested.
+    Subnets and VNIs that the user specified are not recorded.
     """
     driver, ipam = network.spec.DriverConfiguration, network.spec.IPAMOptions
     requested_vnis = parse_vnis(driver.Options.get(OPTION, "")) if driver is not None else []
@@ -98,7 +98,7 @@ def subnets_of(networks: Iterable[Network]) -> list[str]:
 
 
 def has_ipv4(spec: NetworkSpec) -> bool:
-    """Return whether a network gets IPv4: all do, unless they request IPv6 subnets alone."""
+    """Return whether a network gets an IPv4 subnet: always, unless it specifies only IPv6."""
     versions = _requested_versions(spec)
     return versions != {6} or not spec.IPv6Enabled or spec.Ingress
 
@@ -106,8 +106,8 @@ def has_ipv4(spec: NetworkSpec) -> bool:
 def is_address_visible(network: Network | None, address: str) -> bool:
     """Return whether the API shows a task's or service's address on a network.
 
-    It hides the IPv6 addresses on the ingress network, unless a user chose their subnet: service
-    discovery would find each task twice.
+    IPv6 addresses on the ingress network are hidden unless the user specified their subnet.
+    Otherwise service discovery tools would list each task twice.
     """
     if version_of(address) == 4 or network is None or not network.spec.Ingress:
         return True
@@ -142,7 +142,7 @@ def _allocate_subnets(
 
 
 def _has_ipv6(network: Network) -> bool:
-    """Return whether the network needs IPv6; the ingress network always does, for its ports."""
+    """Return whether the network needs IPv6. Ingress always does, to publish ports on IPv6."""
     return network.spec.IPv6Enabled or network.spec.Ingress
 
 

@@ -1,8 +1,8 @@
-"""Allocate ports that services publish on every node.
+"""Allocate the ingress ports that services publish on every node (the routing mesh).
 
-Ports of mode `host` belong to single nodes: the scheduler reserves them.
-Source:  Docker's swarm mode: automatic ports are from 30000 to 32767, and a service keeps one for
-         as long as it publishes the same target.
+Host-mode ports are per node, and are reserved by the scheduler instead.
+Source:  Docker's swarm mode: dynamic ports range from 30000 to 32767, and a service keeps its
+         dynamic port for as long as it publishes the same target port.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class PortAllocator:
         return self._owners.get((protocol, port))
 
     def reserve(self, service: Service, endpoint: Endpoint) -> None:
-        """Record a service's published ports and health port, and release its former ones."""
+        """Record a service's published ports and health port, replacing its previous ports."""
         self.release(service.id)
         for port in (*endpoint.Ports, *health_ports(service.spec)):
             if _is_ingress(port) and port.PublishedPort:
@@ -64,7 +64,7 @@ class PortAllocator:
     ) -> list[PortConfig]:
         """Return the ports that a service will publish, without reserving them.
 
-        An automatically chosen port stays with its target.
+        A target port keeps the dynamic port that it was assigned before.
         Errors:  PortsExhausted, PortConflict.
         """
         planned: set[_PortKey] = {_port_key(port) for port in requested if port.PublishedPort}
@@ -99,7 +99,7 @@ class PortAllocator:
 
 
 class PortConflict(InvalidSpec):
-    """Another service publishes the port."""
+    """Another service already publishes the port."""
 
     def __init__(self, port: int, owner: str) -> None:
         super().__init__(f"port '{port}' is already in use by service {owner}")

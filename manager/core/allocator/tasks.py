@@ -1,4 +1,4 @@
-"""Give a task its service's ports, its networks and its addresses before it is scheduled."""
+"""Allocate a task before it is scheduled: its service's ports, its networks and addresses."""
 
 from __future__ import annotations
 
@@ -21,11 +21,10 @@ _NO_NETWORKS: list[TaskNetwork] = []
 def allocate_task(
     task: Task, service: Service, attachments: list[TaskNetwork] | None = None
 ) -> Task:
-    """Return the task as pending, with its endpoint and networks; unchanged if any is missing.
+    """Return the task in state PENDING, with its endpoint and network attachments.
 
-    The service must have its own allocations.
-    `attachments` may be None for a service without cluster networks, since node-local ones need no
-    addresses.
+    The task is returned unchanged if the service's ports are not allocated yet, or if it needs
+    addresses and `attachments` is None. Node-local networks need no addresses.
     """
     if not has_allocated_ports(service):
         return task
@@ -44,7 +43,7 @@ def allocate_task(
 
 
 def _task_endpoint(task: Task, service: Service) -> Endpoint:
-    """Return the service's endpoint; a rollout's old task keeps its own spec and host ports."""
+    """Return a task's endpoint. A rollout's stable task keeps its own spec and host ports."""
     spec, endpoint = task.endpoint.Spec, service.endpoint
     if spec == endpoint.Spec:
         return endpoint
@@ -54,12 +53,12 @@ def _task_endpoint(task: Task, service: Service) -> Endpoint:
 
 
 def attachments_of_task(task: Task, service: Service) -> list[NetworkAttachmentConfig]:
-    """Return a task's networks: those of its own spec, which may be older than the service's."""
+    """Return the networks in a task's own spec, which may be older than the service's."""
     return task.spec.Networks or service.spec.Networks
 
 
 def needs_addresses(task: Task, service: Service) -> bool:
-    """Return whether a task is on networks of the cluster."""
+    """Return whether a task is attached to any swarm-scoped network."""
     targets = (config.Target for config in attachments_of_task(task, service))
     return is_on_ingress(service.spec) or any(target not in NODE_LOCAL for target in targets)
 

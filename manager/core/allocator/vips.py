@@ -1,4 +1,4 @@
-"""Virtual IPs of services: one per address family on each of a service's networks."""
+"""Virtual IPs (VIPs) of services: one per address family on each of a service's networks."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from manager.gateway.core.labels import http_settings
 
 
 def attachments_of(spec: ServiceSpec) -> list[NetworkAttachmentConfig]:
-    """Return the networks in a service's spec: the task template's, else the older field's."""
+    """Return a service's networks: from the task template, or the deprecated `Networks`."""
     return spec.TaskTemplate.Networks or spec.Networks
 
 
 def is_on_ingress(spec: ServiceSpec) -> bool:
-    """Return whether the service is on the ingress network: for published ports, or host names."""
+    """Return whether a service needs the ingress network, for ports or the HTTP gateway."""
     ports = spec.EndpointSpec.Ports if spec.EndpointSpec is not None else []
     return any(port.PublishMode != PublishMode.HOST for port in ports) or needs_ingress_for_gateway(
         spec
@@ -32,7 +32,7 @@ def is_on_ingress(spec: ServiceSpec) -> bool:
 
 
 def needs_ingress_for_gateway(spec: ServiceSpec) -> bool:
-    """Return whether a service has host names, but no network on which gateways reach its tasks."""
+    """Return whether a service has HTTP routes but no network for the gateway to use."""
     settings = None if attachments_of(spec) else http_settings(spec.Labels)
     return settings is not None and bool(settings.hosts)
 
@@ -48,7 +48,7 @@ def networks_of(spec: ServiceSpec, ingress_id: str) -> list[str]:
 
 
 def has_vips(service: Service, ingress_id: str) -> bool:
-    """Return whether the service has addresses on exactly the networks that need them."""
+    """Return whether the service has VIPs on exactly the networks that require a VIP."""
     network_ids = {vip.NetworkID for vip in service.endpoint.VirtualIPs}
     return network_ids == set(_vip_networks(service, ingress_id))
 
@@ -56,7 +56,7 @@ def has_vips(service: Service, ingress_id: str) -> bool:
 def allocate_vips(
     service: Service, ingress_id: str, addresses: AddressAllocator
 ) -> list[EndpointVirtualIP]:
-    """Allocate a service's virtual IPs; existing ones stay.
+    """Allocate a service's VIPs, keeping those that it already has.
 
     Errors:  AddressesExhausted, NetworkGone.
     """
@@ -68,7 +68,7 @@ def allocate_vips(
 
 
 def vips_by_network(vips: Iterable[EndpointVirtualIP]) -> Attachments:
-    """Return virtual IPs by network."""
+    """Group VIPs by network id."""
     addresses: dict[str, list[str]] = {}
     for vip in vips:
         addresses.setdefault(vip.NetworkID, []).append(vip.Addr)
@@ -76,7 +76,7 @@ def vips_by_network(vips: Iterable[EndpointVirtualIP]) -> Attachments:
 
 
 def bare_vips_by_network(vips: Iterable[EndpointVirtualIP]) -> Mapping[str, tuple[str, ...]]:
-    """Return virtual IPs by network, without the subnet's prefix length."""
+    """Group VIPs by network id, without their prefix length."""
     return {
         network_id: tuple(address.partition("/")[0] for address in addresses)
         for network_id, addresses in vips_by_network(vips).items()

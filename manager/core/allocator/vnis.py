@@ -1,6 +1,6 @@
-"""VXLAN ids: one for each subnet of an overlay network, unique in the cluster.
+"""VXLAN network identifiers (VNIs): one per overlay subnet, unique in the cluster.
 
-Source:  Docker's swarm mode starts at 4097; RFC 7348 gives ids 24 bits.
+Source:  Docker's swarm mode starts at 4097; a VNI has 24 bits (RFC 7348).
 """
 
 from __future__ import annotations
@@ -18,26 +18,26 @@ _DIGITS = 8
 
 
 class VnisExhausted(FailedPrecondition):
-    """All ids are in use."""
+    """All VNIs are in use."""
 
     def __init__(self) -> None:
         super().__init__(f"no VXLAN id from {FIRST} to {LAST} is free")
 
 
 class VniTaken(FailedPrecondition):
-    """Another network uses a requested id."""
+    """Another network already uses a requested VNI."""
 
     def __init__(self, vni: int) -> None:
         super().__init__(f"the VXLAN id {vni} is in use by another network")
 
 
 def vnis_of(network: Network) -> list[int]:
-    """Return a network's ids in the order of its subnets; [] if it has none."""
+    """Return a network's VNIs in the order of its subnets; [] if it has none."""
     return parse_vnis(network.driver_state.Options.get(OPTION, ""))
 
 
 def parse_vnis(text: str) -> list[int]:
-    """Return the ids in a comma-separated list; [] if it is invalid."""
+    """Parse a comma-separated list of VNIs; return [] if it is invalid."""
     parts = [part.strip() for part in text.split(",") if part.strip()]
     is_list = all(part.isascii() and part.isdecimal() and len(part) <= _DIGITS for part in parts)
     return [int(part) for part in parts] if is_list else []
@@ -46,7 +46,7 @@ def parse_vnis(text: str) -> list[int]:
 def allocate_vnis(
     count: int, requested: Collection[int], others: Iterable[Network], after: int = 0
 ) -> list[int]:
-    """Return `count` ids: the requested ones, then the next free ones after `after`.
+    """Return `count` VNIs: the requested VNIs first, then free VNIs that follow `after`.
 
     Errors:  VnisExhausted, VniTaken.
     """
@@ -64,5 +64,5 @@ def allocate_vnis(
 
 
 def build_driver_state(driver: str, options: dict[str, str], vnis: Iterable[int]) -> Driver:
-    """Return the driver state of a network with these ids."""
+    """Return the driver state of a network with these VNIs."""
     return Driver(Name=driver, Options={**options, OPTION: ",".join(map(str, vnis))})

@@ -1,12 +1,13 @@
-"""Root rotation: replace the trusted root without losing any node.
+"""Root CA rotation (`docker swarm ca --rotate`): replace the root without locking out any node.
 
     steady ──start──▶ rotating ──all nodes renewed──▶ steady, with the new root and new tokens
                       │  ▲
                       │  └── start: a different new root replaces the first one
                       └───── cancel: the old root stays, and nodes renew their certificates from it
 
-During a rotation the new root signs. Nodes that trust only the old one accept it by the
-cross-signed certificate. So a node that was away can return with its old certificate, and renew it.
+During a rotation the new root signs all certificates. Nodes that trust only the old root accept
+them through the cross-signed certificate. A node that was offline can therefore reconnect with its
+old certificate, and renew it.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ class ContinueRotation:
 
 @dataclass(frozen=True, slots=True)
 class StartRotation:
-    """Start or restart a rotation to the given root, or to a new one for None."""
+    """Start or restart a rotation to `certificate`, or to a generated root if it is None."""
 
     certificate: str | None = None
     key: str = field(default="", repr=False)
@@ -55,10 +56,10 @@ RotationPlan: TypeAlias = KeepRoot | CancelRotation | ContinueRotation | StartRo
 
 
 def plan(root: RootCA, config: CAConfig) -> RotationPlan:
-    """Return the step that a spec requests; its certificates are normalized and checked.
+    """Return the action that `config` requests. Its certificates must already be validated.
 
-    A known certificate without a key keeps its current key. So a spec that a client reads, without
-    keys, and sends back changes nothing.
+    A known certificate without a key keeps its current key. The API redacts keys, so a client that
+    reads the spec and sends it back must not cause a change.
     Errors:  InvalidSpec if neither a key nor an external CA could sign for the desired root.
     """
     certificate, key = config.SigningCACert, config.SigningCAKey
@@ -101,7 +102,7 @@ def _check_can_sign(
 def start_rotation(
     root: RootCA, certificate: str, key: str, cross_signed: str, force_rotate: int
 ) -> RootCA:
-    """Return the CA in rotation to a new root. The tokens stay until the end."""
+    """Return the CA with a rotation started. Join tokens stay valid until it finishes."""
     rotation = RootRotation(certificate=certificate, key=key, cross_signed=cross_signed)
     return replace(root, rotation=rotation, last_forced=force_rotate)
 
@@ -118,7 +119,7 @@ def continue_rotation(root: RootCA, key: str, force_rotate: int) -> RootCA:
 
 
 def finish_rotation(root: RootCA, digest: str) -> RootCA:
-    """Return the CA with the new root, but no join tokens yet."""
+    """Return the CA with the new root. The caller generates new join tokens."""
     assert root.rotation is not None
     rotation = root.rotation
     return RootCA(
@@ -131,7 +132,7 @@ def finish_rotation(root: RootCA, digest: str) -> RootCA:
 
 @dataclass(frozen=True, slots=True)
 class RotationProgress:
-    """Nodes without a certificate of the signing root.
+    """The nodes whose certificates were not issued by the signing root.
 
     to_renew: nodes that must be asked to renew.
     waiting:  nodes that have not yet reported a new certificate, including to_renew.
@@ -146,8 +147,8 @@ def check_progress(
 ) -> RotationProgress:
     """Return the nodes' progress towards the root with this public key (DER).
 
-    is_issued: returns whether that root signed the node's last certificate. This is enough for
-    nodes that never report their certificate; other nodes may have failed to store it.
+    is_issued: returns whether that root signed the node's latest certificate. This suffices only
+    for nodes that never report their issuer, since a node may have failed to store the certificate.
     """
     to_renew, waiting = [], []
     for node in nodes:
@@ -164,5 +165,5 @@ def check_progress(
 
 
 def request_renewal(node: Node) -> Node:
-    """Return the node with the request to renew its certificate."""
+    """Return the node, marked for certificate renewal."""
     return replace(node, certificate=replace(node.certificate, state=IssuanceState.RENEW))

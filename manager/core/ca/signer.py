@@ -1,4 +1,4 @@
-"""The signing root, and the certificates sent along with the ones that it signs."""
+"""Select the root CA that signs node certificates, and the roots that nodes trust."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from manager.core.objects.cluster import RootCA
 class Signer:
     """The signing root, in PEM.
 
-    `key` is "" with an external CA. During a rotation, `cross_signed` is this root certified
-    by the old one, for nodes that trust only that.
+    `key` is "" with an external CA. During a rotation, `cross_signed` is the new root signed by the
+    old root, for nodes that trust only the old root.
     """
 
     certificate: str
@@ -37,7 +37,7 @@ def trusted_roots(root: RootCA) -> tuple[str, ...]:
 
 
 def is_same_pem(first: str, second: str) -> bool:
-    """Return whether two PEM texts are equal, ignoring line ends."""
+    """Return whether two PEM texts are equal, ignoring whitespace."""
     return "".join(first.split()) == "".join(second.split())
 
 

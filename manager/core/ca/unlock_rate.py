@@ -1,4 +1,4 @@
-"""Rate limit on unlock attempts: the first few are free, then the delay doubles."""
+"""Rate limit for `docker swarm unlock`: exponential backoff after three wrong keys."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _MAX_WAIT_S = 60.0
 
 
 class TooManyTries(Unavailable):
-    """Too many wrong unlock keys; this one was not tried."""
+    """Too many wrong unlock keys were entered; this attempt was rejected without a check."""
 
     def __init__(self, wait_s: float) -> None:
         super().__init__(f"too many wrong unlock keys: try again in {max(1, round(wait_s))} s")
@@ -26,7 +26,7 @@ class UnlockRate:
     next_try_s: float = 0.0
 
     def check(self, now_s: float) -> None:
-        """Raise TooManyTries for an early attempt."""
+        """Raise TooManyTries if the backoff delay has not elapsed."""
         if now_s < self.next_try_s:
             raise TooManyTries(self.next_try_s - now_s)
 

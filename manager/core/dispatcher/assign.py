@@ -1,8 +1,8 @@
-"""A node's assignments, with their dependencies: first the complete set, then changes.
+"""Compute a node's assignments: first the complete set, then incremental changes.
 
-A node has a task from its assignment until its deletion, also when it has ended: the container is
-kept as long as the task. Secrets and configs are sent with the first task that needs them, and
-removed when the last one has ended.
+A task stays assigned until it is deleted, even after it has ended, because its container is kept
+as long as the task. A secret or config is sent with the first task that uses it, and is removed
+when the last such task has ended.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class AssignmentChange(Struct, frozen=True):
 
 
 class _SentTask(Struct, frozen=True, gc=False):
-    """The parts of a sent task that decide whether it is sent again; the rest is not kept."""
+    """The fields of a sent task that decide whether it must be sent again."""
 
     desired_state: TaskState
     networks: list[TaskNetwork]
@@ -49,7 +49,7 @@ class _SentTask(Struct, frozen=True, gc=False):
 
 
 class NodeAssignments:
-    """The assignments sent to one node; wire_version is the one that it reads."""
+    """Tracks the assignments sent to one node, whose agent supports `wire_version`."""
 
     def __init__(self, node_id: str, wire_version: int = VERSION) -> None:
         self._node_id = node_id
@@ -59,7 +59,7 @@ class NodeAssignments:
 
     def all(self, view: View) -> AssignmentChange:
         """Return all assignments, for a node that has none yet."""
-        assert not self._sent, "a node that has assignments gets changes"
+        assert not self._sent, "the complete set was already sent"
         tasks = view.tasks.by(node=self._node_id)
         return self.change((task.id for task in tasks), view)
 
@@ -88,9 +88,9 @@ class NodeAssignments:
     def _filter_assignable(self, task: Task | None) -> Task | None:
         """Return the task if it must be sent to the node."""
         if task is None or task.node_id != self._node_id or not task.service_id:
-            return None  # a task without a service represents an existing container
+            return None  # a task without a service is a standalone container's attachment
         if required_version(task.spec) > self._wire_version:
-            return None  # withdrawn: an agent that cannot decode it would stop at it
+            return None  # the agent could not decode this task, or any message after it
         return task if task.status.State >= TaskState.ASSIGNED else None
 
     def _count_dependencies(
@@ -104,7 +104,7 @@ class NodeAssignments:
 
 
 def concerns_node(old: Task | None, new: Task, action: Action) -> bool:
-    """Return whether a change must be sent to the node: most are its own reports."""
+    """Return whether a task change must be sent to its node; status reports need not be."""
     if not new.node_id or new.status.State < TaskState.ASSIGNED:
         return False
     if action is Action.REMOVE or old is None or old.status.State < TaskState.ASSIGNED:
@@ -148,7 +148,7 @@ def _dependencies_of(sent: _SentTask) -> list[Key]:
 
 
 def _needs_resend(old: _SentTask, new: _SentTask) -> bool:
-    """Return whether a task has changed in a way that its node must know."""
+    """Return whether a task's desired state, networks or ports have changed."""
     return (
         old.desired_state is not new.desired_state
         or (old.networks is not new.networks and old.networks != new.networks)
@@ -200,7 +200,7 @@ def _to_assigned_task(task: Task, registry_auth: str) -> AssignedTask:
 
 
 def _load_items(keys: Iterable[Key], view: View) -> Iterable[Item]:
-    """Yield the objects with these keys; an object in use cannot be removed."""
+    """Yield the secrets, configs and networks with these keys."""
     for kind, object_id in keys:
         item = _load_item(kind, object_id, view)
         if item is not None:

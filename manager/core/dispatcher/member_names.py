@@ -1,6 +1,6 @@
-"""DNS names of a network's members, as the other nodes learn them.
+"""DNS names of the containers on an overlay network (its *members*), as sent to other nodes.
 
-They are the names that a container has on its own node: its name, aliases, short id and host name.
+A container has the same names as on its own node: its name, aliases, short id and host name.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ _MAX_TOKENS, _MAX_STEPS, _MAX_TEXT_BYTES = 200, 400, 64 << 10
 
 
 def names_of(task: Task, network_id: str) -> tuple[str, ...]:
-    """Return a task's name; a container without a service has the names of its attachment."""
+    """Return a task's name, or the network aliases of a standalone container."""
     return (task.name,) if task.service_id else _aliases(task, network_id)
 
 
 def dns_names(task: Task, network_id: str, node: Node) -> tuple[str, ...]:
-    """Return all names of a member, the one for reverse lookups first."""
+    """Return all DNS names of a member. The first name is used for PTR records."""
     names = [*names_of(task, network_id), short_id(container_id_of(task))]
     if has_hostname(task):
         hostname = _expand_hostname(task, node)
@@ -46,9 +46,9 @@ def container_id_of(task: Task) -> str:
 
 
 def has_hostname(task: Task) -> bool:
-    """Return whether the service's host name resolves to this task.
+    """Return whether the `--hostname` of the service resolves to this task.
 
-    A replaced task passes the name to its successor, even if its node is down and never ends it.
+    A replaced task loses the name to its replacement, even if its node is down and cannot stop it.
     """
     spec = task.spec.ContainerSpec
     is_current = task.desired_state in {TaskState.RUNNING, TaskState.COMPLETE}
@@ -65,7 +65,7 @@ def _aliases(task: Task, network_id: str) -> tuple[str, ...]:
 
 
 def _expand_hostname(task: Task, node: Node) -> str:
-    """Return the host name as the task's agent expands it; "" if it is invalid or costly."""
+    """Return the host name as the task's agent expands it; "" if it is invalid or over budget."""
     template = task.spec.ContainerSpec.Hostname if task.spec.ContainerSpec else ""
     if "{{" not in template:
         return template if len(template) <= _MAX_HOSTNAME_LENGTH else ""
@@ -79,7 +79,7 @@ def _expand_hostname(task: Task, node: Node) -> str:
     )
 
 
-# Every member is described once for each node on its network.
+# Cached, because each member's names are computed once per node on its network.
 @lru_cache(maxsize=8192)
 def _expand(
     template: str,

@@ -1,8 +1,13 @@
-"""Members of the cluster's networks and the services on them, as sent to nodes.
+"""Build the overlay state that nodes receive: members, and services with their target weights.
 
-A task is a member of its networks from its assignment until its end, and a target of its service
-while it is healthy and its desired state is running. So nodes know its address before it receives
-the first connection, and until after the last.
+A *member* is a task, node or HTTP gateway with an address on a network. A *target* is a task that
+its service's load balancer may send connections to. A task is a member from its assignment until
+it ends, but a target only while it is healthy and its desired state is running. Nodes therefore
+know its address before the first connection, and until after the last.
+
+This is where the canary weight of a rollout reaches the nodes: `build_overlay_service` puts each
+target's weight (see `rollout/traffic.py`) into `OverlayService.targets`, and the weights for the
+HTTP gateway into `OverlayService.http`. overlays.py sends the result.
 """
 
 from __future__ import annotations
@@ -27,7 +32,7 @@ from manager.gateway.core.routes import route_of
 
 
 def is_member(task: Task) -> bool:
-    """Return whether a task is on its networks, or will be soon."""
+    """Return whether a task is assigned to a node and has not ended."""
     return bool(task.node_id) and TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
 
 
@@ -42,14 +47,14 @@ def is_target(task: Task) -> bool:
 
 
 def is_target_of(view: View, task: Task, service_id: str, network_id: str) -> bool:
-    """Return whether a task may receive a service's traffic on a network: its node must be up."""
+    """Return whether a task is a target of a service on a network, and its node is up."""
     is_attached = any(network.network_id == network_id for network in task.networks)
     is_eligible = is_attached and task.service_id == service_id and is_target(task)
     return is_eligible and is_up(view.nodes.get(task.node_id))
 
 
 def build_network_member(view: View, network_id: str, member_id: str) -> Member | None:
-    """Return a member of a network by the id of its task, node or gateway; None if not a member."""
+    """Return the member with this task, node or gateway id; None if it is not a member."""
     task = view.tasks.get(member_id)
     if task is not None:
         node = view.nodes.get(task.node_id)
@@ -68,7 +73,10 @@ def build_network_member(view: View, network_id: str, member_id: str) -> Member 
 
 
 def build_overlay_service(view: View, network: Network, endpoint_id: str) -> OverlayService | None:
-    """Return a service, or a side of its rollout, on a network; None if it is not on it."""
+    """Return a service with its VIPs and weighted targets; None if it is not on the network.
+
+    `endpoint_id` is a service id, or the id of the canary or stable side of the service's rollout.
+    """
     service_id, side = split_id(endpoint_id)
     service = view.services.get(service_id)
     if service is None or service.is_removed:
@@ -101,7 +109,7 @@ def build_overlay_service(view: View, network: Network, endpoint_id: str) -> Ove
 def _build_side_service(
     view: View, network: Network, service: Service, endpoint_id: str
 ) -> OverlayService | None:
-    """Return one side of a rollout: a DNS name for its tasks, beside the service's address."""
+    """Return a DNS-only service that resolves to the canary or the stable tasks."""
     name, tasks = side_name_and_tasks(view, service, split_id(endpoint_id)[1])
     targets = {t.id: 1 for t in tasks if is_target_of(view, t, service.id, network.id)}
     if not targets or network.spec.Ingress:

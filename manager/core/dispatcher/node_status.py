@@ -24,9 +24,9 @@ class Registration(Struct, frozen=True, kw_only=True):
 
 
 def mark_ready(node: Node, registration: Registration) -> Node:
-    """Return the node ready and as its agent describes it; the same object if nothing changed.
+    """Return the node as READY with the agent's description; the same object if unchanged.
 
-    A node without an engine is drained, since nothing would run the tasks that it got.
+    A node without an engine is drained, since it cannot run tasks.
     """
     spec = node.spec
     if not has_engine(registration.description):
@@ -41,7 +41,7 @@ def mark_ready(node: Node, registration: Registration) -> Node:
 
 
 def mark_down(node: Node) -> Node:
-    """Return the node as down; the message says why."""
+    """Return the node as DOWN because of a heartbeat timeout."""
     is_unknown = node.status.State == NodeState.UNKNOWN
     status = replace(
         node.status,
@@ -52,7 +52,7 @@ def mark_down(node: Node) -> Node:
 
 
 def mark_paused(node: Node) -> Node:
-    """Return a ready node as paused: its agent has announced a restart."""
+    """Return a ready node as DISCONNECTED ("paused"): its agent has announced a restart."""
     if node.status.State != NodeState.READY:
         return node
     status = replace(node.status, State=NodeState.DISCONNECTED, Message=PAUSED)
@@ -70,7 +70,7 @@ def is_live(node: Node) -> bool:
 
 
 def mark_unknown(node: Node) -> Node:
-    """Return a node as a new leader records it: its state is unknown until it registers again.
+    """Return a ready node as UNKNOWN after a leader change, until it registers again.
 
     A paused node stays paused: a change of leader does not undo its agent's announcement.
     """
@@ -81,9 +81,11 @@ def mark_unknown(node: Node) -> Node:
 
 
 def is_awaited(node: Node) -> bool:
-    """Return whether a node is expected back: it is paused, or the leader has changed."""
-    is_inherited = node.status.State == NodeState.UNKNOWN and node.status.Message == LEADER_CHANGED
-    return is_inherited or is_paused(node)
+    """Return whether a node is expected to reconnect after a restart or a leader change."""
+    has_leader_changed = (
+        node.status.State == NodeState.UNKNOWN and node.status.Message == LEADER_CHANGED
+    )
+    return has_leader_changed or is_paused(node)
 
 
 def _replace_if_changed(node: Node, **changes: object) -> Node:

@@ -1,4 +1,12 @@
-"""Compute incremental overlay network updates for nodes: members, services and targets."""
+"""Compute the incremental overlay network updates that the dispatcher sends to each node.
+
+An update carries members (containers with their addresses), services (VIPs and names) and targets
+(the weighted backends of a service); network_members.py builds them. Store events mark objects as
+dirty, and `OverlayAssignments` diffs the dirty objects against the state that it last sent.
+
+A rollout's canary weight is sent to nodes here, as target weights. During a rollout, any change
+resends the whole service with its canary and stable sides, because all weights change together.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +45,7 @@ T = TypeVar("T")
 class DirtySet:
     """The ids of the members and services of a network that may have changed.
 
-    `targets` are members, by service, that may have become targets or stopped being targets.
+    `targets` maps service ids to the tasks that may have been added or removed as targets.
     """
 
     members: set[str] = field(default_factory=set)
@@ -65,14 +73,17 @@ class _SentState:
 
 @dataclass(frozen=True, slots=True)
 class _Diff(Generic[T]):
-    """New or changed values, and the ids of removed ones."""
+    """Added or changed values, and the ids of removed values."""
 
     changed: tuple[T, ...]
     removed: tuple[str, ...]
 
 
 class OverlayAssignments:
-    """The networks sent to one node; an old node gets whole services, not single targets."""
+    """Tracks the overlay state sent to one node.
+
+    supports_target_deltas: False for older agents, which receive the whole service on each change.
+    """
 
     def __init__(self, node_id: str, *, supports_target_deltas: bool = True) -> None:
         self._node_id = node_id
@@ -100,7 +111,7 @@ class OverlayAssignments:
         return [update for update in changes if update]
 
     def keys(self, view: View) -> tuple[OverlayKey, ...] | None:
-        """Return the keys for the node; None if it has them already.
+        """Return the IPsec keys for the node; None if they were already sent.
 
         Only nodes with an encrypted network get keys. Call it after `change`.
         """
@@ -140,7 +151,7 @@ class OverlayAssignments:
     def _diff_services_and_targets(
         self, sent: _SentState, network: Network, dirty: DirtySet, view: View
     ) -> tuple[_Diff[OverlayService], tuple[TargetsChange, ...]]:
-        """Return changed services, removed ones, and changed targets."""
+        """Return the diff of whole services, and the target deltas of the other services."""
         resend = set(dirty.services)
         for service_id in {*dirty.services, *dirty.targets}:
             resend |= _rollout_side_ids(sent, view, service_id)
@@ -166,9 +177,9 @@ class OverlayAssignments:
 
 
 def _rollout_side_ids(sent: _SentState, view: View, service_id: str) -> set[str]:
-    """Return the ids of a service and of its rollout's sides: their weights change together.
+    """Return the ids to resend when a canary weight may have changed: service, canary, stable.
 
-    The set is empty unless a rollout is active, or the node still has the sides of an earlier one.
+    The set is empty unless a rollout is active, or the node still has the state of an earlier one.
     """
     ids = side_ids(service_id)
     route = sent.services[service_id].http if service_id in sent.services else None
@@ -181,7 +192,7 @@ def _rollout_side_ids(sent: _SentState, view: View, service_id: str) -> set[str]
 def _diff_targets(
     sent: dict[str, int], network: Network, service_id: str, ids: Iterable[str], view: View
 ) -> TargetsChange:
-    """Update these targets in the sent state; return the changed ones."""
+    """Update these targets in the sent state, and return the delta. Not used in rollouts."""
     changed, removed = {}, []
     for task_id in ids:
         task = view.tasks.get(task_id)
@@ -196,7 +207,7 @@ def _diff_targets(
 def dirty_sets_for_task(
     old: Task | None, task: Task, *, is_deleted: bool = False
 ) -> dict[str, DirtySet]:
-    """Return the dirty sets for a task's change, by network; {} if no node needs to know.
+    """Return the dirty sets for a task's change, by network; {} if no node is affected.
 
     For a deleted task, pass its last version.
     """
@@ -223,7 +234,7 @@ def dirty_sets_for_task(
 def dirty_sets_for_node(view: View, node: Node, *, has_moved: bool) -> dict[str, DirtySet]:
     """Return the dirty sets for a node's change, by network.
 
-    has_moved: its address or its own networks have changed; otherwise it came up or went down,
+    has_moved: the node's address or attachments have changed. Otherwise it came up or went down,
     which adds or removes its tasks as targets.
     """
     dirty = (
@@ -242,7 +253,7 @@ def dirty_sets_for_node(view: View, node: Node, *, has_moved: bool) -> dict[str,
 
 
 def dirty_sets_for_gateway(old: Node | None, node: Node | None) -> dict[str, DirtySet]:
-    """Return the networks that a node's gateway has joined or left; None stands for no node."""
+    """Return dirty sets for the networks that a node's HTTP gateway joined or left."""
     changed = _gateway_attachments(old) ^ _gateway_attachments(node)
     return {network_id: DirtySet({gateway_id(node_id)}) for network_id, node_id, _ in changed}
 
@@ -264,7 +275,7 @@ def dirty_sets_for_service(service: Service, ingress_id: str) -> dict[str, Dirty
 
 
 def networks_of_node(view: View, node_id: str) -> list[str]:
-    """Return the networks of a node, those of its own attachments first."""
+    """Return the ids of the networks that a node is attached to, then those of its tasks."""
     node = view.nodes.get(node_id)
     attachments = [*node.networks, *node.gateway_networks] if node is not None else []
     node_networks = [network.network_id for network in attachments]
@@ -305,7 +316,7 @@ def _overlay_fields(task: Task | None) -> tuple[object, ...]:
 def _diff_services(
     sent: _SentState, current: Mapping[str, OverlayService | None]
 ) -> _Diff[OverlayService]:
-    """Update services in the sent state; return changed and removed ones."""
+    """Update the services in the sent state, and return the diff."""
     changed, removed = [], []
     for service_id, service in current.items():
         if service is None:

@@ -10,7 +10,7 @@ from api.types.nodes import NodeRole
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import IssuanceState, Node
 
-# The leader has more work than other managers.
+# Agents prefer followers, because the leader has more load.
 LEADER_WEIGHT = 1
 FOLLOWER_WEIGHT = 4
 
@@ -24,14 +24,14 @@ class WeightedPeer(Struct, frozen=True):
 
 
 class ClusterSessionInfo(Struct, frozen=True):
-    """Information that is the same for all nodes. Roots are all trusted certificates, as PEM."""
+    """The session information that all nodes share. `roots` is the CA bundle in PEM."""
 
     managers: tuple[WeightedPeer, ...]
     roots: str
 
 
 class SessionInfo(Struct, frozen=True):
-    """Information for one node. renew: the root that signed its certificate is being replaced."""
+    """The session information for one node. `renew` requests a certificate renewal."""
 
     cluster: ClusterSessionInfo
     role: NodeRole

@@ -1,4 +1,4 @@
-"""The table of agent sessions, with their heartbeat deadlines."""
+"""The table of agent sessions, and the heartbeat timeout after which a node is marked down."""
 
 from __future__ import annotations
 
@@ -6,28 +6,32 @@ from collections.abc import Collection, Mapping, Sequence
 
 # Number of consecutive missed heartbeats after which a node counts as down.
 MAX_MISSED_HEARTBEATS = 3
-# When more than this many connections, and more than this share of all, are broken, the fault is
-# probably this manager's or the network's: no node is marked down before it misses its heartbeats.
-# Replacing all their tasks at once would only add load.
+# If more than this number and this fraction of connections are broken, the fault is probably in
+# this manager or the network. Nodes are then marked down only by the heartbeat timeout, because
+# rescheduling all their tasks at once would only add load.
 MASS_FAILURE_COUNT = 3
 MASS_FAILURE_SHARE = 0.25
-# In periods: a heartbeat is overdue after this long.
+# Number of heartbeat periods after which a heartbeat is overdue.
 OVERDUE_PERIODS = 2
 
 
 class SessionTable:
-    """At most one session per node.
+    """The agents' sessions, at most one per node.
 
-    A session ends `MAX_MISSED_HEARTBEATS` periods after its last heartbeat, or `lost_grace_s` after
-    its connection broke if that comes first: a broken connection reveals a dead machine long before
-    missed heartbeats do, and a restarting agent is back by then.
-    Only the heartbeats count, not the broken connection, if the agent has announced a restart, if
-    its host still responds (only the daemon exited, and its containers still run), or if many
-    connections broke at once. If many heartbeats are missed on open connections, this manager is
-    too slow to process them, and they count as received.
-    Awaited nodes have no session. They get the same time to register, or `lost_grace_s` once they
-    are suspected, because their managers are silent too. Nodes that announced a restart to the
-    previous leader are not suspected: their managers stop with their daemons.
+    A session expires `MAX_MISSED_HEARTBEATS` periods after its last heartbeat, or `lost_grace_s`
+    after its connection broke, whichever comes first. A broken connection reveals a dead machine
+    much sooner than missed heartbeats, and the grace period lets a restarting agent reconnect.
+
+    A broken connection is ignored if the agent has announced a restart, if its host still responds
+    (only the daemon exited, and its containers still run), or if many connections broke at once.
+    If many heartbeats are overdue on open connections, this manager is too slow to process them,
+    and they count as received.
+
+    After a leader change, nodes are *awaited*: they have no session, and must register within the
+    heartbeat timeout. That shrinks to `lost_grace_s` if the node is *suspected* because the manager
+    on it is unreachable too. A node that announced a restart to the previous leader is never
+    suspected, since its manager stops together with its daemon.
+
     Units:   now_s is seconds of a monotonic clock.
     """
 
@@ -73,7 +77,7 @@ class SessionTable:
             self._disconnected.setdefault(node_id, now_s)
 
     def pause(self, node_id: str, session_id: str, now_s: float) -> bool:
-        """Record that a node's agent stops and will return; False when this is not its session."""
+        """Record that an agent is restarting; return False if the session is not current."""
         if not self.heartbeat(node_id, session_id, now_s):
             return False
         self._paused.add(node_id)
@@ -95,7 +99,7 @@ class SessionTable:
         return self._ids.pop(node_id, None) is not None
 
     def wait_for(self, node_id: str, now_s: float, *, is_paused: bool = False) -> None:
-        """Await a node of the earlier leader, as if it had sent a heartbeat now."""
+        """Wait for a node to register after a leader change, as if it had sent a heartbeat now."""
         if node_id in self._ids:
             return
         self._awaited.setdefault(node_id, now_s)
@@ -103,7 +107,7 @@ class SessionTable:
             self._paused.add(node_id)
 
     def suspect(self, node_ids: Collection[str], now_s: float) -> None:
-        """Mark awaited nodes as probably dead; clear the mark on all others."""
+        """Mark these awaited nodes as probably dead, and clear the mark on the other nodes."""
         for node_id in self._awaited:
             if node_id in node_ids and node_id not in self._paused:
                 self._disconnected.setdefault(node_id, now_s)
@@ -111,14 +115,14 @@ class SessionTable:
                 self._disconnected.pop(node_id, None)
 
     def change_period(self, period_s: float) -> None:
-        """Change the period; agents learn it with the next heartbeat, still due by the old one."""
+        """Change the heartbeat period. Each agent's next heartbeat is due by the old period."""
         if (longer_s := self.period_s - period_s) > 0:
             for node_id in self._last_heartbeat:
                 self._last_heartbeat[node_id] += longer_s
         self.period_s = period_s
 
     def extend_deadlines(self, seconds: float) -> None:
-        """Extend all deadlines: this manager was stopped and could receive no heartbeats."""
+        """Extend all deadlines after this process was stalled and could not read heartbeats."""
         for times in (self._last_heartbeat, self._disconnected, self._awaited):
             for node_id in times:
                 times[node_id] += seconds

@@ -27,7 +27,7 @@ _OBSERVED = frozenset(
 
 
 class NotSeen(InvalidArgument):
-    """Agents never report this state."""
+    """The status has a state that agents must not report."""
 
     def __init__(self, task_id: str, state: TaskState) -> None:
         super().__init__(f"task {task_id}: a node does not report the state {state.value!r}")
@@ -49,8 +49,8 @@ def check_report(task_id: str, status: TaskStatus) -> None:
 def apply_report(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> Task:
     """Return the task with its reported status; the same object if nothing changes.
 
-    An observed state only moves forward: late and repeated reports change nothing. Times are
-    the node's, but never before the last report, and never in the future.
+    An observed state only moves forward: late and repeated reports change nothing. The node's
+    timestamp is clamped between the previous report's timestamp and `now_ns`.
     Errors:  ForeignTask.
     """
     if task.node_id != node_id or task.status.State < TaskState.ASSIGNED:

@@ -1,4 +1,4 @@
-"""The services and tasks whose logs are read."""
+"""Select the tasks whose logs `docker service logs` streams."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class LogSelector(Struct, frozen=True):
     task_ids: frozenset[str] = frozenset()
 
     def has(self, task: Task) -> bool:
-        """Return whether the selection includes a task that some node may have."""
+        """Return whether a task is selected and has been assigned to a node."""
         is_selected = task.service_id in self.service_ids or task.id in self.task_ids
         return is_selected and bool(task.node_id) and task.status.State >= TaskState.ASSIGNED
 

@@ -28,9 +28,9 @@ class AcmeAccount(StoredObject, frozen=True, kw_only=True):
 
 
 class IssuedCertificate(Struct, frozen=True, kw_only=True):
-    """A chain and its key in PEM, from the CA at `directory`.
+    """A certificate chain and its key in PEM, from the CA with this ACME directory URL.
 
-    renew_ns: when to order the next one. advice_ns: when to fetch renewal information (ARI).
+    renew_ns: when to renew it. advice_ns: when to fetch renewal information (ARI).
     """
 
     pem: bytes
@@ -58,7 +58,7 @@ class PendingOrder(Struct, frozen=True, kw_only=True):
 
 
 class OrderFailure(Struct, frozen=True, kw_only=True):
-    """The last of `count` failed attempts in a row.
+    """The last of `count` consecutive failed orders.
 
     settings:       a digest of the ACME settings of that attempt.
     is_refusal:     the CA rejected the order; otherwise it sent no usable response.
@@ -74,7 +74,7 @@ class OrderFailure(Struct, frozen=True, kw_only=True):
 
 
 class Certificate(StoredObject, frozen=True, kw_only=True):
-    """The certificate of one host name, and the progress towards its next one."""
+    """The certificate of one host name, and the state of its issuance or renewal."""
 
     host: str = ""
     issued: IssuedCertificate | None = None

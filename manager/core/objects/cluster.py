@@ -24,7 +24,7 @@ class RootRotation(Struct, frozen=True, kw_only=True):
 class RootCA(Struct, frozen=True, kw_only=True):
     """The root of trust in PEM, and the join tokens.
 
-    The key is "" with an external CA. `digest` is the certificate's, as in tokens.
+    The key is "" with an external CA. `digest` is the certificate's digest, as in join tokens.
     `rotation` is set while nodes move to a new root; `last_forced` is the last ForceRotate value of
     the spec that was applied.
     """
@@ -42,9 +42,10 @@ class RootCA(Struct, frozen=True, kw_only=True):
 
 
 class NetworkKey(Struct, frozen=True, kw_only=True):
-    """A key of encrypted overlay networks: subsystem is `ipsec`; later clocks are newer.
+    """An encryption key of overlay networks.
 
-    created_ns is since the epoch.
+    `subsystem` is `ipsec`. `clock` is a Lamport time: newer keys have higher values. `created_ns`
+    is in nanoseconds since the epoch.
     """
 
     subsystem: str
@@ -60,8 +61,8 @@ class NetworkKey(Struct, frozen=True, kw_only=True):
 class LastAllocated(Struct, frozen=True, kw_only=True):
     """The last subnet and VXLAN id assigned to a network, "" and 0 if there was none.
 
-    The next network gets the values that follow, not ones that were just released: some nodes may
-    still use those.
+    Allocation continues after these values instead of reusing released values, which some nodes
+    may still have configured.
     """
 
     vni: int = 0

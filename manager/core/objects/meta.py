@@ -21,10 +21,10 @@ _NEVER = Meta()
 
 
 class StoredObject(Struct, frozen=True, kw_only=True, gc=False):
-    """Base of all objects. Never change one in place: use `msgspec.structs.replace`.
+    """Base class of stored objects, which are immutable: use `msgspec.structs.replace`.
 
-    The same holds for lists and maps inside, which objects share. So no object can be part of a
-    cycle, and the garbage collector can skip them all.
+    Nested lists and maps are shared between objects, and must not be mutated either. Objects can
+    therefore never form a reference cycle, and are not tracked by the garbage collector.
     """
 
     id: str

@@ -22,7 +22,7 @@ class IssuanceState(StrEnum):
 
 
 class NodeCertificate(Struct, frozen=True, kw_only=True):
-    """A node's certificate chain and its request, both in PEM, and the role that it grants."""
+    """A node's certificate chain and its CSR, both in PEM, and the role that it grants."""
 
     role: NodeRole = NodeRole.WORKER
     state: IssuanceState = IssuanceState.PENDING
@@ -39,7 +39,7 @@ class ManagerMember(Struct, frozen=True, gc=False, kw_only=True):
 
 
 class Node(StoredObject, frozen=True, kw_only=True):
-    """A node. `spec.Role` is the desired role; `role` is the actual one, and follows it.
+    """A node. `spec.Role` is the desired role; `role` is the observed role.
 
     `manager` is set while the node is a raft member. Leader and reachability change too often to be
     stored: query Raft for them. `networks` are the node's own attachments, such as the ingress

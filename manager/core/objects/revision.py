@@ -9,7 +9,7 @@ from manager.core.objects.meta import StoredObject
 
 
 class Revision(StoredObject, frozen=True, kw_only=True):
-    """A former or present spec of a service.
+    """The current spec of a service, or an earlier spec.
 
     `number` counts the service's revisions from 1. Tasks of the revision have its `spec_version`.
     `author` is the user that requested the change, "" if unknown.

@@ -1,4 +1,4 @@
-"""Secrets. Their content, spec.Data, leaves the managers for tasks only."""
+"""Secrets. The managers send their data only to nodes that run a task which uses them."""
 
 from __future__ import annotations
 

@@ -25,11 +25,12 @@ class JobRun(Struct, frozen=True, gc=False, kw_only=True):
 class Service(StoredObject, frozen=True, kw_only=True):
     """A service.
 
-    spec_version identifies each spec of the service; tasks carry the one that they were created
-    from. It is the meta.version_index of the replaced object, and not comparable between services.
-    registry_auth has the credentials for the image, in the form of X-Registry-Auth; clients never
-    see it. endpoint is assigned by the allocator. job is set for jobs only. is_removed: the tasks
-    are stopping, and the service is deleted after the last one.
+    spec_version:   identifies the spec; each task records the version that it was created from. It
+                    is the `meta.version_index` before the update, and is unique per service only.
+    registry_auth:  the image's credentials, encoded as in X-Registry-Auth; never sent to clients.
+    endpoint:       assigned by the allocator.
+    job:            set for jobs only.
+    is_removed:     the tasks are stopping, and the service is deleted after the last one has ended.
     """
 
     spec: ServiceSpec = field(default_factory=ServiceSpec)

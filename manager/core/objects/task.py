@@ -80,5 +80,5 @@ class Task(StoredObject, frozen=True, kw_only=True):
 
     @property
     def api_slot(self) -> int:
-        """The slot for clients and nodes: the CLI expects slots of jobs to count from 0."""
+        """The slot as clients and agents see it: the Docker CLI numbers job slots from 0."""
         return self.slot if self.job_iteration is None else max(self.slot - 1, 0)

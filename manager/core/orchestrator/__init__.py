@@ -2,16 +2,16 @@
 
 Invariants:
 - Everything is a pure function of the stored objects, so a new leader continues where the old one
-  stopped. Tasks hold their attempts, restart times and start time; the progress of an
-  update follows from them.
+  stopped. Tasks store their attempt count, restart times and start time, and the progress of an
+  update is derived from the tasks.
 - Reconciling again at the same time, after a plan is applied, gives an empty plan, except after a
   rollback, which changes the spec.
 - A slot has one runnable task. An old task and its successor overlap only when an update
   starts the new one first, or when a task moves to balance the load (rebalance.py, move.py).
-- A replacement waits in READY, with its node and image, for its delay and for the end of the old
-  task.
+- A replacement is scheduled and pulls its image, then waits in READY until the restart delay has
+  elapsed and the old task has stopped.
 - A displaced task (node down, drained or gone) is replaced immediately whatever its restart policy,
-  and this counts as no attempt.
+  and this does not count as a restart attempt.
 - The last task of a slot is never deleted: it shows that the slot was filled.
 
 To add a service mode: write its module beside replicated.py, call it from reconcile.py, add its

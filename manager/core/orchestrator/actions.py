@@ -23,7 +23,7 @@ class SetDesired(Struct, frozen=True):
 
 
 class RejectTask(Struct, frozen=True):
-    """Set a task's observed state to REJECTED, with the reason: it may not stay on its node."""
+    """Set a task's observed state to REJECTED, because it may no longer run on its node."""
 
     task_id: str
     reason: str
@@ -75,7 +75,7 @@ Action = (
 
 
 class ReconcilePlan(Struct, frozen=True):
-    """The actions that are due, and when to reconcile again if nothing changes; 0 for never."""
+    """The actions to apply now, and the time of the next reconciliation; 0 for none."""
 
     actions: list[Action]
     wake_ns: int = 0

@@ -1,4 +1,4 @@
-"""Apply the orchestrators' actions, after checking each again in the transaction."""
+"""Apply the orchestrator's planned actions, revalidating each one in the transaction."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def apply_action(tx: Transaction, action: Action) -> None:
 
 
 def _create_task(tx: Transaction, task: Task) -> None:
-    """Create a task. If the allocator has nothing to assign to it, it is pending immediately."""
+    """Create a task. It goes directly to PENDING if it needs no addresses from the allocator."""
     service = tx.services.get(task.service_id)
     if service is not None:
         tx.tasks.create(allocate_task(task, service))

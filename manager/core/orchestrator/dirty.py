@@ -1,4 +1,4 @@
-"""Find tasks that no longer match their service's spec."""
+"""Find *dirty* tasks, which no longer match their service's spec, and classify canary tasks."""
 
 from __future__ import annotations
 
@@ -45,9 +45,9 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
 def is_canary_task(
     service: Service, stable: ServiceSpec | None, task: Task, node: Node | None
 ) -> bool:
-    """Return whether a task belongs to the new side of a rollout; `stable` is the old side's spec.
+    """Return whether a task is a canary task of a rollout; `stable` is the stable spec.
 
-    A task stays on its side when a rotation gives both sides a new secret or config.
+    A canary task remains a canary when a secret or config is rotated during the rollout.
     """
     if not is_dirty(service, task, node):
         return True
@@ -57,7 +57,7 @@ def is_canary_task(
 
 
 def has_older_versions(service: Service, task: Task) -> bool:
-    """Return whether a task differs from a spec in versions of secrets and configs alone."""
+    """Return whether a task differs from its service only in secret or config versions."""
     template = service.spec.TaskTemplate
     return (
         secret_and_config_ids(task.spec) != secret_and_config_ids(template)
@@ -66,18 +66,18 @@ def has_older_versions(service: Service, task: Task) -> bool:
     )
 
 
-def has_distinct_sides(new: ServiceSpec, stable: ServiceSpec) -> bool:
-    """Return whether a rollout's sides differ in more than versions of secrets and configs.
+def has_distinct_sides(canary: ServiceSpec, stable: ServiceSpec) -> bool:
+    """Return whether the canary and stable specs differ beyond secret or config versions.
 
-    Placement does not count: a task can meet the constraints of both sides.
+    Placement is ignored, because a task can meet the constraints of both specs.
     """
-    if (new.EndpointSpec or NO_ENDPOINT) != (stable.EndpointSpec or NO_ENDPOINT):
+    if (canary.EndpointSpec or NO_ENDPOINT) != (stable.EndpointSpec or NO_ENDPOINT):
         return True
-    new_spec, stable_spec = (
-        without_versions(new.TaskTemplate),
+    canary_spec, stable_spec = (
+        without_versions(canary.TaskTemplate),
         without_versions(stable.TaskTemplate),
     )
-    return _without_placement(new_spec) != _without_placement(stable_spec)
+    return _without_placement(canary_spec) != _without_placement(stable_spec)
 
 
 def _without_placement(spec: TaskSpec) -> TaskSpec:

@@ -1,4 +1,7 @@
-"""A view with planned changes on top: each step sees the plans of earlier steps."""
+"""A mutable draft of a service's tasks, in which each reconciliation step sees earlier plans.
+
+During a rollout, a slot can hold tasks of two *sides*: stable (old spec) and canary (new spec).
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ def slot_order(key: SlotKey) -> tuple[int, str]:
 
 
 class ServiceDraft:
-    """A service's planned tasks by slot, and the actions that lead there.
+    """A service's planned tasks by slot, and the actions needed to reach that state.
 
     `target_state` is the state that tasks should reach: RUNNING, or COMPLETE for jobs.
     """
@@ -70,7 +73,7 @@ class ServiceDraft:
         return task.desired_state.rank <= self._target_rank
 
     def may_still_be_running(self, task: Task) -> bool:
-        """Return whether a task that should stop may still be running, according to its node."""
+        """Return whether a task was told to stop, but its node has not reported it stopped."""
         return (
             not self.is_runnable(task)
             and TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
@@ -80,16 +83,16 @@ class ServiceDraft:
     def is_blocking(self, old: Task, new: Task) -> bool:
         """Return whether a slot's old task may still run, so that the new one must wait.
 
-        Tasks on a node that is down may continue to run, and can be stopped only when the node is
-        back. A new task on another node does not wait for that; a new task without a node does,
-        since it may be placed on that one.
+        A task on a down node may keep running, and cannot be stopped until the node reconnects. A
+        new task on another node does not wait for that. An unassigned task does wait, since it may
+        be scheduled on the same node.
         """
         if not self.may_still_be_running(old):
             return False
         return is_up(self.nodes.get(old.node_id)) or new.node_id in ("", old.node_id)
 
     def initial_state(self, slot: Iterable[Task]) -> TaskState:
-        """Return the first desired state of a new task in a slot: READY if an old task is there."""
+        """Return a new task's desired state: READY while the slot's old task may still run."""
         return TaskState.READY if any(map(self.may_still_be_running, slot)) else self.target_state
 
     @cached_property
@@ -98,30 +101,34 @@ class ServiceDraft:
         return fits_any(new_task(self.view, "", self.now_ns, desired=self.target_state), self.nodes)
 
     def slots(self) -> dict[SlotKey, list[Task]]:
-        """Return the tasks by slot, the newest of each slot last. Do not change it."""
+        """Return the tasks by slot, oldest first. The caller must not mutate the result."""
         if self._slots is None:
             self._slots = _group_by_slot(self._tasks.values())
         return self._slots
 
     def service_for(self, task: Task) -> Service:
-        """Return the service with a task's spec: the current or, in a rollout, the stable one."""
+        """Return the service version that a task belongs to: the current or the stable one."""
         stable, node = self.view.stable, self.nodes.get(task.node_id)
         if stable is None or is_canary_task(self.service, stable.spec, task, node):
             return self.service
         return stable
 
     def split_by_side(self, tasks: list[Task]) -> list[list[Task]]:
-        """Return a slot's tasks, grouped by the sides of a rollout."""
+        """Split a slot's tasks into [stable, canary]; return [tasks] outside of a rollout."""
         if self.view.stable is None:
             return [tasks]
-        new = [task for task in tasks if self.service_for(task) is self.service]
-        return [[task for task in tasks if task not in new], new]
+        canaries = self.canary_tasks(tasks)
+        return [[task for task in tasks if task not in canaries], canaries]
+
+    def canary_tasks(self, tasks: list[Task]) -> list[Task]:
+        """Return the canary tasks among `tasks`; [] outside of a rollout."""
+        if self.view.stable is None:
+            return []
+        return [task for task in tasks if self.service_for(task) is self.service]
 
     def has_canary(self, tasks: list[Task]) -> bool:
-        """Return whether a slot has a rollout's new task beside the old one."""
-        return self.view.stable is not None and any(
-            map(self.is_runnable, self.split_by_side(tasks)[1])
-        )
+        """Return whether a slot has a runnable canary task."""
+        return any(map(self.is_runnable, self.canary_tasks(tasks)))
 
     def create(
         self,
@@ -135,10 +142,10 @@ class ServiceDraft:
         restart_times_ns: Iterable[int] = (),
         consecutive_early_exits: int = 0,
     ) -> None:
-        """Plan a task in a slot or on a node.
+        """Plan a new task in a slot or on a node, with the spec of `source`.
 
-        During a rollout it belongs to the old side, unless `source` differs. While the service
-        waits for its dependencies, the task stays in READY.
+        During a rollout, `source` defaults to the stable service. While the service has unmet
+        dependencies, the task stays in READY.
         """
         if self.view.unmet_dependencies:
             desired = TaskState.READY
@@ -176,7 +183,7 @@ class ServiceDraft:
         self._wake_times_ns.append(time_ns)
 
     def plan(self) -> ReconcilePlan:
-        """Return the actions: those that stop tasks first, then those that start them."""
+        """Return the actions: changes of desired states first, then task creations."""
         stops: list[Action] = []
         starts: list[Action] = []
         for task in self._tasks.values():
@@ -191,7 +198,7 @@ class ServiceDraft:
 
 
 def _with_port_timeout(task: Task, rollout: Rollout) -> Task:
-    """Return a rollout's new task, which its node reports as running only once it listens."""
+    """Label a canary task so that its agent reports RUNNING only once its ports are open."""
     timeout_ns = DEFAULT_INTERVAL_NS if rollout.analysis is None else rollout.analysis.interval_ns
     labels = {**task.service_labels, PORT_TIMEOUT_LABEL: f"{timeout_ns // 1_000_000}ms"}
     return replace(task, service_labels=labels)

@@ -1,4 +1,4 @@
-"""Stop duplicate tasks in a slot, which faults can leave behind."""
+"""Stop duplicate tasks in a slot, which failures can leave behind."""
 
 from __future__ import annotations
 

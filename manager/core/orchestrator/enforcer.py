@@ -24,9 +24,9 @@ def enforce(
 ) -> list[RejectTask]:
     """Return the tasks whose constraints or reservations their node no longer meets.
 
-    Includes tasks that the node cannot read after a downgrade. Checks the service's current
-    constraints; when resources are short, the oldest tasks keep theirs. A paused node keeps its
-    tasks; other steps empty nodes that are down or drained.
+    Also rejects tasks that a downgraded agent cannot decode. The service's current constraints
+    apply. If resources are insufficient, the oldest tasks keep their reservations. A paused node
+    keeps its tasks; down and drained nodes are handled by restart.py and global_.py.
     """
     if not is_schedulable(node):
         return []

@@ -1,4 +1,4 @@
-"""Global services: one task on every suitable node."""
+"""Global services: one task on every eligible node."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from manager.core.scheduler.constraint import is_met, parse_constraints
 
 
 def stop_ineligible(draft: ServiceDraft) -> None:
-    """Stop tasks on nodes that are down, drained, gone or unsuitable.
+    """Stop tasks on nodes that are down, drained or removed, or fail the constraints.
 
-    A task on a node that is down is kept if possible: it may continue to run there, and the service
-    has no other node for it. In a rollout, each side has its own constraints.
+    A task on a down node is kept if its restart policy allows: it may still be running, and cannot
+    move to another node. In a rollout, canary and stable tasks each use their own constraints.
     """
     for node_id, tasks in draft.slots().items():
         node = draft.nodes.get(str(node_id))
@@ -32,7 +32,7 @@ def stop_ineligible(draft: ServiceDraft) -> None:
 
 
 def add_global_tasks(draft: ServiceDraft) -> None:
-    """Create missing tasks. A paused node keeps its task, but gets no new one."""
+    """Create a task on each eligible node that has none. Paused nodes get no new tasks."""
     slots = draft.slots()
     for node in draft.nodes.values():
         tasks = slots.get(node.id, [])

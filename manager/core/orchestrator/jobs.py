@@ -1,4 +1,4 @@
-"""Jobs: tasks that run to completion, either a total with a concurrency limit, or one per node.
+"""Replicated and global jobs: tasks that run to completion.
 
 Every change of the spec starts a new run; completed tasks of earlier runs do not count.
 """
@@ -14,7 +14,7 @@ from manager.core.orchestrator.view import is_schedulable
 
 
 def stop_old_runs(draft: ServiceDraft) -> None:
-    """Stop tasks of earlier runs. Ended ones stay, with their logs."""
+    """Stop the tasks of earlier runs. Tasks that have ended are kept, for their logs."""
     assert draft.service.job is not None
     for task in draft.tasks:
         if task.job_iteration == draft.service.job.iteration:
@@ -26,7 +26,7 @@ def stop_old_runs(draft: ServiceDraft) -> None:
 
 
 def run_replicated(draft: ServiceDraft) -> None:
-    """Create as many tasks as may run at a time, until enough have completed."""
+    """Create up to `MaxConcurrent` active tasks, until `TotalCompletions` is reached."""
     mode = draft.service.spec.Mode.ReplicatedJob
     assert mode is not None
     max_concurrent = 1 if mode.MaxConcurrent is None else mode.MaxConcurrent
@@ -39,9 +39,9 @@ def run_replicated(draft: ServiceDraft) -> None:
 
 
 def run_global(draft: ServiceDraft) -> None:
-    """Create a task on each suitable node without a finished one in this run.
+    """Create a task on each eligible node that has no active or finished task in this run.
 
-    A node that was down, drained or paused starts again, unless the restart policy has given up.
+    A node that was down, drained or paused gets a new task, unless the restart policy forbids it.
     """
     assert draft.service.job is not None
     iteration, slots = draft.service.job.iteration, draft.slots()

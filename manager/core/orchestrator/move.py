@@ -1,4 +1,4 @@
-"""Moving tasks: for a while, a task and its successor on another node both run."""
+"""Detect rebalancing moves, in which a task and its replacement on another node briefly overlap."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from manager.core.orchestrator.defaults import SECOND_NS
 from manager.core.orchestrator.draft import ServiceDraft
 
 MOVE_TIMEOUT_NS = 60 * SECOND_NS
-"""How long a moved task may take until it runs; then the move is cancelled."""
+"""A move is cancelled if the replacement is not running within this time."""
 
 
 def is_move_in_progress(draft: ServiceDraft, tasks: list[Task]) -> bool:

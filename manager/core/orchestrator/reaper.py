@@ -12,17 +12,17 @@ from manager.core.orchestrator.draft import slot_of
 from manager.core.orchestrator.view import ServiceView
 
 _MAX_RETAINED_ATTEMPTS = 100
-"""Limits history, since each task in it has a container on its node."""
+"""Caps the task history, since each retained task keeps a container on its node."""
 
 _UPDATING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 
 
 def reap(view: ServiceView) -> list[DeleteTask]:
-    """Return the tasks to delete: removed ones, and each slot's oldest beyond the limit.
+    """Return the tasks to delete: removed tasks, and the oldest beyond the history limit.
 
-    Never deletes a task that may still run, or a slot's last task: that one shows that the slot was
-    filled, and after how many attempts. During an update, the tasks that it created stay, since
-    their states decide its outcome.
+    Never deletes a task that may still be running. A slot's last task is kept too, because it
+    records that the slot was filled, and its attempt count. Tasks created by an update in progress
+    are kept, since their states decide its outcome.
     """
     deletions = []
     slots: dict[int | str, list[Task]] = {}
@@ -40,7 +40,7 @@ def reap(view: ServiceView) -> list[DeleteTask]:
 
 
 def _retention_limit(view: ServiceView) -> int:
-    """Return how many tasks to keep per slot: all attempts, if the policy counts them."""
+    """Return how many tasks to keep per slot; enough for all `--restart-max-attempts`."""
     attempts = restart_policy(view.service.spec.TaskTemplate).max_attempts
     if view.history_limit <= 0 or not attempts:
         return view.history_limit

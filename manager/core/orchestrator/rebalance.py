@@ -1,9 +1,9 @@
 """Move tasks from busy nodes to idle ones, for services with `skep.rebalance=auto`.
 
-The label may be the service's or the cluster's. One task at a time is created again on the least
-loaded node, beside the old one in its slot; once the new task runs and is healthy, the old one
-stops. A move starts only after all tasks have run undisturbed for a while. Since the tasks hold all
-the state, another leader can continue a move.
+The label can be set on the service or on the cluster. Tasks move one at a time: a replacement is
+created in the same slot on the least loaded node, and the old task is stopped once the replacement
+is running and healthy. A move starts only after all tasks have been stable for `STABLE_PERIOD_NS`.
+All state is stored in the tasks, so a new leader can continue a move.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED, TaskState.ORPHANED)
 def rebalance(draft: ServiceDraft) -> None:
     """Finish a move in progress, or start one if all tasks are stable and the load is uneven.
 
-    Updates and rollbacks go first: they replace tasks anyway.
+    Updates and rollbacks take precedence: they replace tasks anyway.
     """
     if not draft.view.is_rebalanced:
         return
@@ -84,9 +84,9 @@ def _is_stable(draft: ServiceDraft, tasks: list[Task]) -> bool:
 
 
 def _start_move(draft: ServiceDraft, tasks: list[Task]) -> None:
-    """Move a task from the fullest node to the emptiest one that its preferences treat alike.
+    """Move a task from the most loaded node to the least loaded node in the same spread group.
 
-    A difference of one task counts as even: a move would only reverse it.
+    A difference of one task counts as balanced, since a move would only reverse it.
     """
     counts = {
         node.id: 0
@@ -125,7 +125,7 @@ def _avoided_nodes(draft: ServiceDraft) -> set[str]:
 
 
 def _have_same_preferences(draft: ServiceDraft, source: str, target: str) -> bool:
-    """Return whether the placement preferences, which take precedence, treat two nodes alike."""
+    """Return whether two nodes have the same values for all `--placement-pref` labels."""
     preferences = preferences_of(draft.service.spec.TaskTemplate.Placement)
     pair = [draft.nodes.get(node_id) for node_id in (source, target)]
     values = {_label_values(node, preferences) for node in pair if node is not None}

@@ -1,6 +1,7 @@
-"""Give each node a task of a given spec, a few nodes at a time, for rollouts of global services.
+"""Replace a global service's tasks in batches of nodes, during a rollout or after its abort.
 
-As in the updater, all progress is derived from the tasks.
+Each node has a *source*: the canary or stable version of the service that it should run. As in the
+updater, all progress is derived from the tasks.
 """
 
 from __future__ import annotations
@@ -24,9 +25,9 @@ _PLACEMENT_POLL_NS: Final = SECOND_NS
 
 
 class _NodeTasks(Struct, frozen=True):
-    """A node's tasks that should run: those with the spec of `source`, and the others.
+    """A node's runnable tasks: `current` tasks match the spec of `source`, `outdated` do not.
 
-    finished: the task with that spec whose policy wants no successor, if it is the newest.
+    finished: the newest task, if it matches the spec, has ended and will not be restarted.
     """
 
     node_id: str
@@ -39,13 +40,13 @@ class _NodeTasks(Struct, frozen=True):
 def replace_on_nodes(
     draft: ServiceDraft, sources: Mapping[str, Service], policy: UpdateSettings, since_ns: int
 ) -> None:
-    """Bring each node to the spec of its source, in order; nodes without a running task first.
+    """Converge each node to its source's spec, starting with nodes that have no running task.
 
-    since_ns: the start of the attempt. Failures of older tasks delay nothing.
+    since_ns: the start of the rollout attempt. Failures of earlier tasks are ignored.
     """
     nodes = [_read_node(draft, node_id, source, since_ns) for node_id, source in sources.items()]
     busy = sum(_is_busy(draft, node, policy, since_ns) for node in nodes)
-    # A version that does not start must not spread, but it does not delay the other side.
+    # A failing version must not spread to more nodes, but must not block the other version.
     failing = [node.source for node in nodes if _is_failing(draft, node, policy, since_ns)]
     waiting = []
     for node in nodes:
@@ -87,7 +88,7 @@ def _is_serving(node: _NodeTasks) -> bool:
 
 
 def _is_busy(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings, since_ns: int) -> bool:
-    """Return whether a node's replacement is still starting, or waits out the policy's delay."""
+    """Return whether a node's new task is still starting, or within `--update-delay`."""
     for task in node.current:
         is_canary = draft.view.stable is not None and node.source is draft.service
         if task.attempt or (task.meta.created_ns < since_ns and not is_canary):
@@ -115,7 +116,7 @@ def _is_failing(
 
 
 def _has_run_less_than(draft: ServiceDraft, task: Task, age_ns: int) -> bool:
-    """Return whether a task has run for less than a time; if so, check again at its end."""
+    """Return whether a task has run for less than `age_ns`; if so, schedule a wake-up."""
     if task.running_ns + age_ns <= draft.now_ns:
         return False
     draft.wake_at(task.running_ns + age_ns)
@@ -135,7 +136,7 @@ def _is_unschedulable(draft: ServiceDraft, node: _NodeTasks, task: Task) -> bool
 
 
 def _stop_replaced_tasks(draft: ServiceDraft, node: _NodeTasks) -> None:
-    """Stop the outdated task once its successor runs, or has no room beside it."""
+    """Stop the outdated tasks once the new task runs, or cannot be scheduled next to them."""
     if any(
         task.status.State is TaskState.RUNNING or _is_refused_by_scheduler(task)
         for task in node.current
@@ -143,7 +144,8 @@ def _stop_replaced_tasks(draft: ServiceDraft, node: _NodeTasks) -> None:
         for task in node.outdated:
             draft.set_desired(task, TaskState.SHUTDOWN)
     elif node.outdated and any(task.status.State <= TaskState.PENDING for task in node.current):
-        draft.wake_at(draft.now_ns + _PLACEMENT_POLL_NS)  # a refusal is no change of state
+        # Poll, because a scheduling error does not change the task's state.
+        draft.wake_at(draft.now_ns + _PLACEMENT_POLL_NS)
 
 
 def _replace(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings) -> None:

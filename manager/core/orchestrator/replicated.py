@@ -13,10 +13,10 @@ from manager.core.orchestrator.view import is_up
 
 
 def scale(draft: ServiceDraft) -> None:
-    """Fill the lowest free slots, or remove surplus ones from the nodes with most tasks.
+    """Fill the lowest free slots, or remove surplus slots from the nodes with the most tasks.
 
-    A slot whose task has finished for good counts as filled. Removal only sets the desired state:
-    the agent stops the container, then the reaper deletes the task.
+    A slot whose task has ended and will not be restarted counts as filled. Removal only sets the
+    desired state: the agent stops the container, then the reaper deletes the task.
     """
     replicas = replicas_of(draft.service.spec)
     slots = draft.slots()
@@ -36,7 +36,7 @@ def replicas_of(spec: ServiceSpec) -> int:
 
 
 def is_filled(draft: ServiceDraft, tasks: list[Task]) -> bool:
-    """Return whether a slot has a task that should run, or one that has finished for good."""
+    """Return whether a slot has a runnable task, or an ended task that is not restarted."""
     if any(draft.is_runnable(task) for task in tasks):
         return True
     return tasks[-1].desired_state < TaskState.REMOVE and is_finished(tasks[-1], draft.now_ns)
@@ -66,7 +66,7 @@ def _removal_order(draft: ServiceDraft, filled: dict[SlotKey, list[Task]]) -> li
     """Return the slots in the order of removal.
 
     Slots without a running task come first; then one slot per node in turn, the fullest nodes
-    first. Ties remove the highest slot. In a rollout, slots with a new task come last.
+    first. Ties remove the highest slot. In a rollout, slots with a canary come last.
     """
     running: dict[str, list[SlotKey]] = {}
     idle: list[SlotKey] = []

@@ -1,9 +1,10 @@
-"""Restart tasks: replace ended tasks by their policy, and displaced ones always.
+"""Restart supervisor: replace ended tasks according to their restart policy, and displaced tasks.
 
-A task is displaced when its node is down, drained or gone. If no other node suits it, it stays
-assigned to a node that is down, where its container may still run. A replacement is created at
-once, so that it gets a node and pulls its image, and then waits in READY for its policy's delay and
-for the end of the old task. Tasks themselves hold all counts.
+A task is *displaced* when its node is down, drained or removed, and is then replaced regardless of
+its policy. If no other node is eligible, it stays assigned to the down node, where its container
+may still be running. A replacement is created immediately, so that it is scheduled and pulls its
+image. It then waits in READY until `--restart-delay` has elapsed and the old task has stopped. All
+restart counters are stored in the tasks.
 """
 
 from __future__ import annotations
@@ -32,13 +33,13 @@ STOP_TIMEOUT_NS = 60 * SECOND_NS
 _STOP_MARGIN_NS = 30 * SECOND_NS
 
 MAX_RESTART_HISTORY = 1000
-"""Restarts remembered for a policy with a window. A policy that allows more has no limit."""
+"""Restart times kept for `--restart-window`. A higher `--restart-max-attempts` is never reached."""
 
 EARLY_EXIT_NS = 10 * SECOND_NS
-"""A task that ran for less than this time ended quickly."""
+"""A task that ends within this time after its start counts as an early exit."""
 
 TOLERATED_EARLY_EXITS = 3
-"""Consecutive quick exits after which restarts back off."""
+"""Consecutive early exits after which the crash-loop backoff applies."""
 
 _CRASH_BACKOFF = Backoff(first_s=0.1, longest_s=5.0)
 
@@ -48,7 +49,7 @@ _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 def restart_tasks(draft: ServiceDraft) -> None:
     """Replace each slot's tasks that have ended or lost their node.
 
-    In a rollout, the two sides of a slot are separate: a lost task is replaced on its own side.
+    In a rollout, a canary task is replaced by a canary task, and a stable task by a stable task.
     """
     for tasks in draft.slots().values():
         for side in draft.split_by_side(tasks):
@@ -69,7 +70,7 @@ def _restart_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
 
 
 def _is_moving(draft: ServiceDraft, tasks: list[Task]) -> bool:
-    """Return whether a slot's task is moving: it stays until its successor runs."""
+    """Return whether a slot's task is being rebalanced, and runs until it is replaced."""
     runnable = [task for task in tasks if draft.is_runnable(task)]
     return is_move_in_progress(draft, runnable) and not any(
         _needs_replacement(draft, task) for task in runnable[:1]
@@ -84,17 +85,18 @@ def _needs_replacement(draft: ServiceDraft, task: Task) -> bool:
 
 
 def _ended_during_delay(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a task ended during its delay, so that its successor must wait for the rest.
+    """Return whether a task ended during its restart delay, which has not elapsed yet.
 
-    Otherwise, a task that fails to prepare would be replaced in an endless loop.
+    Its replacement waits for the delay. Otherwise a task that fails to prepare would be replaced in
+    a tight loop.
     """
     return task.desired_state is TaskState.READY and _is_delayed(draft, task)
 
 
 def _is_delayed(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a task's restart delay is still running.
+    """Return whether a task's restart delay has not elapsed yet.
 
-    A start time further away than the delay comes from a wrong clock, and is ignored.
+    A start time that is further ahead than the delay is due to clock skew, and is ignored.
     """
     delay_ns = max(
         restart_policy(task.spec).delay_ns, crash_backoff_ns(task.consecutive_early_exits)
@@ -106,7 +108,7 @@ def _is_delayed(draft: ServiceDraft, task: Task) -> bool:
 
 
 def _replace(draft: ServiceDraft, task: Task) -> bool:
-    """Create a successor if the policy wants one; return whether it did."""
+    """Create a replacement if the restart policy allows it; return whether one was created."""
     if task.status.State <= TaskState.RUNNING:
         _reschedule(draft, task)
         return True
@@ -138,12 +140,12 @@ def _explain_wait(draft: ServiceDraft, task: Task) -> None:
 
 
 def is_finished(task: Task, now_ns: int) -> bool:
-    """Return whether a slot's newest task ended by itself, and its policy wants no successor."""
+    """Return whether a task has exited, and its restart policy allows no replacement."""
     return task.status.State in _EXITED_STATES and not may_restart(task, now_ns)
 
 
 def may_restart(task: Task, now_ns: int) -> bool:
-    """Return whether an ended task's policy allows a successor."""
+    """Return whether an ended task's restart policy allows a replacement."""
     policy = restart_policy(task.spec)
     if policy.condition is RestartCondition.NONE:
         return False
@@ -174,21 +176,21 @@ def _is_displaced(draft: ServiceDraft, task: Task) -> bool:
 
 
 def _stays_on_down_node(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a task stays on a node that is down, because no other node suits it."""
+    """Return whether a task stays on a down node because no other node is eligible."""
     return not draft.has_suitable_node and may_stay_on_down_node(task, draft.now_ns)
 
 
 def may_stay_on_down_node(task: Task, now_ns: int) -> bool:
-    """Return whether a task may stay assigned to a node that is down until the node is back.
+    """Return whether a task may stay assigned to a down node until the node reconnects.
 
-    Not if its policy would refuse a successor, should the task turn out to have ended.
+    Its restart policy must allow a replacement, in case the task has failed in the meantime.
     """
     failed_task = replace(task, status=replace(task.status, State=TaskState.FAILED))
     return task.status.State <= TaskState.RUNNING and may_restart(failed_task, now_ns)
 
 
 def _has_node_for_replacement(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a successor can get a node; a global service's task needs its own node."""
+    """Return whether a replacement can be scheduled; a global task needs its own node."""
     node = draft.nodes.get(task.node_id)
     return bool(task.slot) or (node is not None and is_schedulable(node))
 
@@ -215,10 +217,10 @@ def _restart(draft: ServiceDraft, task: Task) -> None:
 
 
 def crash_backoff_ns(consecutive_early_exits: int) -> int:
-    """Return the minimum delay after this many consecutive quick exits.
+    """Return the minimum restart delay after this many consecutive early exits.
 
-    It matters only if users set a delay below the default. Without it, a task that crashes on start
-    would be replaced as fast as the cluster can.
+    It only takes effect if `--restart-delay` is below the default. Without it, a task that crashes
+    at startup would be restarted in a tight loop.
     """
     if consecutive_early_exits <= TOLERATED_EARLY_EXITS:
         return 0

@@ -1,7 +1,7 @@
-"""The rollout of a global service: choose the nodes that run the new version.
+"""The rollout of a global service: choose the nodes that run the canary version.
 
-A node runs one side. Nodes that have the new version keep it, and the others follow by host name,
-so the choice needs no state of its own, and a new leader makes the same one.
+Each node runs either the stable or the canary version. Nodes that have the canary keep it, and more
+nodes are added in order of host name. The choice needs no stored state, so a new leader repeats it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from manager.core.rollout.reasons import is_paused_manually
 
 
 def roll_out_global(draft: ServiceDraft, rollout: Rollout, stable: Service) -> None:
-    """Give each node a task of the side that the rollout's step wants there."""
+    """Run a canary task on the nodes chosen for this step, and a stable task on the others."""
     chosen = _choose_nodes(draft, rollout, stable)
     sources = {}
     for node in _active_nodes(draft):
@@ -36,9 +36,9 @@ def roll_out_global(draft: ServiceDraft, rollout: Rollout, stable: Service) -> N
 
 
 def restore_global(draft: ServiceDraft, aborted_ns: int) -> None:
-    """Replace the new tasks that an abort has left, as a rollback would.
+    """Replace the canary tasks that remain after an abort, using the rollback config.
 
-    The updater cannot do it: it would replace the status that shows the abort.
+    The updater is not used, because it would overwrite the UpdateStatus that reports the abort.
     """
     nodes = [node for node in _active_nodes(draft) if meets_constraints(draft.service, node)]
     policy = update_policy(draft.service.spec, is_rollback=True)
@@ -51,10 +51,10 @@ def _active_nodes(draft: ServiceDraft) -> list[Node]:
 
 
 def _choose_nodes(draft: ServiceDraft, rollout: Rollout, stable: Service) -> set[str]:
-    """Return the ids of the nodes that should run the new version."""
+    """Return the ids of the nodes that should run the canary version."""
     nodes = rollout_nodes(draft.service, draft.nodes.values())
-    updated = {node.id for node in nodes if _has_new_version(draft, rollout, node)}
-    # If only the placement changes, a task of either spec is a new one on a node that suits both.
+    updated = {node.id for node in nodes if _has_canary(draft, rollout, node)}
+    # If only the placement changed, a stable task counts as a canary on nodes that meet both specs.
     sample = sample_task(stable)
     unchanged = {
         node.id
@@ -65,23 +65,26 @@ def _choose_nodes(draft: ServiceDraft, rollout: Rollout, stable: Service) -> set
     count = desired_canaries(rollout, len(nodes))
     if not count or is_paused_manually(rollout) or is_kept_for_inspection(rollout):
         return updated | unchanged
-    # A node that only the new constraints admit has no old task to lose.
+    # Prefer nodes that meet only the canary's constraints: they have no stable task to replace.
     nodes.sort(key=lambda node: (node.id not in updated, meets_constraints(stable, node)))
     chosen = {node.id for node in nodes[:count]}
-    # After a node's return there are too many. The surplus goes back once the others run.
-    are_running = all(_runs_new_version(draft, node_id) for node_id in chosen)
+    # When a node reconnects, there may be too many canaries. The surplus nodes revert to the stable
+    # version only once the chosen canaries are running.
+    are_running = all(_is_canary_running(draft, node_id) for node_id in chosen)
     return chosen | unchanged | (set() if are_running else updated)
 
 
-def _has_new_version(draft: ServiceDraft, rollout: Rollout, node: Node) -> bool:
-    """Return whether a node has a new task, or had one in this attempt that finished for good."""
-    _, new = draft.split_by_side(draft.slots().get(node.id, []))
-    if any(map(draft.is_runnable, new)):
+def _has_canary(draft: ServiceDraft, rollout: Rollout, node: Node) -> bool:
+    """Return whether a node has a runnable canary, or one that finished in this attempt."""
+    canaries = draft.canary_tasks(draft.slots().get(node.id, []))
+    if any(map(draft.is_runnable, canaries)):
         return True
-    is_recent = bool(new) and new[-1].ended_ns >= rollout.attempt_started_ns
-    return is_recent and is_finished(new[-1], draft.now_ns)
+    is_recent = bool(canaries) and canaries[-1].ended_ns >= rollout.attempt_started_ns
+    return is_recent and is_finished(canaries[-1], draft.now_ns)
 
 
-def _runs_new_version(draft: ServiceDraft, node_id: str) -> bool:
-    _, new = draft.split_by_side(draft.slots().get(node_id, []))
-    return any(draft.is_runnable(task) and task.status.State is TaskState.RUNNING for task in new)
+def _is_canary_running(draft: ServiceDraft, node_id: str) -> bool:
+    canaries = draft.canary_tasks(draft.slots().get(node_id, []))
+    return any(
+        draft.is_runnable(task) and task.status.State is TaskState.RUNNING for task in canaries
+    )

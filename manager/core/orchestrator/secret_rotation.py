@@ -1,4 +1,4 @@
-"""Deliver a rotated secret or config to the tasks that the updater does not replace."""
+"""Deliver a rotated secret or config to rollouts and jobs, which the updater does not handle."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from manager.core.orchestrator.restart import is_finished
 
 
 def rotate_sides(draft: ServiceDraft) -> None:
-    """Replace outdated tasks during a rollout, each on its own side.
+    """Replace tasks with outdated secrets during a rollout, keeping each canary or stable.
 
-    The new task starts first, so that neither side loses its traffic, even to a bad value. Each
-    side replaces as many tasks at a time as an update would.
+    The replacement starts first, so that even an invalid secret interrupts no traffic. The canary
+    and the stable tasks are each replaced in batches of `--update-parallelism`.
     """
     slots = draft.slots()
     sides_by_slot = [draft.split_by_side(slots[key]) for key in sorted(slots, key=slot_order)]

@@ -1,9 +1,12 @@
-"""Rolling updates: replace outdated tasks, a few slots at a time.
+"""Rolling updates and rollbacks: replace outdated tasks, `--update-parallelism` slots at a time.
 
-All progress is derived from the tasks. A slot is busy while its new task starts, then waits out the
-policy's delay. A task that ends within the monitored time after its start is a failure. So an
-update continues under another leader, and a second update simply has other slots to replace. A
-rollback is an update to the previous spec, with its own policy.
+`--update-order` decides whether the old task stops first or the new task starts first. A slot is
+busy while its new task starts, and then for `--update-delay`. A task that ends within
+`--update-monitor` of its start is a failure, which can trigger `--update-failure-action`.
+
+All progress is derived from the tasks. An update therefore continues under a new leader, and a
+second update only changes which slots are dirty. A rollback is an update to the previous spec that
+uses the rollback config.
 """
 
 from __future__ import annotations
@@ -54,7 +57,7 @@ def update(draft: ServiceDraft) -> None:
 
 
 class _Slot(Struct, frozen=True):
-    """A slot's running tasks, and its newest task, `last`."""
+    """A slot's runnable tasks, up to date (`clean`) or outdated (`dirty`), and its newest task."""
 
     clean: list[Task]
     dirty: list[Task]
@@ -88,7 +91,7 @@ def _read_slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
 
 
 def _is_node_unavailable(draft: ServiceDraft, key: SlotKey) -> bool:
-    """Return whether a slot is on a paused or down node: its task stays until the node is back."""
+    """Return whether a global service's node is paused or down; the update skips it."""
     node = draft.nodes.get(key) if isinstance(key, str) else None
     return is_temporarily_down(node) or (
         node is not None and node.spec.Availability == NodeAvailability.PAUSE
@@ -100,7 +103,7 @@ def _is_dirty(draft: ServiceDraft, task: Task) -> bool:
 
 
 def _stop_replaced_tasks(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> None:
-    """Stop old tasks whose successors run, when the update starts new tasks first."""
+    """Stop old tasks whose replacements are running (`--update-order start-first`)."""
     for slot in slots.values():
         if any(task.status.State is TaskState.RUNNING for task in slot.clean):
             for task in slot.dirty:
@@ -145,7 +148,7 @@ def _measure_progress(
 def _task_created_by_update(draft: ServiceDraft, tasks: list[Task], started_ns: int) -> Task | None:
     """Return the task that the update created in a slot, not a later restart of it.
 
-    If that task ended and was lost, the update waits for its successor.
+    If that task was rescheduled to another node, return its replacement.
     """
     version = draft.service.spec_version
     ended = None
@@ -241,12 +244,12 @@ def _has_running_task(slot: _Slot) -> bool:
 
 
 def _complete_update(draft: ServiceDraft, progress: _Progress, status: UpdateStatus) -> None:
-    """End an update after its last task's monitored time."""
+    """Mark an update as completed once the monitor period of its last task has elapsed."""
     if draft.now_ns < progress.monitor_until_ns:
         draft.wake_at(progress.monitor_until_ns)
         return
     is_rollback = status.State == UpdateState.ROLLBACK_STARTED
-    # The docker command shows only this message, which must not look like success without a reason.
+    # The Docker CLI prints only this message, so it must include the cause of the rollback.
     reason = f": {status.Message}" if status.Message.startswith(_ROLLED_BACK) else ""
     ended = replace(
         status,

@@ -18,12 +18,14 @@ NewId = Callable[[], str]
 
 
 class ServiceView(Struct, frozen=True, kw_only=True):
-    """A service, its tasks and nodes, as stored. log_driver is the cluster's default.
+    """A service, its tasks and all nodes, as stored.
 
-    history_limit: ended tasks kept per slot; a negative number keeps all. is_rebalanced: running
-    tasks may move to balance load. waits_for: the dependency that must be met before any task
-    starts. During a rollout, `rollout` is set, and `stable` is the service with its old spec.
-    aborted_ns: when a global service's rollout was aborted, if that was its last update.
+    log_driver:          the cluster's default log driver.
+    history_limit:       ended tasks kept per slot; a negative number keeps all.
+    is_rebalanced:       running tasks may be moved to balance the load.
+    unmet_dependencies:  describes the dependencies that block all task starts; "" if none.
+    rollout, stable:     during a rollout, its state and the service with its stable spec.
+    aborted_ns:          when a global service's rollout was aborted, if that was its last update.
     """
 
     service: Service
@@ -44,7 +46,7 @@ def is_up(node: Node | None) -> bool:
 
 
 def is_temporarily_down(node: Node | None) -> bool:
-    """Return whether a node is down but expected back with its tasks: it is not drained."""
+    """Return whether a node is down but not drained, so it may return with its tasks."""
     return (
         node is not None
         and node.status.State == NodeState.DOWN

@@ -16,10 +16,10 @@ from manager.core.raft.messages import (
 
 
 def first_entries(voters: Mapping[int, bytes]) -> tuple[HardState, tuple[Entry, ...]]:
-    """Return the state and entries that each first voter stores before it starts.
+    """Return the hard state and entries that each initial voter persists before it starts.
 
-    Each entry is a committed change that adds one voter; `voters` gives their contexts. Later
-    members start with empty storage, and receive these entries or a snapshot from the leader.
+    Each entry is a committed conf change that adds one voter; `voters` maps ids to contexts.
+    Members that join later start with empty storage, and receive these entries or a snapshot.
     """
     entries = tuple(
         Entry(

@@ -19,8 +19,12 @@ _REPLIES = {
 
 
 def campaign(state: RaftState, *, is_transfer: bool = False) -> None:
-    """Start an election, unless this member leads or may not lead."""
-    if state.role is RaftRole.LEADER or not state.is_promotable() or _has_unapplied_change(state):
+    """Start an election, unless this member is the leader or is not promotable."""
+    if (
+        state.role is RaftRole.LEADER
+        or not state.is_promotable()
+        or _has_unapplied_conf_change(state)
+    ):
         return
     if state.config.has_pre_vote and not is_transfer:
         _become_pre_candidate(state)
@@ -36,7 +40,7 @@ def handle_vote_request(state: RaftState, message: Message) -> None:
         or (state.vote == NONE and state.leader == NONE)
         or (message.kind is MessageKind.PRE_VOTE and message.term > state.term)
     )
-    # A learner votes too: it may be a voter already, by an entry that its log still lacks.
+    # Learners vote too: a conf change that is not in their log yet may have promoted them.
     is_granted = may_vote and state.log.is_up_to_date(message.log_term, message.index)
     state.send_after_append(
         Message(
@@ -120,10 +124,10 @@ def _count_vote(state: RaftState, message: Message) -> None:
             return
 
 
-def _has_unapplied_change(state: RaftState) -> bool:
-    """Return whether a committed change of membership still has to be applied.
+def _has_unapplied_conf_change(state: RaftState) -> bool:
+    """Return whether a committed conf change has not been applied yet.
 
-    Until then, votes would be counted by the wrong membership.
+    Until it is, votes would be counted against an outdated configuration.
     """
     log = state.log
     return any(

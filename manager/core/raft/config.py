@@ -1,4 +1,4 @@
-"""Settings of one member: id, time limits, size limits."""
+"""The configuration of one Raft member: its id, timeouts and size limits."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ NO_LIMIT = 2**63 - 1
 
 
 class ReadMode(enum.Enum):
-    """How a leader makes sure that it still leads before it serves a read.
+    """How a leader confirms its leadership for a linearizable read (etcd's ReadOnlyOption).
 
     SAFE   by a round of heartbeats
-    LEASE  by the clock: a quorum responded within the election timeout. Wrong if clocks run at
-           different speeds, or if a follower restarts and votes within the lease
+    LEASE  by the leader lease: a quorum responded within the election timeout. Unsafe under clock
+           drift, or if a follower restarts and votes within the lease
     """
 
     SAFE = "safe"
@@ -30,15 +30,14 @@ class MemberConfig:
 
     random_below:  returns a number in [0, n). It is the only source of randomness, so a seeded
                    generator makes a run repeatable.
-    applied:       the last index that the state machine has applied before the start; later
-                   entries are handed out again.
-    max_message_bytes:   entries of one append message; at least one entry is always sent.
+    applied:       the last applied index at startup; later committed entries are applied again.
+    max_message_bytes:   size of one append message; at least one entry is always sent.
     max_inflight_bytes:  unacknowledged appends to one follower, 0 for no limit.
     max_uncommitted_bytes:  proposals of this leader that are not committed; more are dropped.
-    max_apply_bytes:     committed entries handed out and not applied yet.
+    max_apply_bytes:     committed entries returned in a `Ready` and not applied yet.
     max_entry_bytes:     data of one proposal.
-    is_async_storage:    hand storage work to workers, as messages (see messages.py), so that a
-                         leader writes and sends at the same time.
+    is_async_storage:    etcd's AsyncStorageWrites: send storage work to workers as messages, so
+                         that a leader writes to disk and replicates in parallel.
     """
 
     id: int
@@ -65,10 +64,10 @@ class MemberConfig:
         if not NONE < self.id < LOCAL_APPLY:
             raise InvalidArgument(f"raft id {self.id} is reserved or out of range")
         if self.heartbeat_ticks < 1 or self.election_ticks <= self.heartbeat_ticks:
-            raise InvalidArgument("the election time must be longer than the heartbeat's")
+            raise InvalidArgument("election ticks must be greater than heartbeat ticks")
         if self.max_inflight_messages < 1:
             raise InvalidArgument("at least one append must be allowed in flight")
         if 0 < self.max_inflight_bytes < self.max_message_bytes:
             raise InvalidArgument("bytes in flight must allow at least one message")
         if self.read_mode is ReadMode.LEASE and not self.has_check_quorum:
-            raise InvalidArgument("reads by lease need the quorum check")
+            raise InvalidArgument("lease-based reads require the quorum check")

@@ -21,7 +21,7 @@ class ProposalTooLarge(InvalidArgument):
 
 
 class ChangeRefused(Conflict):
-    """The change does not fit the membership, or another change is in progress."""
+    """The conf change is invalid for the current configuration, or another is pending."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(reason)
@@ -29,11 +29,11 @@ class ChangeRefused(Conflict):
 
 
 class MessageRefused(InvalidArgument):
-    """No correct member sends this message; the state has not changed."""
+    """The message is malformed or misrouted; the state has not changed."""
 
 
 class LogCorrupt(Internal):
-    """The stored state is inconsistent. It is never repaired by dropping parts."""
+    """The stored state is inconsistent. It is never repaired by truncating the log."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(

@@ -73,17 +73,17 @@ def handle_leader_message(state: RaftState, message: Message) -> None:
 
 
 def on_leader_unreachable(state: RaftState) -> None:
-    """Bring the election forward, unless the leader is heard within a few heartbeats.
+    """Shorten the election timeout, unless the leader responds within a few heartbeats.
 
-    All followers notice a dead process simultaneously, so they campaign in order of id, to avoid a
-    split vote. Pre-votes keep a single follower with a bad connection from deposing the leader.
+    All followers notice a dead leader at the same time, so their campaigns are staggered by id to
+    avoid a split vote. Pre-vote keeps a follower with a bad connection from deposing the leader.
     """
     config = state.config
     if not config.has_pre_vote or config.read_mode is ReadMode.LEASE:
         return
     candidates = state.tracker.members.all_voters() - {state.leader}
     rank = sum(voter < state.id for voter in candidates)
-    # One tick more, so that the others' leases have ended when the first pre-vote arrives.
+    # Add one tick, so that the other followers' leases expire before the first pre-vote arrives.
     delay_ticks = 1 + rank * _STAGGER_HEARTBEATS * config.heartbeat_ticks
     grace_ticks = _GRACE_HEARTBEATS * config.heartbeat_ticks
     state.election_timeout = config.election_ticks + delay_ticks % config.election_ticks
@@ -106,7 +106,7 @@ def forward(state: RaftState, message: Message) -> None:
 
 def _forward_proposal(state: RaftState, message: Message) -> None:
     if not state.config.forwards_proposals:
-        raise ProposalDropped("this manager does not lead, and forwards no proposals")
+        raise ProposalDropped("this manager is not the leader, and proposal forwarding is disabled")
     forwarded = Message(
         kind=MessageKind.PROPOSE,
         to=state.leader,
@@ -119,14 +119,14 @@ def _forward_proposal(state: RaftState, message: Message) -> None:
 def _handle_append(state: RaftState, message: Message) -> None:
     log = state.log
     if message.index < log.committed:
-        # The logs agree up to the commit index in any case.
+        # The logs always match up to the commit index.
         _acknowledge(state, message.sender, log.committed)
         return
     matched = log.maybe_append(message.log_term, message.index, message.entries, message.commit)
     if matched is not None:
         _acknowledge(state, message.sender, matched)
         return
-    # Entries of terms above the leader's cannot match, so skip back over all of them at once.
+    # Entries with a higher term than the leader's entry cannot match, so the hint skips them all.
     hint = log.find_conflict_by_term(min(message.index, log.last_index()), message.log_term)
     state.send_after_append(
         Message(

@@ -17,21 +17,21 @@ from manager.core.raft.status import ProgressKind, RaftRole
 
 
 def become_leader(state: RaftState) -> None:
-    """Lead the current term, and open it with an empty entry."""
+    """Become the leader of the current term, and append an empty entry."""
     state.reset(state.term)
     state.leader = state.id
     state.role = RaftRole.LEADER
     own_progress = state.tracker.peers[state.id]
     own_progress.become_replicate()
     own_progress.is_recently_active = True
-    # An unapplied entry may change the membership: accept no other change until all are applied.
+    # Any unapplied entry may be a conf change, so reject conf changes until all are applied.
     state.pending_conf_index = state.log.last_index()
     is_appended = proposing.append(state, [Entry()])
     assert is_appended, "an empty entry has no size, so it is always appended"
 
 
 def tick(state: RaftState) -> None:
-    """Count one tick: send heartbeats, check the quorum, give up a transfer that takes too long."""
+    """Advance one tick: send heartbeats, check the quorum, abort a timed-out leader transfer."""
     state.heartbeat_elapsed += 1
     state.election_elapsed += 1
     if state.election_elapsed >= state.config.election_ticks:
@@ -62,7 +62,7 @@ def step(state: RaftState, message: Message) -> None:
 
 
 def transfer(state: RaftState, to: int) -> None:
-    """Transfer leadership to a voter once it has the whole log; until then, drop proposals."""
+    """Transfer leadership to a voter once it has caught up; drop proposals until then."""
     peer = state.tracker.peers.get(to)
     if peer is None or peer.is_learner or to == state.lead_transferee:
         return
@@ -78,14 +78,14 @@ def transfer(state: RaftState, to: int) -> None:
 
 
 def on_unreachable(state: RaftState, id_: int) -> None:
-    """Note that a message could not be sent: appends in flight are probably lost as well."""
+    """Handle a failed send: in-flight appends are probably lost too, so start probing."""
     peer = state.tracker.peers.get(id_)
     if peer and peer.kind is ProgressKind.REPLICATE:
         peer.become_probe()
 
 
 def on_snapshot_sent(state: RaftState, id_: int, *, is_ok: bool) -> None:
-    """Note whether a snapshot was sent successfully."""
+    """Handle the end of a snapshot transfer, successful or not, by probing the follower."""
     peer = state.tracker.peers.get(id_)
     if peer is None or peer.kind is not ProgressKind.SNAPSHOT:
         return
@@ -97,7 +97,7 @@ def on_snapshot_sent(state: RaftState, id_: int, *, is_ok: bool) -> None:
 
 
 def on_members_changed(state: RaftState) -> None:
-    """Continue to lead after a change of membership."""
+    """Handle an applied conf change: step down if removed, otherwise commit and replicate."""
     members = state.tracker.members
     if state.id not in members.all_members() or state.id in members.learners:
         if state.config.steps_down_on_removal:
@@ -148,7 +148,7 @@ def _on_append_reply(state: RaftState, message: Message) -> None:
 def _on_rejection(state: RaftState, peer: Progress, message: Message) -> None:
     hint = message.reject_hint
     if message.log_term:
-        # Entries of terms above the follower's cannot match either.
+        # Skip the leader's entries with a higher term than the follower's hint: they cannot match.
         hint = state.log.find_conflict_by_term(hint, message.log_term).index
     if peer.maybe_decrement_to(message.index, hint):
         if peer.kind is ProgressKind.REPLICATE:
@@ -157,12 +157,12 @@ def _on_rejection(state: RaftState, peer: Progress, message: Message) -> None:
 
 
 def _resume_replication(state: RaftState, peer: Progress, index: int) -> None:
-    """Send at full speed again once the matching index is known."""
+    """Move to REPLICATE, or free in-flight appends, after a successful append."""
     match peer.kind:
         case ProgressKind.PROBE:
             peer.become_replicate()
         case ProgressKind.SNAPSHOT:
-            # Any snapshot will do, as long as this log continues from its end.
+            # The follower has caught up if the leader's log continues from its match index.
             if peer.match + 1 >= state.log.first_index():
                 peer.become_probe()
                 peer.become_replicate()

@@ -1,10 +1,10 @@
-"""The log as the consensus core sees it: stored entries, then entries still being stored.
+"""The Raft log: the entries in stable storage, followed by the unstable entries.
 
 Positions, in ascending order:
 
     first      the first readable entry
     applied    the last applied entry
-    applying   the last entry handed out for applying
+    applying   the last entry returned in a `Ready` to be applied
     committed  the last committed entry
     last       the last entry
 """
@@ -111,7 +111,7 @@ class RaftLog:
     def find_conflict_by_term(self, index: int, term: int) -> EntryId:
         """Return the last entry at or before `index` whose term is at most `term`.
 
-        The term is 0 outside the known log, where the logs may or may not agree.
+        The returned term is 0 if the index is compacted or beyond the log: it may or may not match.
         """
         lo = self.first_index() - 1
         if index < lo or index > self.last_index():
@@ -123,7 +123,7 @@ class RaftLog:
         return EntryId(term=0, index=max(lo - 1, 0))
 
     def is_up_to_date(self, term: int, index: int) -> bool:
-        """Return whether a log that ends with this entry is at least as complete (raft §5.4.1)."""
+        """Return whether a log that ends with this entry is up to date (raft §5.4.1)."""
         last = self.last_id()
         return (term, index) >= (last.term, last.index)
 
@@ -134,7 +134,7 @@ class RaftLog:
     # Appending.
 
     def append(self, entries: list[Entry]) -> int:
-        """Append entries, replacing any from the first one's index on; return the last index."""
+        """Append entries, truncating the log at their first index; return the last index."""
         assert entries[0].index > self.committed, "a committed entry would be replaced"
         self.unstable.append(entries)
         return entries[-1].index
@@ -142,10 +142,10 @@ class RaftLog:
     def maybe_append(
         self, prev_term: int, prev_index: int, entries: tuple[Entry, ...], commit: int
     ) -> int | None:
-        """Append a leader's entries after (prev_term, prev_index) and commit what they confirm.
+        """Append a leader's entries after (prev_term, prev_index), and advance the commit index.
 
-        Matching entries stay, and so does everything after them, unless an entry conflicts.
-        Returns the index up to which the logs agree, None if they disagree at prev_index.
+        The log is truncated only at a conflicting entry. Returns the index of the last new entry,
+        or None if the log does not match at prev_index.
         """
         if not self.matches(prev_term, prev_index):
             return None
@@ -158,7 +158,7 @@ class RaftLog:
         return last_new
 
     def restore(self, snapshot: Snapshot) -> None:
-        """Continue from a snapshot."""
+        """Reset the log to a snapshot."""
         self.committed = snapshot.meta.index
         self.unstable.restore(snapshot)
 
@@ -190,7 +190,7 @@ class RaftLog:
         return self.applying < self._max_appliable(is_unstable_allowed=is_unstable_allowed)
 
     def accept_committed(self, entries: tuple[Entry, ...], *, is_unstable_allowed: bool) -> None:
-        """Mark entries as handed out; at the limit, hand out no more."""
+        """Mark entries as being applied, and pause applying at the size limit."""
         self.applying = entries[-1].index
         self._applying_bytes += entries_size(entries)
         self._is_applying_paused = (
@@ -212,7 +212,7 @@ class RaftLog:
         return min(self.committed, self.unstable.offset - 1)
 
     def _term_or_zero(self, index: int) -> int:
-        """Return a term, 0 if it is no longer known (only for the entry before the first one)."""
+        """Return an entry's term, or 0 if the entry is compacted."""
         try:
             return self.term(index)
         except LookupError:

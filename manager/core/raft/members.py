@@ -1,8 +1,8 @@
-"""Cluster configurations (voters and learners), and the rules for changing them. Pure values.
+"""Cluster configurations (voters and learners) and conf changes, as in etcd's `confchange`.
 
 A joint configuration has two sets of voters, `voters` (incoming) and `outgoing`, and needs a
-majority of both. A simple change moves at most one voter, so that the old and new majorities always
-overlap (raft §6, and the author's thesis §4).
+majority of both. A simple change alters at most one voter, so that the old and new majorities
+always overlap (raft §6, and the author's thesis §4).
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Configuration(msgspec.Struct, frozen=True):
         return self.voters | self.outgoing | self.learners
 
     def conf_state(self) -> ConfState:
-        """Return the configuration as a message."""
+        """Return the configuration as a ConfState."""
         return ConfState(
             voters=tuple(sorted(self.voters)),
             voters_outgoing=tuple(sorted(self.outgoing)),
@@ -54,7 +54,7 @@ class Configuration(msgspec.Struct, frozen=True):
 
 
 def all_members(conf: ConfState) -> tuple[int, ...]:
-    """Return all voters and learners of a configuration in message form."""
+    """Return all voters and learners of a ConfState."""
     return conf.voters + conf.voters_outgoing + conf.learners
 
 
@@ -83,7 +83,7 @@ def apply_change(members: Configuration, conf_change: ConfChange) -> Configurati
 def apply_simple_change(
     members: Configuration, changes: tuple[ConfChangeSingle, ...]
 ) -> Configuration:
-    """Return the configuration after steps that move at most one voter. Errors: ChangeRefused."""
+    """Apply changes that add or remove at most one voter. Errors: ChangeRefused."""
     if members.is_joint():
         raise ChangeRefused("can't apply simple config change in joint config")
     changed = _validate(_apply(members, changes))
@@ -95,7 +95,7 @@ def apply_simple_change(
 def enter_joint(
     members: Configuration, changes: tuple[ConfChangeSingle, ...], *, auto_leave: bool
 ) -> Configuration:
-    """Return the joint configuration that leads to the result of these steps.
+    """Return the joint configuration whose incoming voters have these changes applied.
 
     Errors:  ChangeRefused.
     """
@@ -108,7 +108,7 @@ def enter_joint(
 
 
 def leave_joint(members: Configuration) -> Configuration:
-    """Return the configuration at the end of a joint one. Errors: ChangeRefused."""
+    """Leave a joint configuration by dropping the outgoing voters. Errors: ChangeRefused."""
     if not members.is_joint():
         raise ChangeRefused("can't leave a non-joint config")
     return _validate(
@@ -158,9 +158,9 @@ def _without(members: Configuration, id_: int) -> Configuration:
 
 def _validate(members: Configuration) -> Configuration:
     if members.learners & members.all_voters():
-        raise ChangeRefused("a member is learner and voter at once")
+        raise ChangeRefused("learners and voters must be disjoint")
     if not members.learners_next <= members.outgoing:
-        raise ChangeRefused("a member is to become a learner and was no voter")
+        raise ChangeRefused("learners_next must be a subset of the outgoing voters")
     if not members.is_joint() and members.auto_leave:
-        raise ChangeRefused("only a joint config is left")
+        raise ChangeRefused("auto_leave must be false when not joint")
     return members

@@ -19,9 +19,9 @@ from manager.core.raft.messages import (
 
 
 class MemoryLog:
-    """The hard state, a snapshot, and the entries after a starting point.
+    """The hard state, a snapshot, and the uncompacted entries (etcd's MemoryStorage).
 
-    The starting point is the last compacted entry, whose index and term stay known.
+    The index and term of the last compacted entry are retained, for log matching.
     """
 
     __slots__ = ("_entries", "_hard_state", "_snapshot", "_start_index", "_start_term")
@@ -35,7 +35,7 @@ class MemoryLog:
     ) -> None:
         """Start with the state read from disk.
 
-        start:   the entry before the first one. This is the snapshot's last entry, unless older
+        start:   the last compacted entry. This is the snapshot's last entry, unless older
                  entries were kept for slow followers.
         Errors:  LogCorrupt when entries are missing.
         """
@@ -49,7 +49,7 @@ class MemoryLog:
                 raise LogCorrupt(f"entry {expected} is missing, found {entry.index}")
 
     def initial_state(self) -> tuple[HardState, ConfState]:
-        """Return the hard state, and the membership at the snapshot."""
+        """Return the hard state, and the snapshot's ConfState."""
         return self._hard_state, self._snapshot.meta.conf
 
     def entries(self, lo: int, hi: int, max_bytes: int) -> list[Entry]:
@@ -62,7 +62,7 @@ class MemoryLog:
         return limit_size(self._entries[lo - base : hi - base], max_bytes)
 
     def term(self, index: int) -> int:
-        """Return the term of an entry or of the starting point."""
+        """Return the term of an entry, which may be the last compacted entry."""
         offset = index - self._start_index - 1
         if offset < 0:
             if offset == -1:
@@ -73,7 +73,7 @@ class MemoryLog:
         return self._entries[offset].term
 
     def first_index(self) -> int:
-        """Return the index after the starting point."""
+        """Return the index of the first uncompacted entry."""
         return self._start_index + 1
 
     def last_index(self) -> int:
@@ -89,9 +89,9 @@ class MemoryLog:
         self._hard_state = hard_state
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Append entries, replacing any from the first one's index on.
+        """Append entries, truncating the log at their first index.
 
-        Compacted entries are skipped. A gap is a broken invariant.
+        Compacted entries are skipped. The entries must not leave a gap.
         """
         if not entries:
             return
@@ -106,7 +106,7 @@ class MemoryLog:
         self._entries.extend(entries)
 
     def apply_snapshot(self, snapshot: Snapshot) -> None:
-        """Replace everything by a received snapshot; ignore an outdated one."""
+        """Replace the whole log with a received snapshot, unless the snapshot is out of date."""
         if snapshot.meta.index <= self._snapshot.meta.index:
             return
         self._snapshot = snapshot
@@ -115,8 +115,8 @@ class MemoryLog:
         self._entries = []
 
     def create_snapshot(self, index: int, conf: ConfState, data: bytes) -> Snapshot:
-        """Store and return a snapshot of the state at `index`; entries stay."""
-        assert index > self._snapshot.meta.index, "snapshots only get newer"
+        """Store and return a snapshot of the state at `index`, without compacting the log."""
+        assert index > self._snapshot.meta.index, "the snapshot is out of date"
         meta = SnapshotMeta(index=index, term=self.term(index), conf=conf)
         self._snapshot = Snapshot(meta=meta, data=data)
         return self._snapshot

@@ -19,7 +19,7 @@ ENTRY_OVERHEAD_BYTES = 24
 
 
 class EntryKind(enum.IntEnum):
-    """Whether an entry holds a command of the store or a change of membership."""
+    """Whether an entry holds a command for the store or a conf change."""
 
     NORMAL = 0
     CONF_CHANGE = 1
@@ -28,8 +28,8 @@ class EntryKind(enum.IntEnum):
 class Entry(msgspec.Struct, frozen=True, gc=False):
     """One entry of the log.
 
-    `key` is unique or empty; the proposer chooses it, and finds it in the committed entry. A
-    command without data is the empty entry with which a new leader opens its term.
+    `key` is an optional request id, by which the proposer recognizes the committed entry. A NORMAL
+    entry without data is the empty entry that a new leader appends.
     """
 
     term: int = 0
@@ -55,10 +55,10 @@ class HardState(msgspec.Struct, frozen=True, gc=False):
 
 
 class ConfState(msgspec.Struct, frozen=True):
-    """The membership in message form, with ids in ascending order.
+    """The serializable form of a configuration, with ids in ascending order.
 
     `voters_outgoing` is empty except in a joint configuration, which needs two majorities.
-    `learners_next` become learners when it ends; with `auto_leave` it ends by itself.
+    `learners_next` become learners when it is left. With `auto_leave`, it is left automatically.
     """
 
     voters: tuple[int, ...] = ()
@@ -69,7 +69,7 @@ class ConfState(msgspec.Struct, frozen=True):
 
 
 class SnapshotMeta(msgspec.Struct, frozen=True):
-    """The last entry that a snapshot covers, and the membership at that entry."""
+    """The last entry that a snapshot covers, and the configuration at that entry."""
 
     index: int = 0
     term: int = 0
@@ -88,7 +88,7 @@ NO_SNAPSHOT = Snapshot()
 
 
 class ConfChangeKind(enum.IntEnum):
-    """One step of a change. UPDATE leaves the membership alone and only carries `context`."""
+    """The type of a single change. UPDATE keeps the members, and only carries `context`."""
 
     ADD_VOTER = 0
     REMOVE = 1
@@ -97,11 +97,11 @@ class ConfChangeKind(enum.IntEnum):
 
 
 class ConfChangeTransition(enum.IntEnum):
-    """How to reach the new membership.
+    """Whether a conf change uses joint consensus.
 
-    AUTO      one step directly, several as IMPLICIT
-    IMPLICIT  through a joint configuration that ends by itself
-    EXPLICIT  through a joint configuration that an empty change ends
+    AUTO      a single change is applied directly; several changes are treated as IMPLICIT
+    IMPLICIT  enter a joint configuration, and leave it automatically
+    EXPLICIT  enter a joint configuration, and leave it when an empty conf change is proposed
     """
 
     AUTO = 0
@@ -117,7 +117,7 @@ class ConfChangeSingle(msgspec.Struct, frozen=True):
 
 
 class ConfChange(msgspec.Struct, frozen=True):
-    """A change of membership. Without steps, it ends the joint configuration.
+    """A configuration change (etcd's ConfChangeV2). If empty, it leaves the joint configuration.
 
     `context` is for the code that applies the change (addresses, names); consensus ignores it.
     """
@@ -127,15 +127,15 @@ class ConfChange(msgspec.Struct, frozen=True):
     context: bytes = b""
 
     def is_leave(self) -> bool:
-        """Return whether the change ends a joint configuration."""
+        """Return whether the conf change leaves a joint configuration."""
         return not self.changes and self.transition is ConfChangeTransition.AUTO
 
     def is_joint(self) -> bool:
-        """Return whether the change leads through a joint configuration."""
+        """Return whether the conf change enters a joint configuration."""
         return self.transition is not ConfChangeTransition.AUTO or len(self.changes) > 1
 
     def is_auto_leave(self) -> bool:
-        """Return whether the joint configuration ends without another proposal."""
+        """Return whether the joint configuration is left automatically."""
         return self.transition is not ConfChangeTransition.EXPLICIT
 
 
@@ -168,12 +168,12 @@ class MessageKind(enum.IntEnum):
 class Message(msgspec.Struct, frozen=True, kw_only=True):
     """One message; fields that a kind does not use stay at their defaults.
 
-    APPEND          entries after (log_term, index); commit of the sender
-    APPEND_REPLY    index up to which the log agrees; if reject, the rejected index, and a hint
+    APPEND          the entries after (log_term, index), and the leader's commit index
+    APPEND_REPLY    the follower's match index; if reject, the rejected index, and a hint
                     where to probe next: (log_term, reject_hint)
     VOTE, PRE_VOTE  (log_term, index) of the candidate's last entry; context marks a transfer
     HEARTBEAT       commit, never above the receiver's match index; context of a read
-    READ_INDEX(_REPLY)  context names the read; index is the result
+    READ_INDEX(_REPLY)  context identifies the read; index is the result
     STORAGE_APPEND  entries, snapshot and, where term is set, (term, vote, commit) to write;
                     `responses` are delivered once that is on disk
     STORAGE_APPLY   entries to apply; `responses` are delivered once that is done
@@ -199,12 +199,12 @@ _CONF_CHANGE_DECODER = msgspec.msgpack.Decoder(ConfChange)
 
 
 def encode_conf_change(change: ConfChange) -> bytes:
-    """Return a change as an entry's data, b"" for the end of a joint configuration."""
+    """Encode a conf change as entry data; b"" leaves the joint configuration."""
     return b"" if change == ConfChange() else msgspec.msgpack.encode(change)
 
 
 def decode_conf_change(data: bytes) -> ConfChange:
-    """Return the change in an entry's data. Errors: msgspec.DecodeError."""
+    """Decode the conf change in an entry's data. Errors: msgspec.DecodeError."""
     return _CONF_CHANGE_DECODER.decode(data) if data else ConfChange()
 
 

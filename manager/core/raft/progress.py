@@ -1,8 +1,8 @@
-"""A follower's progress as the leader knows it, which decides how the leader sends to it.
+"""A follower's replication progress as the leader tracks it, with flow control.
 
-PROBE      one append per heartbeat until the member responds: its log is unknown
-REPLICATE  appends without waiting for replies, up to the window
-SNAPSHOT   nothing but the snapshot, until the member reports its position
+PROBE      the match index is unknown: send one append per heartbeat interval
+REPLICATE  pipeline appends without waiting for replies, up to the in-flight limit
+SNAPSHOT   a snapshot is being sent: send no appends
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from manager.core.raft.status import PeerStatus, ProgressKind
 
 
 class Inflights:
-    """The window: last index and size of each unacknowledged append."""
+    """The sliding window of in-flight appends: the last index and the size of each."""
 
     __slots__ = ("_bytes", "_max_bytes", "_max_messages", "_sent")
 
@@ -33,8 +33,8 @@ class Inflights:
         )
 
     def add(self, last_index: int, size_bytes: int) -> None:
-        """Add an append."""
-        assert not self.is_full(), "an append was sent past the window"
+        """Record an in-flight append."""
+        assert not self.is_full(), "cannot add to a full Inflights"
         self._sent.append((last_index, size_bytes))
         self._bytes += size_bytes
 
@@ -53,10 +53,11 @@ class Inflights:
 class Progress:
     """One member's progress. Invariant: match < next.
 
-    match:               the last index where the logs agree.
-    next:                the next index to send.
-    is_active:           the member has responded since the last quorum check.
-    is_paused_by_probe:  wait for a reply or a heartbeat before sending more.
+    match:                  the highest index known to match the leader's log.
+    next:                   the next index to send.
+    is_recently_active:     the member has responded since the last quorum check.
+    is_append_flow_paused:  a probe is in flight, or the in-flight window is full. Appends resume
+                            after an append reply or a heartbeat reply.
     """
 
     __slots__ = (
@@ -89,27 +90,27 @@ class Progress:
         return self.is_append_flow_paused or self.kind is ProgressKind.SNAPSHOT
 
     def become_probe(self) -> None:
-        """Send single appends again; after a pending snapshot, continue after it."""
+        """Enter PROBE, starting after the match index or after the pending snapshot."""
         after_snapshot = self.pending_snapshot + 1 if self.kind is ProgressKind.SNAPSHOT else 0
         self._reset_state(ProgressKind.PROBE)
         self.next = max(self.match + 1, after_snapshot)
         self._sent_commit = min(self._sent_commit, self.next - 1)
 
     def become_replicate(self) -> None:
-        """Send at full speed, starting after the last matching entry."""
+        """Enter REPLICATE, starting after the match index."""
         self._reset_state(ProgressKind.REPLICATE)
         self.next = self.match + 1
 
     def become_snapshot(self, index: int) -> None:
-        """Wait for the snapshot that ends at `index`."""
+        """Enter SNAPSHOT for the snapshot that ends at `index`."""
         self._reset_state(ProgressKind.SNAPSHOT)
         self.pending_snapshot = index
         self.next = index + 1
         self._sent_commit = index
 
     def record_sent_entries(self, count: int, size_bytes: int) -> None:
-        """Record an append of `count` entries; a full window pauses a probe."""
-        assert self.kind is not ProgressKind.SNAPSHOT, "an append was sent beside a snapshot"
+        """Record an append of `count` entries; a probe or a full window pauses the flow."""
+        assert self.kind is not ProgressKind.SNAPSHOT, "cannot send an append in state SNAPSHOT"
         if self.kind is ProgressKind.REPLICATE:
             if count:
                 self.next += count
@@ -123,11 +124,11 @@ class Progress:
         self._sent_commit = index
 
     def can_bump_commit(self, index: int) -> bool:
-        """Return whether sending this commit index may raise the member's own."""
+        """Return whether sending this commit index could advance the follower's commit index."""
         return self._sent_commit < min(index, self.next - 1)
 
     def maybe_update(self, match: int) -> bool:
-        """Record that the logs agree up to `match`; return whether this is an advance."""
+        """Advance the match index after a successful append; return False for a stale reply."""
         if match <= self.match:
             return False
         self.match = match

@@ -1,7 +1,7 @@
-"""Track proposals until each has exactly one of three outcomes.
+"""Track each proposal until it is known to be committed, not committed, or undecidable.
 
-The term and index of a leader's entry are unique. So the first committed entry that has this id, or
-proves that the id can never be committed, decides the outcome.
+An entry's term and index identify it uniquely. A proposal's outcome is decided by the first
+committed entry that either has the same id, or proves that this id can never be committed.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ Ticket = TypeVar("Ticket")
 
 
 class ProposalOutcome(enum.Enum):
-    """How a proposal ended. After CERTAINLY_NOT, propose it again; after UNKNOWN, look it up."""
+    """A proposal's outcome. NOT_COMMITTED is safe to retry; UNKNOWN may have been committed."""
 
     COMMITTED = "committed"
     NOT_COMMITTED = "not committed"
@@ -39,7 +39,7 @@ class ProposalTracker(Generic[Ticket]):
         return sum(map(len, self._by_index.values()))
 
     def add(self, entry_id: EntryId, ticket: Ticket) -> None:
-        """Track the entry to which `Raft.propose` gave this id."""
+        """Track the entry whose id `Raft.propose` returned."""
         self._by_index.setdefault(entry_id.index, []).append((entry_id.term, ticket))
 
     def on_committed(self, entry: Entry) -> list[tuple[Ticket, ProposalOutcome]]:
@@ -75,7 +75,7 @@ class ProposalTracker(Generic[Ticket]):
         return outcomes
 
     def abandon(self, ticket: Ticket) -> list[tuple[Ticket, ProposalOutcome]]:
-        """Stop tracking a proposal; its outcome is unknown unless it has ended."""
+        """Stop tracking a proposal; if it was still pending, its outcome is UNKNOWN."""
         for index, waiting in self._by_index.items():
             remaining = [(term, other) for term, other in waiting if other != ticket]
             if len(remaining) < len(waiting):
@@ -84,13 +84,13 @@ class ProposalTracker(Generic[Ticket]):
         return []
 
     def abandon_all(self) -> list[tuple[Ticket, ProposalOutcome]]:
-        """Stop tracking all proposals; the outcome of pending ones is unknown."""
+        """Stop tracking all pending proposals, with the outcome UNKNOWN."""
         tickets = [ticket for waiting in self._by_index.values() for _, ticket in waiting]
         self._by_index.clear()
         return [(ticket, ProposalOutcome.UNKNOWN) for ticket in tickets]
 
     def _fail_older_terms(self, term: int) -> list[tuple[Ticket, ProposalOutcome]]:
-        """End the proposals of terms older than that of a committed entry before them.
+        """Fail the pending proposals whose term is lower than that of a committed entry.
 
         Terms never decrease along a log, so no log with the committed entry can contain these
         proposals.

@@ -24,8 +24,8 @@ from manager.core.raft.status import RaftRole
 def propose(state: RaftState, proposed: tuple[Entry, ...]) -> None:
     """Append proposals and replicate them. Errors: ProposalDropped, ProposalTooLarge.
 
-    An invalid change of membership becomes an empty entry, which tells a remote proposer that it
-    was refused.
+    An invalid conf change is replaced by an empty entry with the same key, from which a remote
+    proposer learns that it was rejected.
     """
     if state.id not in state.tracker.peers:
         raise ProposalDropped("this manager is no longer a member")
@@ -46,7 +46,7 @@ def check_size(state: RaftState, proposed: tuple[Entry, ...]) -> None:
 
 
 def check_change(state: RaftState, change: ConfChange) -> None:
-    """Reject a change of membership that is invalid now. Errors: ChangeRefused."""
+    """Reject a conf change that is invalid in the current state. Errors: ChangeRefused."""
     if state.pending_conf_index > state.log.applied:
         raise ChangeRefused(
             "another change of membership is in progress "
@@ -75,7 +75,7 @@ def append(state: RaftState, proposed: list[Entry]) -> bool:
         if entry.kind is EntryKind.CONF_CHANGE:
             state.pending_conf_index = entry.index
     last = state.log.append(entries)
-    # The leader counts itself once its own copy is stored.
+    # The leader acknowledges its own entries only once they are persisted.
     state.send_after_append(
         Message(
             kind=MessageKind.APPEND_REPLY,
@@ -96,7 +96,7 @@ def on_applied(state: RaftState, entries: tuple[Entry, ...]) -> None:
 
 
 def applied_to(state: RaftState, index: int, size_bytes: int) -> None:
-    """Raise the applied index; end a joint configuration that ends by itself."""
+    """Advance the applied index, and auto-leave a joint configuration if that is due."""
     state.log.applied_to(max(index, state.log.applied), size_bytes)
     if (
         state.role is RaftRole.LEADER
@@ -111,7 +111,7 @@ def applied_to(state: RaftState, index: int, size_bytes: int) -> None:
 
 
 def _drop_invalid_conf_changes(state: RaftState, proposed: tuple[Entry, ...]) -> list[Entry]:
-    """Return the entries for the log, with refused changes replaced by empty entries."""
+    """Return the entries to append, with invalid conf changes replaced by empty entries."""
     admitted: list[Entry] = []
     has_change = False
     for entry in proposed:

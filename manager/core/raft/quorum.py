@@ -1,4 +1,7 @@
-"""Majorities: committed indexes and results of votes. An empty set of voters agrees to all."""
+"""Quorum calculations for majority and joint configurations: commit indexes and vote results.
+
+An empty set of voters accepts everything, so a non-joint configuration needs no special case.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ class VoteResult(enum.Enum):
 
 
 def committed_index(voters: Collection[int], matched: Callable[[int], int]) -> int:
-    """Return the highest index that a majority has; EVERYTHING if there are no voters.
+    """Return the highest index replicated on a majority; MAX_INDEX if there are no voters.
 
     `matched` returns the index that a voter is known to have, 0 if unknown.
     """
@@ -30,7 +33,7 @@ def committed_index(voters: Collection[int], matched: Callable[[int], int]) -> i
 def joint_committed_index(
     voters: Collection[int], outgoing: Collection[int], matched: Callable[[int], int]
 ) -> int:
-    """Return the highest index that majorities of both sets have."""
+    """Return the highest index replicated on a majority of both sets."""
     return min(committed_index(voters, matched), committed_index(outgoing, matched))
 
 

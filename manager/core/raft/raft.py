@@ -1,4 +1,4 @@
-"""The consensus core's interface for its driver."""
+"""`Raft`, the interface between the consensus core and its driver (etcd's RawNode)."""
 
 from __future__ import annotations
 
@@ -28,12 +28,11 @@ from manager.core.raft.validation import check_message, check_stored_state
 
 
 class Raft:
-    """One member of the consensus, without a clock, network or disk of its own.
+    """One Raft member, without a clock, network or disk of its own.
 
-    The driver passes in ticks and messages, and does the work that `ready` returns. Not
-    thread-safe; calls return immediately. After an AssertionError (a broken invariant) the member
-    must
-    stop: its further messages could be wrong.
+    The driver passes in ticks and messages, and does the work that `ready` returns. Calls never
+    block, and are not thread-safe. After an AssertionError (a violated invariant) the member must
+    stop, because its further messages could be wrong.
     """
 
     def __init__(self, config: MemberConfig, storage: Storage) -> None:
@@ -78,7 +77,7 @@ class Raft:
             self._dispatch(message)
 
     def campaign(self) -> None:
-        """Start an election now, if this member may."""
+        """Start an election now, if this member is promotable."""
         candidate.campaign(self._state)
 
     def propose(self, data: bytes, key: bytes = b"") -> EntryId | None:
@@ -90,9 +89,9 @@ class Raft:
         return self._propose(Entry(data=data, key=key))
 
     def propose_conf_change(self, change: ConfChange, key: bytes = b"") -> EntryId | None:
-        """Propose a change of membership, like `propose`. Only one change may be pending.
+        """Propose a conf change, like `propose`. Only one conf change may be pending.
 
-        Errors:  also ChangeRefused, if this member leads and the change is invalid. An invalid
+        Errors:  also ChangeRefused, if this is the leader and the change is invalid. An invalid
                  change that was forwarded is committed as an empty entry with its key.
         """
         if self._state.role is RaftRole.LEADER and self._config.validates_conf_changes:
@@ -153,7 +152,7 @@ class Raft:
         return self._ready_tracker.has_ready()
 
     def ready(self) -> Ready:
-        """Return the due work, and mark it as in progress.
+        """Return the outstanding work, and mark it as in progress.
 
         Without asynchronous storage, call `advance` before the next `ready`.
         """
@@ -166,9 +165,9 @@ class Raft:
                 self._dispatch(message)
 
     def apply_conf_change(self, change: ConfChange) -> ConfState:
-        """Install the membership after a committed change; return it.
+        """Apply a committed conf change, and return the new ConfState.
 
-        Call it for each committed entry of kind CHANGE, in order, while applying it.
+        Call it for each committed entry of kind CONF_CHANGE, in order, while applying it.
         Errors:  ChangeRefused if the change is invalid; every member then rejects it.
         """
         state = self._state
@@ -217,7 +216,7 @@ class Raft:
             case _ if state.role is RaftRole.LEADER:
                 leader.step(state, message)
             case MessageKind.TIMEOUT_NOW if state.role is RaftRole.FOLLOWER:
-                # A transfer needs no pre-votes: the old leader vouches for its successor.
+                # A leader transfer skips pre-vote, since the leader itself requested this election.
                 candidate.campaign(state, is_transfer=True)
             case _ if state.role is RaftRole.FOLLOWER:
                 follower.step(state, message)

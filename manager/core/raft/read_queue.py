@@ -1,4 +1,4 @@
-"""Reads that wait for the leader's confirmation."""
+"""ReadIndex requests that wait for a quorum to confirm the leader (etcd's readOnly)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from manager.core.raft.messages import Message
 
 
 class WaitingRead:
-    """A read, the commit index at its request, and the members that confirmed the leader since."""
+    """A ReadIndex request, the commit index when it arrived, and the heartbeat acks since."""
 
     __slots__ = ("acks", "index", "request")
 

@@ -1,4 +1,4 @@
-"""Linearizable reads: the index that a read must wait for (raft §6.4 of the author's thesis)."""
+"""Linearizable reads with ReadIndex, on the leader (Raft thesis §6.4)."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def release_pending(state: RaftState) -> None:
 
 
 def confirm(state: RaftState, sender: int, context: bytes) -> None:
-    """Record that a member still follows; respond to reads that a quorum has confirmed."""
+    """Record a heartbeat ack, and respond to the reads that a quorum has confirmed."""
     read = state.reads.acknowledge(context, sender)
     if read and state.tracker.tally_votes(read.acks) is VoteResult.WON:
         for confirmed in state.reads.release(context):

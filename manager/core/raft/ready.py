@@ -1,4 +1,4 @@
-"""The work due after a step: entries to store, messages to send, entries to apply."""
+"""`Ready`, a batch of work for the driver: entries to persist and apply, and messages to send."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ class ReadState(msgspec.Struct, frozen=True):
 class Ready(msgspec.Struct, frozen=True):
     """Work for the driver, in this order.
 
-    With storage done by the driver itself:
+    With synchronous storage:
       1. write `hard_state`, `snapshot` and `entries`, in one transaction; it must be on disk if
          `must_sync` is set or there is a snapshot
       2. send `messages`
-      3. restore from `snapshot`, then apply `committed`: `Raft.apply_conf_change` for changes
+      3. restore from `snapshot`, then apply `committed` (conf changes by `Raft.apply_conf_change`)
       4. `Raft.advance()`
     Nothing may be sent before the write is durable: messages may acknowledge the written data.
 

@@ -1,4 +1,4 @@
-"""Build `Ready` batches from the work that steps leave for the driver."""
+"""Build `Ready` batches from the member's outstanding work."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ class ReadyTracker:
     def _may_apply_unstable(self) -> bool:
         """Return whether entries may be applied before they are stored.
 
-        A driver that stores before it applies allows this; two concurrent workers do not.
+        A synchronous driver persists them first anyway. Asynchronous workers run in any order.
         """
         return not self._state.config.is_async_storage
 
@@ -106,7 +106,7 @@ class ReadyTracker:
             )
 
     def _messages_for_sync_storage(self, ready: Ready) -> list[Message]:
-        """Return the messages to others; messages to itself wait for `advance`."""
+        """Return the messages to peers, and hold back self-addressed messages for `advance`."""
         state = self._state
         others = [message for message in state.messages_after_append if message.to != state.id]
         self._after_advance = [
@@ -119,7 +119,7 @@ class ReadyTracker:
         return state.outbox + others
 
     def _messages_for_async_storage(self, ready: Ready) -> list[Message]:
-        """Return the messages to others, then the messages for the two storage workers."""
+        """Return the messages to peers, then the messages to the two storage workers."""
         state = self._state
         messages = list(state.outbox)
         if ready.entries or ready.hard_state or ready.snapshot or state.messages_after_append:
@@ -160,12 +160,12 @@ class ReadyTracker:
         return bool(self._state.log.unstable.entries) or ready.snapshot is not None
 
     def _storage_append_reply(self, ready: Ready) -> Message:
-        """Return the message that confirms to this member that everything so far is stored.
+        """Return the reply that confirms that all unstable entries so far are persisted.
 
-        It names the last entry and the current term. If entries were replaced while they were being
-        written, the reply names a replaced entry or an older term, and is ignored: reading the log
-        from storage must wait until no older write is in progress. Therefore every write of this
-        term names the last unstable entry, even if an earlier write includes it.
+        The reply carries the current term and the id of the last entry. If entries were overwritten
+        while the write was in flight, the term or the id is stale, and the reply is ignored (the
+        ABA problem): entries must stay in `Unstable` until no older write can overwrite them. Each
+        write therefore acknowledges the last unstable entry, even if an earlier write contained it.
         """
         state = self._state
         last = state.log.last_id() if state.log.unstable.entries else None

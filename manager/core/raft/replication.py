@@ -11,7 +11,7 @@ from manager.core.raft.status import ProgressKind
 
 
 def broadcast_append(state: RaftState) -> None:
-    """Send all members the entries that they lack, or at least the commit index."""
+    """Send each follower its missing entries, or at least the commit index."""
     for id_ in state.tracker.ids:
         if id_ != state.id:
             send_append(state, id_)
@@ -52,7 +52,7 @@ def send_append(state: RaftState, to: int, *, is_empty_allowed: bool = True) -> 
 
 
 def send_all_appends(state: RaftState, to: int) -> None:
-    """Send a member appends until it has everything or its window is full."""
+    """Send appends to a follower until it is up to date or its in-flight window is full."""
     while send_append(state, to, is_empty_allowed=False):
         pass
 
@@ -65,7 +65,10 @@ def broadcast_heartbeat(state: RaftState, context: bytes) -> None:
 
 
 def maybe_commit(state: RaftState) -> bool:
-    """Commit this term's entries that a quorum has (raft §5.4.2); return whether there were any."""
+    """Advance the commit index to the quorum's match index; return whether it advanced.
+
+    Only an entry of the current term is committed by counting replicas (raft §5.4.2).
+    """
     index = state.tracker.committed()
     if index <= state.log.committed or not state.log.matches(state.term, index):
         return False

@@ -1,4 +1,4 @@
-"""Replace the log by a snapshot from the leader."""
+"""Restore a follower from the leader's snapshot."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from manager.core.raft.status import RaftRole
 
 
 def restore(state: RaftState, snapshot: Snapshot) -> bool:
-    """Continue from a snapshot; return False if it is ignored.
+    """Restore the log and the configuration from a snapshot; return False if it is ignored.
 
-    Snapshots are ignored if they are outdated, do not include this member, or arrive while
-    committed entries are being applied: a change of membership among these would then apply on top
-    of the snapshot's. The leader sends another one.
+    A snapshot is ignored if it is out of date, or does not include this member. It is also ignored
+    while committed entries are being applied, because a conf change among them would be applied on
+    top of the snapshot's configuration. The leader then retries.
     """
     meta = snapshot.meta
     assert state.role is RaftRole.FOLLOWER

@@ -1,4 +1,4 @@
-"""The mutable state of a member. Each role's rules have a file of their own beside it."""
+"""The mutable state of a Raft member, shared by follower.py, candidate.py and leader.py."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from manager.core.raft.tracker import ProgressTracker
 
 
 class RaftState:
-    """One member's state, and the two ways to send its messages.
+    """One member's state, and its two queues of outgoing messages.
 
-    term, vote and log.committed are hard state: they never decrease, and are stored before any
-    message that depends on them is sent.
+    term, vote and log.committed are the hard state, which is persisted before any message that
+    depends on it is sent.
 
-    leader:     the member that it follows, NONE if unknown
-    transferee: the member to which it is transferring leadership
+    leader:                      the current leader, NONE if unknown
+    lead_transferee:             the target of the leader transfer in progress
     has_transferred_leadership:  a transfer was started in this term, which ends the lease
-    pending_change:   no change of membership is accepted before this index is applied
-    uncommitted_bytes:  data proposed in this term and not applied yet
+    pending_conf_index:          conf changes are rejected until this index is applied
+    uncommitted_bytes:           the size of the data proposed in this term and not applied yet
     """
 
     __slots__ = (
@@ -81,7 +81,7 @@ class RaftState:
 
     def send(self, message: Message) -> None:
         """Send a message that does not depend on the current state being stored."""
-        assert message.to != self.id, "a message to oneself waits until the state is stored"
+        assert message.to != self.id, "self-addressed messages must use send_after_append"
         self.outbox.append(message)
 
     def send_after_append(self, message: Message) -> None:
@@ -89,7 +89,7 @@ class RaftState:
         self.messages_after_append.append(message)
 
     def reset(self, term: int) -> None:
-        """Enter `term` without any knowledge of the other members."""
+        """Enter `term`, and reset the leader, the timers and all progress."""
         assert term >= self.term, "the term would decrease"
         if term != self.term:
             self.term = term
@@ -110,7 +110,7 @@ class RaftState:
         self.reads = ReadQueue()
 
     def randomize_election_timeout(self) -> None:
-        """Choose a random timeout between one and two election times."""
+        """Choose a random timeout in [election_ticks, 2 * election_ticks)."""
         ticks = self.config.election_ticks
         self.election_timeout = ticks + self.config.random_below(ticks)
 
@@ -128,7 +128,7 @@ class RaftState:
         return self.log.matches(self.term, self.log.committed)
 
     def switch_to_config(self, members: Configuration) -> None:
-        """Install a membership."""
+        """Switch to a new configuration."""
         self.tracker.switch(members, self.log.last_index())
 
 

@@ -36,7 +36,7 @@ class SoftState(msgspec.Struct, frozen=True, gc=False):
 class PeerStatus(msgspec.Struct, frozen=True):
     """A member's progress, as the leader knows it.
 
-    match:             the last index where the logs agree.
+    match:             the highest index known to match the leader's log.
     next:              the next index to send.
     inflight:          the number of unacknowledged appends.
     pending_snapshot:  the index of the snapshot being sent, 0 if none.
@@ -54,7 +54,7 @@ class PeerStatus(msgspec.Struct, frozen=True):
 
 
 class MemberStatus(msgspec.Struct, frozen=True):
-    """A member's view. On the leader, `peers` has every member, itself included; elsewhere none."""
+    """A member's status. `peers` has the progress of all members, and only on the leader."""
 
     id: int
     soft_state: SoftState

@@ -15,7 +15,7 @@ class Storage(Protocol):
     """
 
     def initial_state(self) -> tuple[HardState, ConfState]:
-        """Return the hard state, and the membership at `Config.applied`."""
+        """Return the hard state, and the ConfState at `MemberConfig.applied`."""
         ...
 
     def entries(self, lo: int, hi: int, max_bytes: int) -> list[Entry]:
@@ -26,7 +26,7 @@ class Storage(Protocol):
         ...
 
     def term(self, index: int) -> int:
-        """Return an entry's term; the term of the entry before the first one is known, too.
+        """Return an entry's term. The term of the last compacted entry is retained.
 
         Errors:  EntriesCompacted, EntriesUnavailable.
         """
@@ -37,13 +37,13 @@ class Storage(Protocol):
         ...
 
     def last_index(self) -> int:
-        """Return the index of the last entry, or the one before first_index."""
+        """Return the index of the last entry; `first_index() - 1` if there are no entries."""
         ...
 
     def snapshot(self) -> Snapshot:
         """Return the newest snapshot, index 0 if there is none. Errors: SnapshotUnavailable.
 
-        A member gets no snapshot from before it was added. So after a change of membership, create
-        one if the log does not reach back to its first entry.
+        A follower is only sent a snapshot whose ConfState includes it. After a conf change, create
+        a new snapshot if the log has been compacted.
         """
         ...

@@ -79,7 +79,7 @@ def _handle_stale_message(state: RaftState, message: Message) -> None:
 
 
 def on_stored(state: RaftState, message: Message) -> None:
-    """Process the end of a write; ignore it if the term has changed since."""
+    """Mark entries and a snapshot as stable after the storage worker has persisted them."""
     if message.index:
         state.log.unstable.stable_to(EntryId(term=message.log_term, index=message.index))
     if message.snapshot:

@@ -9,7 +9,7 @@ from manager.core.raft.quorum import VoteResult
 
 
 class ProgressTracker:
-    """Members with their votes and their progress, which only a leader uses."""
+    """The configuration, the votes received, and each member's progress (on a leader)."""
 
     __slots__ = (
         "_max_inflight_bytes",
@@ -29,13 +29,13 @@ class ProgressTracker:
         self.votes: dict[int, bool] = {}
 
     def switch(self, members: Configuration, last_index: int) -> None:
-        """Install a membership. Remaining members keep their progress; new ones are probed."""
+        """Switch to a configuration. Existing members keep their progress; others are probed."""
         self.members = members
         self.ids = tuple(sorted(members.all_members()))
         before = self.peers
         self.peers = {
-            # New members count as active: a quorum check could otherwise end the term before they
-            # had a chance to respond.
+            # New members count as active: a quorum check could otherwise depose the leader before
+            # they had a chance to respond.
             id_: before.get(id_)
             or self._new_progress(next_index=max(last_index, 1), is_recently_active=True)
             for id_ in self.ids
@@ -53,7 +53,7 @@ class ProgressTracker:
             self.peers[id_].is_learner = id_ in self.members.learners
 
     def is_singleton(self) -> bool:
-        """Return whether a single voter decides alone."""
+        """Return whether the configuration has exactly one voter, and is not joint."""
         return len(self.members.voters) == 1 and not self.members.is_joint()
 
     def committed(self) -> int:

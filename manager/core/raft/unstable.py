@@ -1,4 +1,4 @@
-"""The end of the log that is not known to be stored yet."""
+"""The unstable part of the log: entries and a snapshot that are not persisted yet."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from manager.core.raft.messages import Entry, EntryId, Snapshot
 class Unstable:
     """Entries from `offset` on and a received snapshot, until storage confirms them.
 
-    Entries move from *next* (not handed out) to *in progress* (being written) to *stable*.
+    Entries move from *next* (not in a `Ready` yet) to *in progress* (being written) to *stable*.
     """
 
     __slots__ = ("_is_snapshot_in_progress", "_offset_in_progress", "entries", "offset", "snapshot")
@@ -36,7 +36,7 @@ class Unstable:
         return None
 
     def next_entries(self) -> list[Entry]:
-        """Return the entries that are not handed out for writing yet."""
+        """Return the entries that are not being written yet."""
         return self.entries[self._offset_in_progress - self.offset :]
 
     def has_next_entries(self) -> bool:
@@ -44,7 +44,7 @@ class Unstable:
         return self._offset_in_progress - self.offset < len(self.entries)
 
     def next_snapshot(self) -> Snapshot | None:
-        """Return the snapshot unless it was handed out for writing."""
+        """Return the snapshot, unless it is already being written."""
         return None if self._is_snapshot_in_progress else self.snapshot
 
     def accept_in_progress(self) -> None:
@@ -53,7 +53,7 @@ class Unstable:
         self._is_snapshot_in_progress = self.snapshot is not None
 
     def stable_to(self, id_: EntryId) -> None:
-        """Drop entries up to a stored one, unless it was replaced since."""
+        """Drop the entries up to a persisted entry, unless that entry was overwritten since."""
         count = id_.index + 1 - self.offset
         if count <= 0 or self.term(id_.index) != id_.term:
             return
@@ -68,7 +68,7 @@ class Unstable:
             self._is_snapshot_in_progress = False
 
     def restore(self, snapshot: Snapshot) -> None:
-        """Continue from a snapshot."""
+        """Replace all entries with a snapshot."""
         self.offset = snapshot.meta.index + 1
         self._offset_in_progress = self.offset
         self.entries = []
@@ -76,7 +76,7 @@ class Unstable:
         self._is_snapshot_in_progress = False
 
     def append(self, entries: list[Entry]) -> None:
-        """Append entries, replacing any from the first one's index on."""
+        """Append entries, truncating at their first index."""
         first = entries[0].index
         if first <= self.offset:
             self.offset = self._offset_in_progress = first

@@ -36,16 +36,16 @@ _PAGE_BYTES = 4 << 20
 
 
 def check_message(state: RaftState, message: Message) -> None:
-    """Reject a message that no correct member would send. Errors: MessageRefused."""
+    """Reject a malformed or misrouted message. Errors: MessageRefused."""
     kind = message.kind
     if message.to != state.id:
         raise MessageRefused(f"a message to {message.to} reached {state.id}")
     if kind in _LOCAL_REPLIES:
         if message.sender != _LOCAL_REPLIES[kind]:
-            raise MessageRefused("a storage message came from elsewhere")
+            raise MessageRefused("a storage reply must come from the local storage worker")
         return
     if not NONE < message.sender < LOCAL_APPLY or kind in _LOCAL:
-        raise MessageRefused("a local message came from elsewhere")
+        raise MessageRefused("a local message cannot come from a peer")
     if kind in _REPLIES and message.sender not in state.tracker.peers:
         raise MessageRefused(f"a reply came from {message.sender}, which is not a member")
     if (message.term == 0) != (kind in _WITHOUT_TERM):
@@ -62,7 +62,7 @@ def check_message(state: RaftState, message: Message) -> None:
 
 
 def check_stored_state(config: MemberConfig, storage: Storage) -> HardState:
-    """Return the hard state to start with. Errors: LogCorrupt.
+    """Validate the storage and return the initial hard state. Errors: LogCorrupt.
 
     Never repairs storage by dropping entries: this member may have acknowledged them.
     """
@@ -74,7 +74,7 @@ def check_stored_state(config: MemberConfig, storage: Storage) -> HardState:
     if last < meta.index:
         raise LogCorrupt(f"its last entry is {last}, the snapshot's is {meta.index}")
     if storage.term(meta.index) != meta.term:
-        raise LogCorrupt(f"entry {meta.index} is of another term than in the snapshot")
+        raise LogCorrupt(f"entry {meta.index} has a different term than the snapshot")
     if hard_state.commit > last:
         raise LogCorrupt(f"its last entry is {last}, and {hard_state.commit} was committed")
     # A snapshot proves that its entries were committed, even if the commit index was not stored.
@@ -85,18 +85,18 @@ def check_stored_state(config: MemberConfig, storage: Storage) -> HardState:
     try:
         from_conf_state(conf)
     except ChangeRefused as error:
-        raise LogCorrupt(f"its membership makes no sense: {error.reason}") from error
+        raise LogCorrupt(f"its ConfState is invalid: {error.reason}") from error
     return HardState(term=hard_state.term, vote=hard_state.vote, commit=commit)
 
 
 def _check_terms(storage: Storage, meta: SnapshotMeta, term: int) -> None:
-    """Reject gaps, falling terms, and entries of terms above the hard state's."""
+    """Reject gaps, decreasing terms, and entries with a higher term than the hard state."""
     index, last = storage.first_index(), storage.last_index()
     previous_term = storage.term(index - 1)
     while index <= last:
         for entry in storage.entries(index, last + 1, _PAGE_BYTES):
             if entry.index != index or entry.term < previous_term:
-                raise LogCorrupt(f"entry {entry.index} of term {entry.term} is out of place")
+                raise LogCorrupt(f"entry {entry.index} of term {entry.term} is out of order")
             index, previous_term = index + 1, entry.term
     # A log that starts with a snapshot of term 1 needs no hard state yet.
     if previous_term > term and (last > meta.index or previous_term > 1 or term):
@@ -108,7 +108,7 @@ def _check_append(message: Message) -> None:
     for entry in message.entries:
         index += 1
         if entry.index != index or not term <= entry.term <= message.term:
-            raise MessageRefused(f"entry {entry.index} of an append is out of place")
+            raise MessageRefused(f"entry {entry.index} of an append is out of order")
         term = entry.term
 
 
@@ -116,8 +116,8 @@ def _check_snapshot(message: Message) -> None:
     if message.snapshot is None or not 0 < message.snapshot.meta.index < NO_LIMIT:
         raise MessageRefused("a snapshot is missing")
     if message.snapshot.meta.term > message.term:
-        raise MessageRefused("a snapshot is of a term to come")
+        raise MessageRefused("a snapshot has a higher term than its message")
     try:
         from_conf_state(message.snapshot.meta.conf)
     except ChangeRefused as error:
-        raise MessageRefused(f"a snapshot's membership: {error.reason}") from error
+        raise MessageRefused(f"a snapshot's ConfState is invalid: {error.reason}") from error

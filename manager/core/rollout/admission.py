@@ -1,4 +1,4 @@
-"""Reject an update whose rollout would harm the old tasks, and warn of likely mistakes."""
+"""Admission checks for rollouts: reject a spec that cuts off the stable tasks, warn of mistakes."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -
 
 
 def _repeats_aborted(tx: Transaction, service: Service, previous: Rollout) -> bool:
-    """Return whether a service has the tasks of an aborted rollout again."""
+    """Return whether a service has the same task template as its aborted rollout."""
     return previous.state is RolloutState.ABORTED and any(
         revision.number == previous.canary
         and revision.spec.TaskTemplate == service.spec.TaskTemplate
@@ -58,10 +58,10 @@ def _repeats_aborted(tx: Transaction, service: Service, previous: Rollout) -> bo
 
 
 def _check_shared_endpoint(tx: Transaction, stable: ServiceSpec, canary: ServiceSpec) -> None:
-    """Reject a new spec that lacks a way to reach the old tasks.
+    """Reject a canary spec that removes a port, network or alias that the stable tasks use.
 
-    Both sides share the service's published ports, virtual addresses and names, and these follow
-    the new spec from the start.
+    Canary and stable tasks share the service's published ports, VIPs and DNS names, which are taken
+    from the new spec as soon as the rollout starts.
     """
     remaining = set(_describe_access_paths(tx, canary))
     lost = next(

@@ -1,4 +1,7 @@
-"""Start and end rollouts, changing specs, tasks and traffic together in one entry."""
+"""Start and end rollouts, changing specs, tasks and traffic atomically in one transaction.
+
+The two *sides* of a rollout are its stable (old) tasks and its canary (new) tasks.
+"""
 
 from __future__ import annotations
 
@@ -35,18 +38,18 @@ _STACK_IMAGE = "com.docker.stack.image"
 
 
 def active_rollout(view: View | Transaction, service_id: str) -> Rollout | None:
-    """Return a service's rollout in progress."""
+    """Return a service's rollout if it is in progress, else None."""
     rollout = view.rollouts.get(service_id)
     return None if rollout is None or rollout.is_over else rollout
 
 
 def stable_service(view: View | Transaction, service: Service, rollout: Rollout) -> Service:
-    """Return a service with its spec from before the rollout, but its current size and labels."""
+    """Return a service with its stable task template, but its current replicas and labels."""
     return as_revision(service, _get_revision(view, service, rollout.stable))
 
 
 def as_revision(service: Service, revision: Revision) -> Service:
-    """Return a service with a revision's spec for its tasks."""
+    """Return a service with the task template and endpoint spec of a revision."""
     return replace(
         service,
         spec=replace(
@@ -61,7 +64,7 @@ def as_revision(service: Service, revision: Revision) -> Service:
 
 
 def labels_for(service: Service, revision: Revision) -> dict[str, str]:
-    """Return a service's labels, with the stack's image name of a revision.
+    """Return a service's labels, with `com.docker.stack.image` taken from a revision.
 
     `docker stack deploy` keeps a service's image if this label equals the image in the file.
     """
@@ -89,7 +92,7 @@ def change_service(tx: Transaction, before: Service, after: Service, author: str
     record_revision(tx, before, after, author)
     revisions = revisions_of(tx, after.id)
     if not revisions or (old_revisions and revisions[-1].number == old_revisions[-1].number):
-        if rollout is not None:  # the same tasks: the rollout continues
+        if rollout is not None:  # no new revision: the rollout continues
             _publish_update_status(tx, after, _update_analysis(tx, rollout, policy))
         return
     stable = revisions[-2].number if rollout is None else supersede_rollout(tx, after, rollout)
@@ -98,9 +101,9 @@ def change_service(tx: Transaction, before: Service, after: Service, author: str
 
 
 def _update_analysis(tx: Transaction, rollout: Rollout, policy: RolloutPolicy) -> Rollout:
-    """Give a rollout the checks of its service's current labels.
+    """Update a rollout's checks from its service's current labels.
 
-    The smoke test stays, because the steps depend on it.
+    The smoke test is kept, because the list of steps depends on it.
     """
     before, after = rollout.analysis, policy.analysis
     smoke = "" if before is None else before.smoke
@@ -122,8 +125,8 @@ def _update_analysis(tx: Transaction, rollout: Rollout, policy: RolloutPolicy) -
 def supersede_rollout(tx: Transaction, after: Service, rollout: Rollout) -> int:
     """End a rollout because its service was changed.
 
-    Returns the revision that has the traffic: the new one if it already had all of it. Returns 0 if
-    the service has its spec from before the rollout again, so that nothing remains to be done.
+    Returns the stable revision for the next rollout: the canary revision if it had all traffic,
+    otherwise the old stable revision. Returns 0 if the service was reverted to its stable spec.
     """
     if _has_same_task_spec(after.spec, _get_revision(tx, after, rollout.stable).spec):
         _end_rollout(tx, after, rollout, S.ABORTED, "the service was changed back")
@@ -171,7 +174,7 @@ def _save(tx: Transaction, service: Service, rollout: Rollout) -> Rollout:
 
 
 def store_rollout(tx: Transaction, rollout: Rollout) -> None:
-    """Store a rollout; at its end, stop the tasks of exactly one side."""
+    """Store a rollout. If it has ended, stop either its stable or its canary tasks."""
     service = tx.services.get(rollout.id)
     before = tx.rollouts.get(rollout.id)
     if service is None or before is None or before.meta != rollout.meta:
@@ -192,13 +195,13 @@ def apply_verdict(tx: Transaction, rollout: Rollout, verdict: Verdict) -> None:
 
 
 def abort(tx: Transaction, service: Service, rollout: Rollout, reason: str) -> None:
-    """End a rollout for `docker service rollback`, and keep the tasks from before it."""
+    """Abort a rollout for `docker service rollback`, keeping the stable tasks."""
     _end_rollout(tx, service, rollout, S.ABORTED, reason)
     _report_rollback_completed(tx, service.id)
 
 
 def _report_rollback_completed(tx: Transaction, service_id: str) -> None:
-    """Report an abort as a success: the docker command that requested it waits for this state."""
+    """Set `rollback_completed`, the state that `docker service rollback` waits for."""
     service = tx.services.need(service_id)
     assert service.update_status is not None
     status = replace(service.update_status, State=UpdateState.ROLLBACK_COMPLETED)
@@ -208,7 +211,7 @@ def _report_rollback_completed(tx: Transaction, service_id: str) -> None:
 def _end_rollout(
     tx: Transaction, service: Service, rollout: Rollout, state: RolloutState, reason: str
 ) -> None:
-    """End a rollout; from this entry on, the tasks to stop get no traffic."""
+    """End a rollout. The discarded tasks stop receiving traffic with the same log entry."""
     _stop_discarded_tasks(tx, service, rollout, state)
     if state is S.ABORTED:
         restored = replace(stable_service(tx, service, rollout), previous_spec=None)
@@ -226,12 +229,12 @@ def _mark_ended(tx: Transaction, rollout: Rollout, state: RolloutState, reason: 
 def _stop_discarded_tasks(
     tx: Transaction, service: Service, rollout: Rollout, state: RolloutState
 ) -> None:
-    """Stop the losing side's tasks, whatever the service's spec is by then."""
+    """Stop the stable tasks of a completed rollout, or the canary tasks of an aborted one."""
     canary = as_revision(service, _get_revision(tx, service, rollout.canary))
     canary_tasks, stable_tasks = split_sides(tx, canary)
     tasks = stable_tasks if state is S.COMPLETED else canary_tasks
     if rollout.is_global:
-        # The orchestrator replaces the other tasks in turn, so that no node is left without one.
+        # The orchestrator replaces the other tasks in batches, so that every node keeps a task.
         is_immediate = state is S.ABORTED and is_canary_minority(canary_tasks, stable_tasks)
         stable = stable_service(tx, service, rollout)
         tasks = (
@@ -252,7 +255,7 @@ def _is_replaceable(tx: Transaction, stable: Service, task: Task) -> bool:
 
 
 def split_sides(view: View | Transaction, service: Service) -> tuple[list[Task], list[Task]]:
-    """Return the service's tasks with its current spec, and the others."""
+    """Return the service's canary tasks and its stable tasks."""
     canary_tasks: list[Task] = []
     stable_tasks: list[Task] = []
     rollout = active_rollout(view, service.id)
@@ -278,9 +281,9 @@ def _publish_update_status(tx: Transaction, service: Service, rollout: Rollout) 
 
 
 def _update_state(rollout: Rollout) -> UpdateState:
-    """Return the state that gives a waiting docker command the right exit code.
+    """Return the UpdateState that makes a waiting Docker CLI exit with the right code.
 
-    It fails at `paused` and `rollback_paused` only, and succeeds after `rollback_completed`.
+    The CLI fails only on `paused` and `rollback_paused`, and succeeds on `rollback_completed`.
     """
     if rollout.state is S.COMPLETED:
         return UpdateState.COMPLETED

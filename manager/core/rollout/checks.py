@@ -1,9 +1,9 @@
-"""Checks of a rollout: comparisons in PromQL, with placeholders for the two sides' tasks.
+"""Prometheus checks of a rollout: PromQL comparisons with `$canary` and `$stable` placeholders.
 
     sum(rate(errors{task=~"$canary"}[1m])) / sum(rate(requests{task=~"$canary"}[1m])) < 0.01
 
 Each operand is queried separately: Prometheus returns an empty result both for a false comparison
-and for missing data. The operands are cut out of the user's text, and sent as written.
+and for missing data. The operands are sliced from the user's text, and sent verbatim.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from manager.core.objects.rollout import Check
 from manager.core.objects.task import Task
 
 MAX_OPERATORS: Final = 50
-"""Operators and brackets in one check: the parser needs quadratic time and memory."""
+"""The limit per check, including brackets: the parser needs quadratic time and memory."""
 
 _COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {
     "<": operator.lt,
@@ -32,7 +32,7 @@ _COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {
     "!=": operator.ne,
 }
 
-# A string without its closing quote extends to the end, so that no search starts over inside it.
+# An unterminated string matches to the end of the text, which avoids quadratic rescanning.
 _STRING = r""""(?:[^"\\]|\\.)*+"?|'(?:[^'\\]|\\.)*+'?|`[^`]*+`?"""
 _STRING_OR_COMMENT = re.compile(rf"{_STRING}|#[^\n]*", re.DOTALL)
 _BRACKET_OR_COMPARISON = re.compile(r"[()\[\]{}]|[<>=!]=|[<>]")
@@ -70,7 +70,7 @@ def parse_check(label: str, name: str, text: str) -> Check:
             depth += 1 if token[0] in "([{" else -1
     if comparison is None:
         raise _comparison_error(label)
-    # Modifiers say how to match series, and each operand is a single number.
+    # Skip vector matching modifiers: they do not apply, since each operand is a single number.
     modifiers = _MODIFIERS.match(code, comparison.end())
     assert modifiers is not None, "the pattern matches the empty text"
     left, right = text[: comparison.start()], text[modifiers.end() :]
@@ -98,7 +98,7 @@ def validate_check(label: str, text: str) -> None:
     except ValueError as error:
         raise InvalidSpec(f"label {label}: {error}") from error
     except BaseException as error:
-        # `x[1e300]` makes the parser panic. The class is no Exception, and cannot be imported.
+        # `x[1e300]` makes the parser panic. PyO3's PanicException cannot be imported.
         if type(error).__name__ != "PanicException":
             raise
         raise InvalidSpec(f"label {label}: a number is out of range: {error}") from error
@@ -107,7 +107,7 @@ def validate_check(label: str, text: str) -> None:
 
 
 def _replace_string(label: str, match: re.Match[str], number: int) -> str:
-    """Validate a string, and return a harmless one in its place; a space for a comment."""
+    """Validate a string literal and return a placeholder for it; a space for a comment."""
     quote, content = match[0][0], match[0][1:-1]
     if quote == "#":
         return " "
@@ -139,12 +139,12 @@ def _comparison_error(label: str) -> InvalidSpec:
 
 
 def uses_stable(check: Check) -> bool:
-    """Return whether a check needs data of the old tasks."""
+    """Return whether a check refers to the stable tasks."""
     return _STABLE in check.left or _STABLE in check.right
 
 
 def with_tasks(query: str, canaries: Collection[Task], stables: Collection[Task]) -> str:
-    """Return a query in which $canary and $stable match the names of each side's tasks."""
+    """Substitute `$canary` and `$stable` with regular expressions that match the task names."""
     for placeholder, tasks in ((_CANARY, canaries), (_STABLE, stables)):
         if placeholder in query:
             query = query.replace(placeholder, _name_pattern(tasks))

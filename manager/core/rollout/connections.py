@@ -1,4 +1,8 @@
-"""Judge a rollout by failed connections, which nodes count where clients connect to tasks."""
+"""The `max-failed-connections` check: fail a rollout if too many canary connections fail.
+
+Each node counts the connections that it load-balances to the tasks, and reports the counts to the
+leader. The *sides* of a rollout are its canary and stable tasks; the *share* is the canary weight.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ from manager.core.rollout.results import CheckResult, CheckState
 CONNECTIONS: Final = "max-failed-connections"
 _PASSED: Final = Verdict()
 _PERCENT: Final = 100
-# The age of counts: nodes read them every two seconds and report them with heartbeats.
+# The maximum age of counts: nodes read them every two seconds, and report them with heartbeats.
 _LAG_NS: Final = 10_000_000_000
 
 
@@ -34,7 +38,7 @@ class ConnectionReports:
     """The latest counts that nodes reported to this leader, and the services that they cover.
 
     `verdicts` holds the latest verdict on each service's rollout, and `tallies` the
-    connections of each rollout, by service and new revision.
+    connections of each rollout, by service and canary revision.
     """
 
     def __init__(self) -> None:
@@ -69,7 +73,7 @@ class ConnectionReports:
 class TaskSides(Struct, frozen=True, kw_only=True):
     """The tasks of a service in a rollout, by id.
 
-    `warming_up` are new tasks that may not have opened their ports yet.
+    `warming_up` are canary tasks that may not have opened their ports yet.
     """
 
     canary: frozenset[str]
@@ -78,7 +82,7 @@ class TaskSides(Struct, frozen=True, kw_only=True):
 
 
 class ConnectionTally:
-    """The connections to each side during a rollout, and those at its current share."""
+    """Connections to canary and stable tasks: in total, and in the current step (`step_*`)."""
 
     def __init__(self) -> None:
         self.canary = self.stable = ConnectionCount()
@@ -105,10 +109,10 @@ class ConnectionTally:
 
 
 class ConnectionStats:
-    """Connections to the new tasks during one state of a rollout.
+    """A sliding window over the connections to the canary tasks, for one state of a rollout.
 
-    A window lasts for the analysis' interval, and until there are enough connections. Only
-    connections of this window and the previous one count, starting from each node's first report.
+    A window lasts at least one analysis interval, and until it has `min_connections`. Only the
+    current and the previous window are evaluated. Each node's first report is its baseline.
     """
 
     def __init__(self, since_ns: int) -> None:
@@ -123,10 +127,10 @@ class ConnectionStats:
     def judge(
         self, analysis: Analysis, reports: ConnectionReports, sides: TaskSides, now_ns: int
     ) -> Verdict:
-        """Return the verdict on connections to the new tasks.
+        """Return the verdict on the connections to the canary tasks.
 
-        Ports on which the old tasks do not respond are ignored: clients that try them fail with
-        either version.
+        Ports on which all connections to the stable tasks fail are ignored, since they are closed
+        in both versions.
         """
         limit = analysis.connections
         assert limit is not None

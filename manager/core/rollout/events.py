@@ -12,7 +12,7 @@ from manager.core.store.query import View
 def to_rollout_event(view: View, event: StoreEvent) -> ObjectEvent | None:
     """Return the event for a change of a rollout; None if its state and step are unchanged.
 
-    Its type is that of services, so that their listeners receive it.
+    The event has the type `service`, so that subscribers to service events receive it.
     """
     rollout, old = event.object, event.old
     service = view.services.get(rollout.id)
@@ -30,7 +30,7 @@ def to_rollout_event(view: View, event: StoreEvent) -> ObjectEvent | None:
 
 
 def has_progressed(before: Rollout, after: Rollout) -> bool:
-    """Return whether a change of a rollout is worth an event and a notification."""
+    """Return whether a change of a rollout triggers an event and a notification."""
     return _progress_key(before) != _progress_key(after)
 
 

@@ -1,4 +1,4 @@
-"""Distinguish failures of a version from failures of the nodes that run it."""
+"""Find the task failures that count against a rollout, excluding those caused by node failures."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 
 
 def failed_tasks(tasks: Collection[Task], since_ns: int) -> list[Task]:
-    """Return the tasks of one side that have failed by themselves since a time."""
+    """Return the tasks that have failed since `since_ns`, unless their node was the cause."""
     failed = [
         task
         for task in tasks
@@ -31,5 +31,5 @@ def died_with_node(task: Task) -> bool:
 
 
 def _was_replaced(task: Task, slot: list[Task]) -> bool:
-    """Return whether a task had a successor before it ended, as on a node that was down."""
+    """Return whether a task was replaced before it ended, as happens when its node is down."""
     return any(task.meta.created_ns < other.meta.created_ns < task.ended_ns for other in slot)

@@ -1,4 +1,4 @@
-"""The results of a service's past rollouts, which its latest rollout carries."""
+"""The results of a service's past rollouts, stored in its latest `Rollout` object."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MAX_RESULTS: Final = 10
 
 
 def with_result(tx: Transaction, ended: Rollout) -> Rollout:
-    """Return a rollout that has just ended, with its result; the leader adds the metrics later."""
+    """Append an ended rollout's result to its history. The leader adds the metrics later."""
     if tx.schema < FIELDS[Rollout]["history"]:
         return ended
     revisions = {revision.number: revision for revision in revisions_of(tx, ended.id)}
@@ -42,7 +42,7 @@ def with_result(tx: Transaction, ended: Rollout) -> Rollout:
 def store_metrics(
     tx: Transaction, ended: Rollout, sides: list[RolloutSide], checks: list[RolloutCheck]
 ) -> None:
-    """Add the final metrics to the result of a rollout, which another one may have followed."""
+    """Add the final metrics to an ended rollout's result, even if a new rollout has started."""
     current = tx.rollouts.get(ended.id)
     if current is None:
         return

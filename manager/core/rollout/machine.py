@@ -4,8 +4,10 @@
         │                │ └─a gate─► PAUSED ─promote─┘                        │
         └────────────────┴──── failure, deadline, abort ───────────────────────┴────► ABORTED
 
-A rollout paused at a gate has traffic, so it is monitored like one that holds a share. With a smoke
-test, the first step has no traffic, and holds until the test has completed.
+Each step *holds* a *share* (the canary weight) for its duration. A *gate* is a step without a
+duration, which waits for manual promotion. The canary tasks keep their traffic at a gate, so they
+are still monitored. While *baking*, the canary has all traffic, and the stable tasks keep running.
+With a smoke test, the first step has no traffic, and holds until the test has completed.
 Pure code: the leader's loop passes in the task counts, and stores the result.
 """
 
@@ -30,9 +32,9 @@ _REQUESTS_POLL_NS = 500_000_000
 class Verdict(Struct, frozen=True, kw_only=True):
     """The result of an analysis: why it failed, or why it is inconclusive; both "" for success.
 
-    is_early: there is no result yet, and the step continues until there is one.
-    is_untested: the smoke test is the inconclusive part.
-    tolerated: the checks that failed, but not yet too often.
+    is_pending: there is no result yet, and the step continues until there is one.
+    is_smoke_test_inconclusive: `inconclusive` refers to the smoke test.
+    tolerated: the checks that failed, but are still within `max-failed-checks`.
     """
 
     failure: str = ""
@@ -43,11 +45,11 @@ class Verdict(Struct, frozen=True, kw_only=True):
 
 
 class TaskCounts(Struct, frozen=True, kw_only=True):
-    """The state of a service's tasks: the desired number, and how many new ones are ready.
+    """The state of a service's tasks: the desired replicas, and the ready canary tasks.
 
     For a global service, both numbers count nodes.
-    failure: the first failed new task and the reason; "" for none.
-    requests: the gateways' verdict on a step that has elapsed; `is_pending` before that.
+    failure: describes the first failed canary task; "" for none.
+    requests: the verdict on the step's HTTP requests once it has elapsed; `is_pending` before that.
     """
 
     replicas: int
@@ -64,7 +66,7 @@ class RolloutCommand(StrEnum):
     PROMOTE_FULL = "promote-full"
     """Continue with the last step."""
     COMPLETE = "complete"
-    """Stop the old tasks immediately, instead of keeping them for a rollback."""
+    """Stop the stable tasks immediately, instead of keeping them for a rollback."""
     PAUSE = "pause"
     RESUME = "resume"
     ABORT = "abort"
@@ -78,7 +80,7 @@ class InvalidTransition(Conflict):
 
 
 def desired_canaries(rollout: Rollout, replicas: int) -> int:
-    """Return how many new tasks the rollout needs in its state."""
+    """Return how many canary tasks the rollout needs in its current state."""
     share = _FULL_SHARE if rollout.state is S.BAKING else rollout.steps[rollout.step].share
     if share >= _FULL_SHARE or rollout.canaries == FULL_SET:
         return replicas
@@ -87,7 +89,7 @@ def desired_canaries(rollout: Rollout, replicas: int) -> int:
         if rollout.canaries == MATCH_SHARE
         else rollout.canaries
     )
-    # A global service's new tasks replace old ones, and the rest of the traffic needs an old one.
+    # In a global service, canaries replace stable tasks. Keep one for the remaining traffic.
     keeps_old = rollout.is_global and replicas > (1 if rollout.is_single_node else 0)
     return min(count, replicas - 1 if keeps_old else replicas)
 
@@ -108,7 +110,7 @@ def advance(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout,
 
 
 def _resume_for_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tuple[Rollout, int]:
-    """End a pause for too few requests once they have arrived, if the rollout resumes itself."""
+    """With `resume=auto`, end a pause for too few requests once enough have arrived."""
     if not reasons.lacks_requests(rollout) or not _auto_resumes(rollout):
         return rollout, 0
     if verdict.inconclusive or verdict.is_pending:
@@ -121,7 +123,7 @@ def _auto_resumes(rollout: Rollout) -> bool:
 
 
 def _await_replicas(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
-    """Wait while there are no tasks: steps without them would pass a version that never ran."""
+    """Wait while no canary task can run; otherwise an untested version would pass its steps."""
     if desired_canaries(rollout, counts.replicas):
         return _enter(rollout, S.STARTING, now_ns), now_ns  # the deadline counts from now
     if reasons.awaits_capacity(rollout):
@@ -131,19 +133,19 @@ def _await_replicas(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[
 
 
 def is_monitored(rollout: Rollout) -> bool:
-    """Return whether failures of the new tasks matter: not after they were kept for inspection."""
+    """Return whether the rollout is holding, baking, or paused without a failed canary."""
     if rollout.state is S.PAUSED:
         return not is_kept_for_inspection(rollout)
     return rollout.state in (S.HOLDING, S.BAKING)
 
 
 def counts_failed_checks(rollout: Rollout) -> bool:
-    """Return whether a failed check counts: also while a step starts and the last share stays."""
+    """Return whether a failed check counts: if monitored, or starting with traffic."""
     return is_monitored(rollout) or (rollout.state is S.STARTING and rollout.share > 0)
 
 
 def is_kept_for_inspection(rollout: Rollout) -> bool:
-    """Return whether the new tasks have failed, and `on-fail=pause` keeps them without traffic."""
+    """Return whether the canary has failed, and `on-fail=pause` keeps it without traffic."""
     return rollout.pauses_on_failure and not rollout.share and reasons.is_halted(rollout)
 
 
@@ -169,7 +171,7 @@ def _start(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, 
 
 
 def _raise_share_with_nodes(rollout: Rollout, counts: TaskCounts) -> Rollout:
-    """Raise a global service's share with its new nodes, lest the last old node get all traffic."""
+    """Raise a global service's share with each canary node, to not overload the rest."""
     share = min(_FULL_SHARE * counts.ready // counts.replicas, rollout.steps[rollout.step].share)
     return replace(rollout, share=share) if rollout.is_global and share > rollout.share else rollout
 
@@ -177,8 +179,9 @@ def _raise_share_with_nodes(rollout: Rollout, counts: TaskCounts) -> Rollout:
 def judge(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
     """Return the rollout after the result of an analysis.
 
-    A failure ends it immediately. Success, or missing data, counts at the end of the step: new
-    tasks have no data at first. A planned pause shows the missing data to the user who must decide.
+    A failure takes effect immediately. Success and missing data are evaluated only at the end of a
+    step, because canary tasks have no metrics at first. At a gate or a manual pause, missing data
+    is added to the reason that the user sees.
     """
     if verdict.failure and counts_failed_checks(rollout):
         return _fail(rollout, verdict.failure, now_ns)
@@ -201,7 +204,7 @@ def _judge_paused(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
         reason = reasons.with_note(rollout, verdict.inconclusive)
         return rollout if reason == rollout.reason else replace(rollout, reason=reason)
     resumes = _auto_resumes(rollout) and not reasons.lacks_requests(rollout)
-    # The step is held again, as after `resume`: nothing is known about the time without data.
+    # Restart the step, as `resume` does: the period without data was not evaluated.
     return _enter(rollout, S.STARTING, now_ns) if resumes and verdict == Verdict() else rollout
 
 
@@ -261,7 +264,7 @@ def has_step_elapsed(rollout: Rollout, now_ns: int) -> bool:
 
 
 def _await_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tuple[Rollout, int] | None:
-    """Prolong a step until it has had enough requests; None if it may end."""
+    """Extend a step until it has had enough HTTP requests; return None if it may end."""
     if verdict.failure:
         return _fail(rollout, verdict.failure, now_ns), 0
     if verdict.is_pending:
@@ -321,7 +324,7 @@ def _start_step(rollout: Rollout, step: int, now_ns: int) -> Rollout:
 
 
 def _fail(rollout: Rollout, reason: str, now_ns: int) -> Rollout:
-    """Return all traffic to the old tasks; stop the new ones, or keep them for inspection."""
+    """Shift all traffic back to the stable tasks, and abort, or pause with `on-fail=pause`."""
     state = S.PAUSED if rollout.pauses_on_failure else S.ABORTED
     return _enter(rollout, state, now_ns, share=0, reason=reason)
 

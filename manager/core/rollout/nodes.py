@@ -19,9 +19,9 @@ from manager.core.scheduler.requirements import requirements_of
 
 
 def rollout_nodes(service: Service, nodes: Iterable[Node]) -> list[Node]:
-    """Return the active nodes that suit a service's tasks, by host name.
+    """Return the active nodes that are eligible for a service's tasks, sorted by host name.
 
-    A node counts until it is down, so that reconnecting to a new leader changes no step's size.
+    A node counts until it is down, so that a leader change does not alter the number of canaries.
     """
     pipeline = FilterPipeline(requirements_of(sample_task(service)))
     suitable = [
@@ -40,9 +40,9 @@ def sample_task(service: Service) -> Task:
 
 
 def is_canary_minority(canaries: Collection[Task], stables: Collection[Task]) -> bool:
-    """Return whether the new version runs on about half of the nodes or fewer.
+    """Return whether the canary runs on about half of the nodes or fewer.
 
-    The old tasks can then take all traffic while the new ones are replaced at once.
+    The stable tasks can then take all traffic while all canary tasks are stopped at once.
     """
     canary_count, stable_count = (len(_running_nodes(tasks)) for tasks in (canaries, stables))
     return stable_count > 0 and canary_count <= stable_count + 1

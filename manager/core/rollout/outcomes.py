@@ -71,7 +71,7 @@ def inconclusive_outcome(name: str, reason: str) -> CheckOutcome:
 
 
 def skipped_outcome(name: str, reason: str) -> CheckOutcome:
-    """Return the outcome of a check that cannot have data at this share."""
+    """Return the outcome of a check that cannot have data at the current canary weight."""
     return CheckOutcome(
         _PASSED, CheckResult(name=name, state=CheckState.PENDING, message=f"skipped: {reason}")
     )
@@ -88,7 +88,7 @@ def smoke_result(job: str, verdict: Verdict | None) -> CheckResult:
 
 
 def tolerate(outcome: CheckOutcome, rollout: Rollout) -> CheckOutcome:
-    """Apply `max-failed-checks`: after a tolerated failure, the step lasts until the next check."""
+    """Apply `max-failed-checks`. A tolerated failure extends the step until the next check."""
     limit = 0 if rollout.analysis is None else rollout.analysis.max_failed_checks
     verdict, result = outcome.verdict, outcome.result
     failures = rollout.failed_checks.get(result.name, 0) + bool(verdict.failure)

@@ -1,4 +1,4 @@
-"""The rollout policy of a service, from its labels, which any Docker client can set."""
+"""Parse a service's rollout policy (canary or blue-green) from its `skep.rollout.*` labels."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _MINUTE_NS: Final = 60 * _SECOND_NS
 _CHECK: Final = "check."
 _FULL_SHARE: Final = 100
 _SMOKE_TEST_STEP: Final = Step(0, 0)
-"""The step in which new tasks are tested before they get traffic."""
+"""The step in which canary tasks are tested before they get traffic."""
 _STEP = re.compile(r"([0-9]{1,3})\s*+%?\s*+(?::\s*+(.+))?")
 _GATE = "pause"
 _CONNECTIONS: Final = "max-failed-connections"
@@ -71,7 +71,7 @@ class RolloutPolicy(Struct, frozen=True, kw_only=True):
 def validate_labels(labels: Mapping[str, str], *stored: Mapping[str, str]) -> None:
     """Reject labels that exceed a limit, and checks that are not valid PromQL.
 
-    Labels that the service has or had pass, since an earlier release may have accepted them.
+    Labels that are unchanged from `stored` are skipped, since an older release allowed them.
     Errors:  InvalidSpec, with the name of an invalid label.
     """
     changed = {
@@ -97,7 +97,7 @@ def validate_labels(labels: Mapping[str, str], *stored: Mapping[str, str]) -> No
 
 
 def uses_new_syntax(spec: ServiceSpec) -> bool:
-    """Return whether valid labels are spelled in a way that release 0.2.0 cannot read."""
+    """Return whether valid labels use syntax that release 0.2.0 cannot parse."""
     labels = {
         name.removeprefix(PREFIX): text.strip()
         for name, text in spec.Labels.items()
@@ -273,7 +273,7 @@ def _parse_strategy(key: str, text: str) -> Strategy:
 
 
 def _parse_steps(key: str, text: str) -> tuple[Step, ...]:
-    """Parse `10:5m,50:pause,100`: shares in percent, each with its duration or a gate."""
+    """Parse `10:5m,50:pause,100`: canary weights, each with a duration or a manual gate."""
     steps = tuple(_parse_step(key, part.strip()) for part in text.lower().rstrip(",").split(","))
     shares = [step.share for step in steps]
     if any(earlier >= later for earlier, later in pairwise(shares)):

@@ -1,4 +1,7 @@
-"""The reasons for which a rollout waits, as they are stored and shown."""
+"""The reasons why a rollout is waiting, as stored in `Rollout.reason` and shown to users.
+
+A *gate* is a step that waits for manual promotion.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ def is_paused_manually(rollout: Rollout) -> bool:
 
 
 def awaits_capacity(rollout: Rollout) -> bool:
-    """Return whether a rollout waits for replicas, or for nodes, on which to try its step."""
+    """Return whether a rollout is waiting because it has no replicas or too few nodes."""
     return rollout.reason in (NO_REPLICAS, NO_NODES)
 
 
@@ -49,6 +52,6 @@ def with_note(rollout: Rollout, note: str) -> str:
 
 
 def to_line(text: str) -> str:
-    """Return one short line without control characters: servers and tasks supply parts of it."""
+    """Sanitize text from servers or tasks into one short line without control characters."""
     printable = "".join(char if char.isprintable() else " " for char in text[:_MAX_LENGTH])
     return " ".join(printable.split()) + ("..." if len(text) > _MAX_LENGTH else "")

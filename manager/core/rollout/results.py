@@ -43,7 +43,7 @@ class CheckResultCache:
         """Replace a check's result. Record a failure before you store its verdict."""
         revision, results = self._results.get(rollout.id, (0, {}))
         if rollout.canary < revision:
-            return  # a slow check of a rollout that was replaced
+            return  # a late result of a superseded rollout
         if rollout.canary > revision:
             results = {}
             self._results[rollout.id] = rollout.canary, results
@@ -60,7 +60,7 @@ class CheckResultCache:
         return [*self._results_of(rollout).values()]
 
     def keep_only(self, service_ids: Collection[str]) -> None:
-        """Forget the results of all other services."""
+        """Drop the results of all services except these."""
         self._results = {key: self._results[key] for key in self._results if key in service_ids}
 
     def _results_of(self, rollout: Rollout) -> dict[str, CheckResult]:

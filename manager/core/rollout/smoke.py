@@ -1,4 +1,4 @@
-"""The smoke test of a rollout: a job that must complete before new tasks get traffic."""
+"""The smoke test of a rollout: a job that must complete before the canary tasks get traffic."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from manager.core.store.transaction import Transaction
 
 
 class SmokeTestIncomplete(Conflict):
-    """The new tasks may not get traffic yet."""
+    """The smoke test has not completed, so the canary tasks must not get traffic yet."""
 
     def __init__(self, name: str, *, is_running: bool) -> None:
         advice = "wait for it" if is_running else "`skep rollout resume` runs it"
@@ -23,7 +23,7 @@ class SmokeTestIncomplete(Conflict):
 
 
 def check_passed(tx: Transaction, rollout: Rollout) -> None:
-    """Reject to promote a rollout past its smoke test. Errors: SmokeTestIncomplete."""
+    """Reject promotion until the smoke test has passed. Errors: SmokeTestIncomplete."""
     if rollout.analysis is None or not needs_smoke_test(rollout):
         return
     name = rollout.analysis.smoke
@@ -44,7 +44,7 @@ def start_smoke_test(tx: Transaction, rollout: Rollout, name: str) -> None:
 
 
 def has_started(rollout: Rollout) -> bool:
-    """Return whether the job was started for this attempt: each user command starts a new one."""
+    """Return whether the job was started in this attempt; resume or promote starts a new one."""
     return (
         rollout.smoke is not None and rollout.smoke.attempt_started_ns == rollout.attempt_started_ns
     )

@@ -1,4 +1,7 @@
-"""Traffic weights and names of the two sides during a rollout."""
+"""Split traffic between the canary and stable *sides* of a rollout: weights and DNS names.
+
+`dispatcher/network_members.py` passes the weights on to the nodes' load balancers.
+"""
 
 from __future__ import annotations
 
@@ -14,41 +17,44 @@ from manager.core.store.query import View
 
 _SEPARATOR: Final = "+"
 _FULL_SHARE: Final = 100
-_CANARY, _STABLE = "new", "old"
+_CANARY, _STABLE = "new", "old"  # part of the ids that nodes receive
 
 
 def compute_target_weights(
     view: View, service: Service, targets: Collection[Task]
 ) -> Mapping[str, int]:
-    """Return the weights of a service's targets by id, 1 without a rollout."""
+    """Map each target's task id to its load-balancing weight; 1 outside of a rollout."""
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return {task.id: 1 for task in targets}
-    new = {task.id for task in split_sides(view, service)[0]}
-    canaries = sum(task.id in new for task in targets)
+    canary_tasks, _ = split_sides(view, service)
+    canary_ids = {task.id for task in canary_tasks}
+    canaries = sum(task.id in canary_ids for task in targets)
     stables = len(targets) - canaries
-    new_weight, old_weight = side_weights(share_in_effect(rollout, stables), canaries, stables)
-    return {task.id: new_weight if task.id in new else old_weight for task in targets}
+    canary_weight, stable_weight = side_weights(
+        share_in_effect(rollout, stables), canaries, stables
+    )
+    return {task.id: canary_weight if task.id in canary_ids else stable_weight for task in targets}
 
 
 def share_in_effect(rollout: Rollout, stables: int) -> int:
-    """Return the new side's share: 100 once it has replaced a global service's only task."""
+    """Return the canary weight; 100 once a canary has replaced a global service's only task."""
     return _FULL_SHARE if rollout.is_single_node and not stables else rollout.share
 
 
 def side_ids(service_id: str) -> tuple[str, str]:
-    """Return the ids that represent a service's two sides on a network."""
+    """Return the ids under which a service's canary and stable sides are sent to nodes."""
     return f"{service_id}{_SEPARATOR}{_CANARY}", f"{service_id}{_SEPARATOR}{_STABLE}"
 
 
 def split_id(endpoint_id: str) -> tuple[str, str]:
-    """Return a service's id, and its side: "" for the whole service."""
+    """Split an id from `side_ids` into service id and side; the side is "" for a plain id."""
     service_id, _, side = endpoint_id.partition(_SEPARATOR)
     return service_id, side
 
 
 def side_name_and_tasks(view: View, service: Service, side: str) -> tuple[str, list[Task]]:
-    """Return a side's name and tasks; "" and [] without a rollout."""
+    """Return a side's DNS name and its tasks; ("", []) outside of a rollout."""
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return "", []

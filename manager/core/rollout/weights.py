@@ -1,19 +1,19 @@
-"""Weights of tasks that give each side of a rollout its share of new connections."""
+"""Convert a rollout's canary weight (its *share*, in percent) into integer weights per task."""
 
 from __future__ import annotations
 
 from typing import Final
 
-_MAX_SLOTS: Final = 5100
-"""The limit for the sum of a service's weights: nodes keep one slot per unit of weight."""
+_MAX_TOTAL_WEIGHT: Final = 5100
+"""The limit for the sum of a service's weights: each unit is an entry in a node's backend table."""
 _TOLERANCE: Final = 0.002
 
 
 def side_weights(share: int, canaries: int, stables: int) -> tuple[int, int]:
-    """Return the weights of a canary and of a stable task, as small as the share permits.
+    """Return the smallest weights of a canary task and a stable task that yield `share`.
 
-    `share` is the canaries' total in percent. It is met within 0.2 percentage points, or as well as
-    the number of slots permits. A side without traffic has weight 0; a single side gets all.
+    The result is within 0.2 percentage points, or as close as `_MAX_TOTAL_WEIGHT` allows. Tasks
+    without traffic have weight 0. If only canary or only stable tasks exist, they get all traffic.
     """
     if not canaries or share <= 0:
         return 0, 1
@@ -21,10 +21,10 @@ def side_weights(share: int, canaries: int, stables: int) -> tuple[int, int]:
         return 1, 0
     target = share / 100
     best, best_error = (1, 1), 2.0
-    for canary in range(1, _MAX_SLOTS):
+    for canary in range(1, _MAX_TOTAL_WEIGHT):
         stable = max(round(canary * canaries * (1 - target) / (target * stables)), 1)
         total = canary * canaries + stable * stables
-        if total > _MAX_SLOTS and best_error < 1:
+        if total > _MAX_TOTAL_WEIGHT and best_error < 1:
             break
         error = abs(canary * canaries / total - target)
         if error < best_error:

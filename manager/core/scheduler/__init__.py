@@ -1,12 +1,12 @@
 """Choose nodes for tasks: pure functions of the nodes' state.
 
 `Scheduler` (scheduler.py) receives every node and task, and yields decisions in batches: a node for
-a task, or the reason why none fits. It counts a decision as committed; `forget` undoes it, and
-recheck.py checks it again at the commit.
+a task, or the reason why none fits. It applies each decision optimistically;
+`undo_decision` reverts it, and recheck.py revalidates it in the committing transaction.
 
 Invariants:
-- Placing a task costs the logarithm of the number of nodes, however many services exist: only nodes
-  with tasks or failures of a service are visited for it.
+- Placing a task takes O(log nodes), regardless of the number of services: only the nodes that have
+  tasks or failures of the task's service are visited.
 - Keys in the heaps only grow while tasks are placed; an outdated key is corrected when it reaches
   the top.
 - The heaps choose the same node as a scan of all nodes (test_scheduler_properties.py).

@@ -1,4 +1,7 @@
-"""All nodes with their tasks, and the layouts that services share."""
+"""The scheduler's node set: all nodes with their tasks, and a cache of layouts.
+
+A *layout* is the set of eligible nodes for a placement, grouped by spread labels (see layout.py).
+"""
 
 from __future__ import annotations
 
@@ -17,9 +20,9 @@ _LAYOUT_LIMIT = 64
 
 
 class ClusterView:
-    """Nodes by id, nodes by the services that have tasks or failures there, and cached layouts.
+    """All nodes, indexed by id and by the services that have tasks or failures on them.
 
-    A service's index may include stale nodes; a lookup removes them.
+    The per-service indexes may contain stale nodes, which are removed on lookup.
     """
 
     def __init__(self) -> None:
@@ -78,7 +81,7 @@ class ClusterView:
         self.record_assignment(task.service_id, task.id, task.node_id)
 
     def record_assignment(self, service_id: str, task_id: str, node_id: str) -> None:
-        """Record the node of a task that the node already counts."""
+        """Index a task that `NodeInfo.assign` has already added to its node."""
         info = self._infos[node_id]
         self._node_ids[task_id] = node_id
         self._by_service.setdefault(service_id, {})[info.order] = info
@@ -117,7 +120,7 @@ class ClusterView:
         return service_nodes
 
     def layout(self, requirements: Requirements) -> Layout:
-        """Return the nodes that suit the tasks, with their current loads."""
+        """Return the eligible nodes for these requirements, with their current loads."""
         key = (requirements.placement_key, requirements.preferences)
         layout = self._layouts.get(key)
         if layout is None:

@@ -1,9 +1,8 @@
-"""Suitable nodes, grouped by the labels over which tasks are spread.
+"""Layouts: the eligible nodes for a placement, as a tree of `--placement-pref spread=` labels.
 
-All services with the same placement share a layout. Only nodes that have tasks or failures of a
-service are examined for each service. A fork stands for one preference, with a branch per value
-of its label; a pool holds the nodes with the same values for all preferred labels, the least loaded
-first.
+All services with the same placement share a layout. A `PreferenceLevel` represents one preference,
+with a branch for each value of its label. The leaves are `NodePool`s: nodes that have the same
+values for all preference labels, ordered by load.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ Path = tuple[str, ...]
 
 
 class NodePool:
-    """Nodes by load. `heap` holds (running tasks, order, node); entries may be outdated."""
+    """A min-heap of nodes by load. Entries are (active tasks, order, node), and may be stale."""
 
     __slots__ = ("_infos", "active", "heap")
 
@@ -50,7 +49,7 @@ class NodePool:
 
 
 class PreferenceLevel:
-    """One preference, with a branch per value of its label in the values' order."""
+    """One spread preference, with a branch for each value of its label, sorted by value."""
 
     __slots__ = ("branches",)
 
@@ -67,7 +66,7 @@ LayoutNode = NodePool | PreferenceLevel
 
 
 class Layout:
-    """Suitable nodes by preferred labels; `root` is None if there are none."""
+    """The tree of eligible nodes; `root` is None if no node is eligible."""
 
     def __init__(self, candidates: Iterable[NodeInfo], preferences: Sequence[str]) -> None:
         self._preferences = tuple(preferences)

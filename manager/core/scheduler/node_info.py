@@ -11,17 +11,17 @@ from manager.core.scheduler.resources import AvailableResources
 
 FAILURE_WINDOW_NS = 5 * 60 * 10**9
 MAX_FAILURES = 5
-"""With this many failures of a service within the window, a node is its last choice."""
+"""A node with this many failures of a service within the window is chosen last for it."""
 
 _MAX_RECORDED_FAILURES = 20
 """Failures remembered per service and node."""
 
 
 class NodeInfo:
-    """The scheduler's record of one node; `order` decides between otherwise equal nodes.
+    """The scheduler's record of one node; `order` breaks ties between equal nodes.
 
-    `by_service` counts tasks that should run, not those that should stop. Both kinds hold their
-    resources and ports until they have ended.
+    `active` and `by_service` count only the tasks that should run. A task that is shutting down is
+    not counted, but holds its resources and ports until it has ended.
     """
 
     __slots__ = (
@@ -63,7 +63,7 @@ class NodeInfo:
         return generic_resources
 
     def has_task(self, task: Task, requirements: Requirements) -> bool:
-        """Return whether the record already has the task in this form."""
+        """Return whether the task is already recorded, with the same resources and activity."""
         held = self._held.get(task.id)
         return (
             held is not None
@@ -98,7 +98,7 @@ class NodeInfo:
         del times_ns[:-_MAX_RECORDED_FAILURES]
 
     def recent_failures(self, version: ServiceVersion, now_ns: int) -> int:
-        """Return the number of the service's recent failures here, 0 while there are only a few."""
+        """Return the service's recent failures on this node; 0 if below `MAX_FAILURES`."""
         if not self._failures or version not in self._failures:
             return 0
         recent = [

@@ -9,7 +9,7 @@ from manager.core.scheduler.requirements import ServiceVersion
 
 
 class _Waiting:
-    """Tasks of one version by id: those bound to a node, and those free to run anywhere."""
+    """The pending tasks of one spec version: preassigned to a node, or unassigned."""
 
     __slots__ = ("preassigned", "unassigned")
 
@@ -22,9 +22,9 @@ class _Waiting:
 
 
 class PendingTasks:
-    """Waiting tasks.
+    """Pending tasks, grouped by service and spec version.
 
-    After a failed search, a version counts as unplaceable until something changes.
+    A version for which no node was found is marked unplaceable, and skipped until `retry_all`.
     """
 
     def __init__(self) -> None:
@@ -45,7 +45,7 @@ class PendingTasks:
         self._versions[task.id] = version
 
     def remove(self, task_id: str) -> None:
-        """Remove a task, if it waits."""
+        """Remove a task, if it is pending."""
         version = self._versions.pop(task_id, None)
         if version is None:
             return
@@ -65,27 +65,27 @@ class PendingTasks:
         return waiting.unassigned.get(task_id) or waiting.preassigned.get(task_id)
 
     def any_unassigned(self, version: ServiceVersion) -> Task | None:
-        """Return any task of a version that is not bound to a node."""
+        """Return any task of a version that is not preassigned to a node."""
         waiting = self._waiting.get(version)
         return None if waiting is None else next(iter(waiting.unassigned.values()), None)
 
     def preassigned(self, version: ServiceVersion) -> list[Task]:
-        """Return the tasks of a version that are bound to a node."""
+        """Return the tasks of a version that are preassigned to a node."""
         waiting = self._waiting.get(version)
         return [] if waiting is None else list(waiting.preassigned.values())
 
     def unassigned(self, version: ServiceVersion, limit: int | None = None) -> list[str]:
-        """Return unbound tasks of a version, those that have waited longest first."""
+        """Return the ids of a version's unassigned tasks, oldest first."""
         waiting = self._waiting.get(version)
         return [] if waiting is None else list(islice(waiting.unassigned, limit))
 
     def schedulable(self) -> list[ServiceVersion]:
-        """Return the versions worth a search."""
+        """Return the versions that are not marked unplaceable."""
         return [version for version in self._waiting if version not in self._unplaceable]
 
     @property
     def has_schedulable(self) -> bool:
-        """Return whether any version is worth a search."""
+        """Return whether any version is not marked unplaceable."""
         return len(self._waiting) > len(self._unplaceable)
 
     def mark_unplaceable(self, version: ServiceVersion) -> None:
@@ -94,5 +94,5 @@ class PendingTasks:
             self._unplaceable.add(version)
 
     def retry_all(self) -> None:
-        """Make all versions worth a search again."""
+        """Clear all unplaceable marks."""
         self._unplaceable.clear()

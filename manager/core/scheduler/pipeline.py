@@ -1,4 +1,4 @@
-"""All filters together: find suitable nodes, or the reasons why there are none."""
+"""The filter pipeline: find the eligible nodes for a task, or explain why there are none."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ FILTERS: tuple[Callable[[Requirements], Filter], ...] = (
 
 
 class FilterPipeline:
-    """The filters that matter for tasks with the same requirements."""
+    """The filters that are enabled for a set of task requirements."""
 
     def __init__(self, requirements: Requirements) -> None:
         filters = [create(requirements) for create in FILTERS]
@@ -52,7 +52,7 @@ class FilterPipeline:
 
     @property
     def has_limits(self) -> bool:
-        """Return whether the service's tasks can fill up a node."""
+        """Return whether any filter depends on the tasks that a node already has."""
         return bool(self._dynamic)
 
     def has_capacity(self, info: NodeInfo) -> bool:
@@ -60,7 +60,7 @@ class FilterPipeline:
         return all(node_filter.fits(info) for node_filter in self._dynamic)
 
     def fits(self, info: NodeInfo) -> bool:
-        """Return whether a node suits a task now."""
+        """Return whether a node passes all filters."""
         return all(node_filter.fits(info) for node_filter in self._filters)
 
     def explain(self, infos: Iterable[NodeInfo]) -> str:

@@ -67,7 +67,7 @@ def place(
 
 
 def confirm(task_id: str, requirements: Requirements, info: NodeInfo | None) -> Decision:
-    """Return the decision for a task bound to a node, as in global services."""
+    """Return the decision for a task that is preassigned to a node, as in global services."""
     infos: Iterable[NodeInfo] = () if info is None else (info,)
     pipeline = FilterPipeline(requirements)
     if info is None or not pipeline.fits(info):

@@ -1,4 +1,4 @@
-"""Check decisions again in the transaction that commits them."""
+"""Revalidate scheduling decisions in the transaction that commits them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class Recheck:
     """Checks the decisions of one transaction; each service version and node is checked once."""
 
     def __init__(self, get_node: Callable[[str], Node | None] = lambda _: None) -> None:
-        """Create the check; `get_node` returns nodes in the state in which they were chosen."""
+        """`get_node` returns the node object on which the scheduler based its decisions."""
         self._get_node = get_node
         self._pipelines: dict[ServiceVersion, FilterPipeline] = {}
         self._fits: dict[tuple[ServiceVersion, str], bool] = {}

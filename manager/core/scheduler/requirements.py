@@ -30,10 +30,10 @@ _LABELS = ("node.labels.", "engine.labels.")
 
 
 class Requirements(Struct, frozen=True, kw_only=True):
-    """A task's requirements on a node. `placement_key` covers those that tasks cannot use up.
+    """A task's requirements on a node. `placement_key` covers the static requirements.
 
     plugins are (type, name) pairs; preferences are label names, the most important first;
-    wire_version is the oldest version that can read the task.
+    wire_version is the minimum agent protocol version that can decode the task.
     """
 
     service_id: str
@@ -50,7 +50,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
 
     @property
     def placement_key(self) -> tuple[object, ...]:
-        """Return a key that is equal for services whose tasks suit the same empty nodes."""
+        """Return a key that is equal for services whose tasks pass the same static filters."""
         return (
             self.constraints,
             self.platforms,

@@ -16,7 +16,7 @@ from api.types.tasks import TaskSpec
 
 
 class Reservation(Struct, frozen=True):
-    """A task's reservations; generic resources as numbers by kind, and by kind and name."""
+    """A task's reservations. `generic` has (kind, count) pairs, `named` (kind, name) pairs."""
 
     nano_cpus: int = 0
     memory_bytes: int = 0
@@ -75,7 +75,7 @@ class AvailableResources:
         )
 
     def count(self, kind: str) -> int:
-        """Return the free number of a generic resource."""
+        """Return the available count of a kind of generic resource."""
         return self._counts.get(kind, 0) + len(self._names.get(kind, ()))
 
     def claim(self, reservation: Reservation) -> list[GenericResource]:

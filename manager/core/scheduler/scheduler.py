@@ -34,7 +34,7 @@ _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 def holds_same_resources(old: Task | None, task: Task) -> bool:
     """Return whether a changed task still holds the same resources on its node.
 
-    Most changes leave them alone: agents report each step of a starting task.
+    This is the common case, because agents report every state of a starting task.
     """
     if old is None or old.node_id != task.node_id or old.desired_state is not task.desired_state:
         return False
@@ -49,8 +49,8 @@ def holds_same_resources(old: Task | None, task: Task) -> bool:
 class Scheduler:
     """Nodes with their tasks, and tasks that wait for a node.
 
-    `slot_of` returns the tasks in a task's slot. Tasks that a new one replaces do not count when it
-    is placed, since they will stop once it runs.
+    `slot_of` returns the tasks in a task's slot. When a replacement is placed, the tasks that it
+    replaces are not counted, since they will stop once it is running.
     """
 
     def __init__(self, slot_of: Callable[[Task], Iterable[Task]] = lambda _: ()) -> None:
@@ -135,7 +135,7 @@ class Scheduler:
     def _decide_or_report_error(
         self, version: ServiceVersion, decide: Callable[[], list[Decision]]
     ) -> list[Decision]:
-        """Return the decisions; if they fail, only this version's tasks wait, with the error."""
+        """Run `decide`. If it raises, keep only this version's tasks pending, with the error."""
         try:
             return decide()
         except Exception as error:
@@ -148,7 +148,7 @@ class Scheduler:
             ]
 
     def _confirm(self, version: ServiceVersion) -> list[Decision]:
-        """Return decisions on tasks that are bound to a node."""
+        """Return the decisions for a version's preassigned tasks."""
         tasks = self._pending.preassigned(version)
         if not tasks:
             return []
@@ -162,7 +162,7 @@ class Scheduler:
         return [decision for decision in decisions if not self._is_already_reported(decision)]
 
     def _place(self, version: ServiceVersion, size: int, now_ns: int) -> list[Decision]:
-        """Return decisions on a version's next tasks, or on all of them if one found no node."""
+        """Place a version's next `size` tasks. If one finds no node, report all the rest too."""
         sample = self._pending.any_unassigned(version)
         if sample is None:
             return []

@@ -1,10 +1,11 @@
 """Spread a service's tasks evenly over the values of labels, then over nodes.
 
-On each level of preferences, a task goes to the branch with the fewest tasks of the service, and
-among equals to the less loaded one. Among nodes, recent failures decide first, then the service's
-tasks, then the total load. One choice costs the depth of the tree times the logarithm of its width.
-Keys only grow while tasks are placed, so the heaps are corrected on demand: an outdated entry at
-the top goes back with its new key.
+At each preference level, a task goes to the branch with the fewest tasks of the service; ties go to
+the less loaded branch. Nodes are ordered by recent failures, then by tasks of the service, then by
+total load. One choice takes O(depth * log(width)).
+
+Heap keys only increase while tasks are placed, so the heaps are updated lazily: a stale entry at
+the top is reinserted with its current key.
 """
 
 from __future__ import annotations
@@ -21,10 +22,10 @@ from manager.core.scheduler.requirements import Requirements
 
 
 class ServiceNode(Struct, frozen=True):
-    """A node that has tasks of the service, or so many of its failures that it is avoided.
+    """A node that has tasks of the service, or enough recent failures of it to be avoided.
 
-    Its tasks count even if it has no room for more, except those that are `leaving` for a
-    successor.
+    `tasks` counts for spreading even if the node is full. It excludes the `leaving` tasks, which
+    are about to be replaced.
     """
 
     info: NodeInfo
@@ -34,7 +35,7 @@ class ServiceNode(Struct, frozen=True):
 
 
 class DecisionTree:
-    """Chooses nodes for tasks with equal requirements. Close it, since layouts are shared."""
+    """Chooses nodes for tasks with equal requirements. `close` restores the shared layout."""
 
     def __init__(
         self, requirements: Requirements, layout: Layout, service_nodes: Iterable[ServiceNode]
@@ -54,14 +55,14 @@ class DecisionTree:
         self._root = self._build(layout.root, ()) if layout.root is not None else None
 
     def take(self) -> NodeInfo | None:
-        """Return the best node with room, None if all are full.
+        """Return the best node with free capacity, None if all are full.
 
         The caller must assign a task immediately.
         """
         return self._root.take() if self._root is not None else None
 
     def close(self) -> None:
-        """Return the nodes to the layout."""
+        """Push the popped nodes back onto the layout's heaps."""
         for leaf in self._leaves:
             leaf.close()
 

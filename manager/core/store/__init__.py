@@ -11,12 +11,12 @@ runs on the leader. One log entry (a *command*) holds several changes.
 
 Invariants:
 - Objects, and lists and maps inside them, are never changed in place.
-- A command names its predecessor, and is void (a no-op) after any other. So changes that a deposed
-  leader computed from an old state have no effect, and run again on the current one.
+- A command carries a sequence number, and is *void* (a no-op) unless that follows the state's. A
+  change that a deposed leader computed from a stale state has no effect, and is retried.
 - A change may run more than once, so it only reads and writes its transaction. Its caller gets the
-  result, or error, only when the change has certainly seen the current state: after the commit, or
-  after a read barrier if it wrote nothing.
-- An object's version is the index of its entry; an update names the version that it is based on.
+  result, or error, only once the change is known to have seen the current state: after the commit,
+  or after a read barrier if it wrote nothing.
+- An object's version is the index of its entry; an update must carry the current version.
 - Commands and snapshots are written in the state's schema, not this release's. The leader raises it
   when all managers can read the next one (`loops/raise_schema.py`). Until then, changes that need
   it are refused, and managers can be downgraded.
@@ -25,13 +25,13 @@ Invariants:
 - The store never waits for a watcher: a slow one learns that it missed events, and reads the state
   again.
 - Snapshots of every schema are in tests/data/store, and must stay readable.
-- The garbage collector examines objects only once (`startup/gc_tuning.py`). They have no cycles,
+- The garbage collector scans objects only once (`startup/gc_tuning.py`). They have no cycles,
   and a full collection over a million objects would stop the process for a second. Stored Structs
   have `gc=False`.
 
 Limits: 1.5 MB and about 400 objects per entry; 2,000 past events; 50,000 unread events per watcher.
 
 To add a kind of object: see tables.py. To add a field, also deep inside a stored object: give it a
-default, raise `SCHEMA` by one, and add its line to additions.py. Never rename a field or change its
-form: add a new one beside it.
+default, raise `SCHEMA` by one, and add its line to additions.py. Never change a field's stored name
+or type: add a new field instead.
 """

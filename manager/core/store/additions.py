@@ -1,6 +1,6 @@
-"""Fields and kinds added after the first schema; written only once every manager reads them.
+"""The fields and kinds added after schema 1, which are written only once all managers read them.
 
-While an older manager is a member, changes that need them are refused. Nothing is dropped.
+While an older manager is a member, a change that uses them is rejected, never silently stripped.
 """
 
 from __future__ import annotations

@@ -38,8 +38,8 @@ class ApplyResult(Struct, frozen=True):
 def apply(state: StoreState, command: Command, index: int, reader: FieldReader) -> ApplyResult:
     """Apply a command at this index of the log.
 
-    A command is void unless it directly follows its predecessor: its author had computed it from an
-    older state.
+    A command whose sequence number does not follow the state's was computed from a stale state. It
+    is *void*, and changes nothing.
     Errors:  UnreadableState; the manager must then stop.
     """
     if command.sequence != state.sequence + 1:

@@ -1,8 +1,8 @@
 """Encode and decode objects field by field.
 
-Only differences are written: from the former object in an update, from a blank object in a
-creation. So a new task status costs one field, not a task. Fields with equal values in many objects
-(`Table.shared`) are written once per command and kept in memory once.
+Only differences are written: from the previous object in an update, and from a blank object in a
+creation. A new task status therefore costs one field, not a whole task. Fields that have equal
+values in many objects (`Table.shared`) are deduplicated, both in a command and in memory.
 """
 
 from __future__ import annotations
@@ -107,9 +107,9 @@ class FieldWriter:
     def write(
         self, table: Table[T], values: Mapping[str, Any]
     ) -> tuple[dict[str, Raw], dict[str, int], int]:
-        """Return the object's own fields as bytes, the positions of shared ones, and a size limit.
+        """Return the encoded own fields, the positions of the shared fields, and a size bound.
 
-        The size is an upper limit for the own fields, including names and headers.
+        The size is an upper bound for the own fields, including names and headers.
         """
         own: dict[str, Raw] = {}
         positions: dict[str, int] = {}
@@ -145,15 +145,13 @@ class FieldWriter:
             position = self._positions[data] = len(self.shared)
             self.shared.append(Raw(data))
             self.size_bytes += len(data)
-        self._by_identity[id(value)] = (
-            value,
-            position,
-        )  # the reference keeps Python from reusing the id
+        # Keep a reference to the value, so that Python cannot reuse its id.
+        self._by_identity[id(value)] = (value, position)
         return position
 
 
 class FieldReader:
-    """Decodes fields, and remembers shared values so that equal ones are one object."""
+    """Decodes fields, and interns shared values so that equal values are one object."""
 
     def __init__(self) -> None:
         self._cache: OrderedDict[tuple[str, str, bytes], Any] = OrderedDict()
@@ -181,7 +179,7 @@ class FieldReader:
         return values
 
     def _decode_repeated(self, codec: FieldCodec, name: str, raw: Raw) -> Any:
-        """Return a value; reuse the previous object's if it is equal."""
+        """Decode a value, or reuse the previous object's value if its encoding is the same."""
         key, data = (codec.table.kind, name), bytes(raw)
         last = self._last.get(key)
         if last is None or last[0] != data:

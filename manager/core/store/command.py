@@ -1,4 +1,4 @@
-"""Commands: the store's log entries. Each has changes, and names its predecessor.
+"""Commands: the store's Raft log entries, each with a sequence number and a list of changes.
 
 Layout (msgpack): [schema, [sequence, time_ns, shared, changes]]; a change is [action, kind, id, own
 fields, positions of shared fields]. The schema comes first, so that an older manager can refuse the
@@ -52,7 +52,7 @@ class _Body(Struct, frozen=True, array_like=True):
 
 
 class Command(Struct, frozen=True):
-    """The changes of one entry. It is void unless `sequence` directly follows the state's.
+    """The changes of one entry. It is a no-op unless `sequence` directly follows the state's.
 
     `schema` is the one that the command was written in.
     """
@@ -94,7 +94,7 @@ class CommandWriter:
 
     @property
     def size_bytes(self) -> int:
-        """An upper limit for the command's size."""
+        """An upper bound for the command's size."""
         return self._own_bytes + self._writer.size_bytes + _CHANGE_OVERHEAD_BYTES
 
     def __len__(self) -> int:
@@ -155,7 +155,7 @@ def decode_command(data: bytes) -> Command:
     try:
         decoded = _BODY.decode(body)
     except msgspec.MsgspecError as error:
-        raise UnreadableState(f"no command: {error}") from error
+        raise UnreadableState(f"invalid command: {error}") from error
     if not needs_migration(schema):
         return Command(schema, decoded.sequence, decoded.time_ns, decoded.shared, decoded.changes)
     return _migrate(decoded, schema)
@@ -166,7 +166,7 @@ def decode_envelope(data: bytes) -> tuple[int, Raw]:
     try:
         envelope = _ENVELOPE.decode(data)
     except msgspec.MsgspecError as error:
-        raise UnreadableState(f"neither schema nor body: {error}") from error
+        raise UnreadableState(f"invalid envelope: {error}") from error
     if envelope.schema > SCHEMA:
         raise NewerSchema(envelope.schema, SCHEMA)
     return envelope.schema, envelope.body

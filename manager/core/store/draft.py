@@ -1,7 +1,7 @@
-"""Mutable drafts of the state, which copy only the parts that change.
+"""Copy-on-write drafts of the store's state.
 
-Creating a draft costs nothing. It accepts writes, reads them back, and freezes into the next state;
-the original state does not change.
+Creating a draft is O(1). It reads its own writes, and `freeze` turns it into the next state. The
+original state does not change.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ V = TypeVar("V")
 
 
 class _MapDraft(Generic[V]):
-    """A persistent map that is edited in place until a reader needs all of it."""
+    """A persistent map that is mutated in place until `freeze` is called."""
 
     __slots__ = ("_map", "_mutation")
 
@@ -48,7 +48,7 @@ class _MapDraft(Generic[V]):
 
 
 class _IndexDraft:
-    """Sets of ids by key. Larger sets stay editable until a reader needs them."""
+    """A draft of one index: sets of ids by key. Large sets are mutated in place until read."""
 
     __slots__ = ("_mutation", "_sets")
 
@@ -159,7 +159,7 @@ class TableDraft(Generic[T]):
         return old
 
     def replace_equal(self, item: T) -> None:
-        """Replace an object by an equal one, which has the same keys."""
+        """Replace an object with an equal object, without updating the indexes."""
         self._objects.put(item.id, item)
 
     def _reindex(self, old: T, item: T) -> None:

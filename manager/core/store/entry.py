@@ -1,6 +1,6 @@
 """Build one log entry: run changes one after another on a shared draft.
 
-A change that fails, or has no room in the entry, is undone completely.
+A change that fails, or does not fit into the entry, is rolled back.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ Change: TypeAlias = Callable[[Transaction], R]
 
 
 class EntryFull(Exception):
-    """The change needs an entry of its own: this one has too little room left."""
+    """The change does not fit into this entry, and must be retried in the next one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,7 @@ class EntryBuilder:
     def run(self, change: Change[R]) -> R:
         """Run a change, keep its writes, and return its result.
 
-        Errors:  those of the change; NoRoom; ChangeTooLarge if it exceeds an empty entry;
+        Errors:  any error of the change; EntryFull; ChangeTooLarge if it exceeds an empty entry;
                  UnreadableState if it wrote a value of a wrong type.
         """
         transaction, mark = self._transaction, self._writer.mark()
@@ -93,7 +93,8 @@ class EntryBuilder:
     def adopt(self, state: StoreState, index: int, data: bytes) -> ApplyResult | None:
         """Return the state after this entry, if `data` is the entry encoded here, else None.
 
-        The draft already has that state, provided that the entry got the expected index.
+        The leader thereby skips applying its own entry: the draft already has the resulting state,
+        provided that the entry was committed at the expected index.
         """
         draft, pending = self._draft, self._transaction.pending_version
         if state is not draft.base or index != pending or data != self._data:

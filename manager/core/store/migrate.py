@@ -1,10 +1,10 @@
-"""The schemas of commands and snapshots.
+"""Schema versions of commands and snapshots, and migrations between them.
 
 SCHEMA is the newest schema that this version reads and writes. Managers write in the state's
 schema, which the leader raises once every manager can read the next one (`loops/raise_schema.py`).
-So a schema only adds fields with defaults and kinds of objects, each with its line in
-`additions.py`. To change a field's form, add a new field beside the old one, and fill it by a step
-here when an older entry is read. tests/data/store keeps a snapshot of each schema.
+A new schema therefore only adds kinds of objects, and fields with defaults; `additions.py` lists
+them. To change a field's type, add a new field, and fill it with a migration step here when an
+older entry is read. tests/data/store keeps a snapshot of each schema.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ STEPS: Final[Mapping[int, Step]] = {}
 
 
 def needs_migration(schema: int, steps: Mapping[int, Step] = STEPS) -> bool:
-    """Return whether content of this schema needs any step."""
+    """Return whether any migration step applies to content of this schema."""
     return any(number >= schema for number in steps)
 
 

@@ -123,7 +123,7 @@ class Rows(Generic[T]):
 
     def _ids(self, keys: dict[str, str]) -> Collection[str]:
         id_sets = [self._source.ids(name, self._key(name, key)) for name, key in keys.items()]
-        assert id_sets, "by() without a key: iterate instead"
+        assert id_sets, "by() needs at least one key"
         if len(id_sets) == 1:
             return id_sets[0]
         smallest, *others = sorted(id_sets, key=len)

@@ -1,4 +1,4 @@
-"""Encode and decode snapshots of the store: the whole state in small frames, in its own schema.
+"""Encode and decode snapshots of the store as a stream of small frames.
 
 Layout: each frame is a 4-byte length (big-endian) and an envelope as in commands. The first frame
 is the header; the last is the trailer with the number of objects; the frames between are chunks
@@ -49,7 +49,7 @@ class SnapshotHeader(Struct, frozen=True, tag="head", kw_only=True):
 
 
 class RowChunk(Struct, frozen=True, tag="rows", kw_only=True):
-    """Some objects of one kind."""
+    """A batch of objects of one kind."""
 
     kind: str
     shared: list[Raw]
@@ -97,7 +97,7 @@ def _sorted_ids(table: TableState[Any]) -> Iterator[str]:
 
 
 def decode_snapshot(chunks: Iterable[bytes], reader: FieldReader) -> StoreState:
-    """Return the state of a snapshot in this schema or an older one, split into arbitrary chunks.
+    """Decode a snapshot of the current or an older schema; `chunks` may be split anywhere.
 
     Errors:  NewerSchema; UnreadableState for an incomplete or damaged snapshot.
     """

@@ -18,7 +18,7 @@ MAX_TUPLE_IDS = 24
 Ids: TypeAlias = "tuple[str, ...] | Map[str, None]"
 """A set of ids: a sorted tuple if it is small, else a persistent map without values.
 
-The form depends on the size only, not on the set's history.
+The representation depends on the size only, not on the set's history.
 """
 
 
@@ -57,7 +57,7 @@ class StoreState:
     """All tables after a command.
 
     `version` is the log index of the last command with an effect. `sequence` counts these commands;
-    a command names the one that it follows, and is void after any other. `schema` is the newest one
+    a command is a no-op unless it carries the next sequence number. `schema` is the newest schema
     used so far, which all managers can read.
     """
 

@@ -52,8 +52,8 @@ ID_BUCKET_CHARACTERS = 2
 class TableIndex(Generic[T]):
     """An index of a table; `keys` returns any number of keys for an object.
 
-    `fields` are the fields that the keys depend on: if these values are the same objects, the keys
-    are unchanged. A folded index compares keys case-insensitively, as Docker compares names.
+    `fields` are the fields that the keys depend on: the object is reindexed only if they change.
+    With `is_folded`, keys are compared case-insensitively, as Docker compares names.
     """
 
     keys: Callable[[T], Sequence[str]]
@@ -63,12 +63,12 @@ class TableIndex(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class Table(Generic[T]):
-    """One kind of objects.
+    """The schema of one kind of object.
 
     `name` returns an object's unique name; None for kinds without unique names. Fields in `shared`
     have equal values in many objects, and are written and kept once. Fields in `repeated` often
-    repeat the value of the previous object. `interners` returns a field's value in a form that
-    shares memory with others.
+    repeat the value of the previous object. `interners` maps fields to functions that intern their
+    values, to save memory.
     """
 
     kind: str
@@ -116,7 +116,7 @@ _BUCKET: TableIndex[Any] = TableIndex(_bucket, ("id",))
 
 
 def _attribute_index(name: str) -> TableIndex[Any]:
-    """Index by a text field; "" is no key."""
+    """Return an index on a string field. Objects with an empty value are not indexed."""
     get = attrgetter(name)
 
     def keys(item: StoredObject) -> tuple[str, ...]:
@@ -175,7 +175,7 @@ _ANNOTATION_INDEXES: dict[str, TableIndex[Any]] = {
 
 
 def _service_name(service: Service) -> str:
-    """Return a service's name, "" once it is removed, even if tasks are still ending."""
+    """Return a service's name, or "" once it is removed, so that the name can be reused."""
     return "" if service.is_removed else service.spec.Name
 
 

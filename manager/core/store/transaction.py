@@ -37,7 +37,7 @@ from manager.core.store.tables import (
 
 
 class _Journal:
-    """The former values of objects touched by the running change, and its writes' metadata."""
+    """The undo log of the running change, and the version and time for its writes."""
 
     __slots__ = ("now_ns", "originals", "pending_version", "schema")
 
@@ -74,7 +74,7 @@ class EditableRows(Rows[T]):
     def update(self, item: T, *, version: int | None = None) -> T:
         """Replace an object; return it as stored.
 
-        Its own version, or `version` if a user names one, must be the current one.
+        The item's version, or `version` if given, must match the stored version (compare-and-swap).
         Errors:  StaleVersion if the object has changed since; the kind's NotFound; NameConflict.
         """
         old = self.need(item.id)
@@ -121,7 +121,7 @@ class _EditableRowsAttribute(Generic[T]):
 class Transaction:
     """The state that a change reads and writes; valid only while the change runs.
 
-    `now_ns` dates all writes. Written objects have a provisional version until the command is
+    All writes are stamped with `now_ns`, and have a provisional version until the command is
     committed. One transaction serves all changes of an entry: `begin` starts each of them.
     """
 

@@ -1,8 +1,8 @@
 """Subscriptions to changes, with a limited history for late subscribers.
 
-Publishing costs events plus matching watchers, not events times watchers. Watchers of whole kinds
-share one list of events and filter it themselves when they read; watchers of an id or index key are
-found by that key.
+Publishing takes O(events + matching watchers), not O(events * watchers). Watchers of a whole kind
+share one list of events, and filter it when they read. Watchers of an id or an index key are looked
+up by that key.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class WatchFilter(Generic[T]):
         )
 
     def route(self) -> Key | None:
-        """Return the key that finds the watcher; None for a watcher of a whole kind."""
+        """Return the key under which the watcher is registered; None if it watches a whole kind."""
         if self.id is not None:
             return (self.table.kind, "id", self.id)
         for name, key in self._folded():
@@ -200,7 +200,7 @@ class Watchers:
             self._publish_by_key(events)
 
     def restart(self, version: int) -> None:
-        """Continue from a restored snapshot; every watcher has missed events."""
+        """Reset the history after a snapshot was restored, and mark every watcher as lagged."""
         self._oldest_version = version
         self._history.clear()
         self._history_size = 0
@@ -209,7 +209,7 @@ class Watchers:
             mailbox.mark_lagged("the state was replaced as a whole")
 
     def replaced_since(self, table: Table[T], object_id: str, version: int) -> list[T]:
-        """Return the states of an object that the history's changes after `version` replaced."""
+        """Return the earlier states of an object that were overwritten after `version`."""
         return [
             event.old
             for index, events in self._history

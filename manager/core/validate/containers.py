@@ -17,7 +17,7 @@ from manager.core.validate.names import quoted
 MIN_PROBE_NANOS = 10**6
 _HOST_NAME_BYTES = 64  # sethostname(2)
 
-# The values are as long as real ones can be, so that `slice` accepts them.
+# Sample values for validating templates. They have the maximum length, so that `slice` succeeds.
 SAMPLE = TemplateContext(
     service_id="serviceid".ljust(25, "0"),
     service_name="servicename",

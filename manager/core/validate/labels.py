@@ -33,12 +33,12 @@ _CHECKS: Mapping[str, Callable[[ServiceSpec], object]] = {
 
 
 def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> list[str]:
-    """Return warnings about labels without effect. Labels of a `stored` spec only get warnings.
+    """Validate labels, and return warnings. Labels that are already `stored` only warn.
 
     Errors:  MistypedLabel, InvalidSpec.
     """
     warnings = check_labels(spec.Labels, LabelScope.SERVICE, [old.Labels for old in stored])
-    # A label that is on the service too has its effect there.
+    # Do not warn about a container label that is also set on the service, where it takes effect.
     exempt = [spec.Labels, *map(_container_labels, stored)]
     warnings += check_labels(_container_labels(spec), LabelScope.CONTAINER, exempt)
     check_ingress_labels(spec)

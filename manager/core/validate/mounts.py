@@ -14,7 +14,7 @@ _SOURCE_RULES = {
 
 
 def check_mounts(mounts: Sequence[Mount]) -> None:
-    """Reject invalid mounts; placeholders are already filled in. Errors: InvalidSpec."""
+    """Reject invalid mounts; templates are already expanded. Errors: InvalidSpec."""
     targets = set()
     for mount in mounts:
         if mount.Target in targets:

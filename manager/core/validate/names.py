@@ -35,5 +35,5 @@ def check_file_name(name: str) -> None:
 
 
 def quoted(text: str) -> str:
-    """Return a text in quotes, with unprintable characters escaped."""
+    """Return a string in double quotes, with control characters escaped, like Go's `%q`."""
     return json.dumps(text, ensure_ascii=False)

@@ -139,7 +139,7 @@ def _check_usable(config: ClusterIPAMConfig) -> None:
 
 
 def _parse_subnet(text: str) -> Subnet | None:
-    """Parse a subnet in CIDR form; None for other texts."""
+    """Parse a subnet in CIDR form; return None if it is invalid."""
     try:
         return parse_cidr(text) if "/" in text else None
     except ValueError:

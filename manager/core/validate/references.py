@@ -1,4 +1,4 @@
-"""Validate references to secrets and configs: complete, and with distinct target files."""
+"""Validate a container's secret and config references, and reject conflicting target files."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class _Targets:
     def add(
         self, ref_id: str, name: str, file: FileTarget | None, *, is_runtime_target: bool
     ) -> None:
-        """Record a reference; `is_runtime_target` marks a target that need not be a file."""
+        """Record a reference. A runtime target, such as a credential spec, needs no file."""
         noun = self._noun
         if not ref_id or not name:
             raise InvalidSpec(f"malformed {noun} reference")

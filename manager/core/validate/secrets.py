@@ -57,7 +57,7 @@ def _check_templating(driver: Driver | None, data: bytes) -> None:
     functions = payload_functions(secret=lambda _: b"", config=lambda _: b"", env=lambda _: b"")
     try:
         data.decode()
-        with suppress(CallError):  # a task has real values, which the function may accept
+        with suppress(CallError):  # the call may succeed with a real task's values
             render(TEMPLATE_NAME, data, SAMPLE.to_record(), functions, Budget())
     except UnicodeDecodeError as error:
         raise InvalidSpec("a payload that is not text cannot be a template") from error

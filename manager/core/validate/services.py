@@ -19,13 +19,13 @@ from manager.core.validate.storable import check_storable
 from manager.core.validate.tasks import check_task_spec
 
 REPLICA_LIMIT = 100_000
-"""Tasks of one service: measured to be placeable on a cluster of 5,000 nodes."""
+"""The maximum number of tasks per service, as measured on a cluster of 5,000 nodes."""
 
 
 def check_service_spec(spec: ServiceSpec, stored: Sequence[ServiceSpec] = ()) -> list[str]:
     """Reject a service that could never run; return warnings.
 
-    stored: specs that the service has or had, maybe from a release with fewer checks.
+    stored: the service's stored specs, which an older release may have validated less strictly.
     Errors:  InvalidArgument, Unimplemented.
     """
     check_dns_name(spec.Name)
@@ -45,7 +45,7 @@ def check_service_spec(spec: ServiceSpec, stored: Sequence[ServiceSpec] = ()) ->
 
 
 def _mount_warnings(spec: ServiceSpec) -> list[str]:
-    """Warn of mounts of Docker's data root; managers know only the nodes' default one."""
+    """Warn about bind mounts of Docker's data root. Managers only know the default path."""
     container = spec.TaskTemplate.ContainerSpec
     mounts = container.Mounts if container is not None else []
     hints = (data_root_hint(mount.Source or "") for mount in mounts if mount.Type == "bind")

@@ -1,4 +1,4 @@
-"""Validate the swarm's spec and the options of its creation."""
+"""Validate the swarm's spec and the options of `docker swarm init`."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def _parse_pool(text: str) -> IPv4Network | IPv6Network:
 
 
 def check_data_path_port(port: int) -> None:
-    """Reject a port that tunnels must not use; 0 is the default. Errors: InvalidArgument."""
+    """Reject an invalid VXLAN port; 0 selects the default. Errors: InvalidArgument."""
     if port and port not in DATA_PATH_PORTS:
         raise InvalidArgument(
             f"invalid data path port {port}: it must be from {DATA_PATH_PORTS[0]} to "
