@@ -16,9 +16,12 @@ DefaultGateways = Mapping[int, NetworkEndpoint]
 
 def sort_by_priority(pairs: Sequence[NetworkEndpoint]) -> list[NetworkEndpoint]:
     """Sort endpoints: internal networks last, then by descending GwPriority, then by name."""
-    return sorted(
-        pairs, key=lambda pair: (pair[0].internal, -pair[1].settings.GwPriority, pair[0].name)
-    )
+
+    def sort_key(pair: NetworkEndpoint) -> tuple[bool, int, str]:
+        network, endpoint = pair
+        return network.internal, -endpoint.settings.GwPriority, network.name
+
+    return sorted(pairs, key=sort_key)
 
 
 def choose_gateways(pairs: Sequence[NetworkEndpoint]) -> DefaultGateways:

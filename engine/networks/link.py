@@ -40,6 +40,7 @@ def bridge_link(
 def _has_default_route(
     default_gateways: DefaultGateways, family: int, endpoint: EndpointRecord
 ) -> bool:
-    return (
-        family in default_gateways and default_gateways[family][1].network_id == endpoint.network_id
-    )
+    if family not in default_gateways:
+        return False
+    _, gateway_endpoint = default_gateways[family]
+    return gateway_endpoint.network_id == endpoint.network_id

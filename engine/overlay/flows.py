@@ -86,20 +86,21 @@ async def retire_published(
 
     Flows to containers that no longer exist are deleted immediately.
     """
+    protocol, number = port
     flows = [_host_flow(target) for target in {*before} - {*after}]
     env.state.cancel_expiry(_host_flow(target) for target in after)
     live_addresses = {
         address for sandbox in env.store.all_sandboxes() for address in _addresses(sandbox)
     }
     # A container that still exists finishes or closes its TCP connections itself.
-    if port[0] == "udp":
+    if protocol == "udp":
         _retire(env, (flow for flow in flows if flow.address in live_addresses))
     elif via_ingress := [flow.address for flow in flows if flow.address in _ingress_addresses(env)]:
         # The sandbox would refuse pending connections, although this node may still have tasks.
-        await _delete(env, [HOST], via_ingress, FlowKind.UNANSWERED, port[1])
+        await _delete(env, [HOST], via_ingress, FlowKind.UNANSWERED, number)
     deleted_addresses = [flow.address for flow in flows if flow.address not in live_addresses]
     if deleted_addresses:
-        await _delete(env, [HOST], deleted_addresses, _flow_kinds({port[0]}))
+        await _delete(env, [HOST], deleted_addresses, _flow_kinds({protocol}))
 
 
 async def delete_unanswered_flows(env: OverlayEnv) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, suppress
+from typing import NamedTuple
 
 import structlog
 from msgspec import UNSET
@@ -35,6 +36,13 @@ log = structlog.get_logger(__name__)
 
 SANDBOX_TABLE = "skep-ingress"
 _WILDCARD_ADDRESSES = "0.0.0.0", "::"  # noqa: S104  (a published address; nothing binds to it)
+
+
+class PublishedTargets(NamedTuple):
+    """The weighted targets of each published port, in the host's table and in the sandbox's."""
+
+    host: Published
+    sandbox: Published
 
 
 async def open_ingress(env: OverlayEnv, network_id: str, addresses: Iterable[str]) -> None:
@@ -140,7 +148,7 @@ async def _apply_tables(
     state = env.state
     host_targets, sandbox_targets = compute_published_targets(env, network, changed)
 
-    def all_published() -> tuple[Published, Published]:
+    def all_published() -> PublishedTargets:
         # The cost grows with all services, so compute it only for a rebuild.
         return compute_published_targets(env, network, state.published.values())
 
@@ -155,28 +163,28 @@ async def _apply_tables(
             _gwbridge_ips(sandbox).values(),
         )
         await _run_or_rebuild(
-            env, "host", HOST, host.change(interim), host, lambda: all_published()[0]
+            env, "host", HOST, host.change(interim), host, lambda: all_published().host
         )
     path = env.links.namespace_path(INGRESS_SANDBOX)
     if state.sandbox_mesh is None:
         if sandbox is not None:
             state.sandbox_mesh = MeshTable(SANDBOX_TABLE, is_host=False)
-            script = state.sandbox_mesh.rebuild(all_published()[1])
+            script = state.sandbox_mesh.rebuild(all_published().sandbox)
             await env.nft.run(INGRESS_SANDBOX, path, script)
     else:
         script = state.sandbox_mesh.change(sandbox_targets, removed_ports)
         await _run_or_rebuild(
-            env, INGRESS_SANDBOX, path, script, state.sandbox_mesh, lambda: all_published()[1]
+            env, INGRESS_SANDBOX, path, script, state.sandbox_mesh, lambda: all_published().sandbox
         )
     if not env.settings.current.iptables:
         return  # Without rules on the host, this node publishes no services.
     if state.host_mesh is None:
         state.host_mesh = new_host_mesh(env)
-        await env.nft.run("host", HOST, state.host_mesh.rebuild(all_published()[0]))
+        await env.nft.run("host", HOST, state.host_mesh.rebuild(all_published().host))
     else:
         script = state.host_mesh.change(host_targets, removed_ports)
         await _run_or_rebuild(
-            env, "host", HOST, script, state.host_mesh, lambda: all_published()[0]
+            env, "host", HOST, script, state.host_mesh, lambda: all_published().host
         )
         for port, targets in before.items():
             await retire_published(env, port, targets, state.host_mesh.targets(port))
@@ -201,7 +209,7 @@ async def _run_or_rebuild(
 
 def compute_published_targets(
     env: OverlayEnv, network: NetworkRecord, services: Iterable[OverlayService]
-) -> tuple[dict[Port, dict[str, int]], dict[Port, dict[str, int]]]:
+) -> PublishedTargets:
     """Return the targets for the host's table and for the sandbox's, by published port."""
     members = network_state(env, network).members
     gwbridge = gwbridge_addresses(env, network.id)
@@ -211,20 +219,20 @@ def compute_published_targets(
     sandbox_targets: dict[Port, dict[str, int]] = {}
     for service in services:
         for config in service.ports:
-            port, target = _to_port(config), config.TargetPort
+            port, target_port = _to_port(config), config.TargetPort
             local, remote = host_targets.setdefault(port, {}), sandbox_targets.setdefault(port, {})
             totals: dict[int, int] = {}
             for address, weight in _eligible_targets(env, service, members):
                 if address in gwbridge:
-                    local[f"{gwbridge[address]} . {target}"] = weight
+                    local[f"{gwbridge[address]} . {target_port}"] = weight
                 else:
-                    remote[f"{address} . {target}"] = weight
+                    remote[f"{address} . {target_port}"] = weight
                     family = version_of(address)
                     totals[family] = totals.get(family, 0) + weight
             for version, total in totals.items():
                 if version in sandbox_ips:
-                    local[f"{sandbox_ips[version]} . {port[1]}"] = total
-    return host_targets, sandbox_targets
+                    local[f"{sandbox_ips[version]} . {config.PublishedPort}"] = total
+    return PublishedTargets(host_targets, sandbox_targets)
 
 
 def _eligible_targets(
@@ -295,28 +303,31 @@ def _sync_reservations(env: OverlayEnv) -> None:
         try:
             reserve_port(env, port)
         except SkepError as error:
-            log.warning("network.port_not_reserved", port=port[1], error=error.message)
+            _, number = port
+            log.warning("network.port_not_reserved", port=number, error=error.message)
             continue
         state.published_ports.add(port)
 
 
 def reserve_port(env: OverlayEnv, port: Port) -> None:
     """Reserve a port for each IP version that the host supports. Errors: PortInUse."""
+    protocol, number = port
     with ExitStack() as undo:
         for address in _WILDCARD_ADDRESSES:
             with suppress(HostAddressMissing):
-                env.reservations.reserve(port[0], address, port[1])
-                undo.callback(env.reservations.release, port[0], address, port[1])
-        if port[0] in PROXIED_PROTOCOLS:
+                env.reservations.reserve(protocol, address, number)
+                undo.callback(env.reservations.release, protocol, address, number)
+        if protocol in PROXIED_PROTOCOLS:
             # No rule can translate connections from ::1, so the userland proxy forwards them. It
             # listens on loopback only: for other clients, such as load balancers, the port must be
             # closed while no task serves it.
-            loopback = Publication(port[0], "::", port[1], "127.0.0.1", port[1])
+            loopback = Publication(protocol, "::", number, "127.0.0.1", number)
             env.reservations.forward(loopback, link="lo")
         undo.pop_all()
 
 
 def release_port(env: OverlayEnv, port: Port) -> None:
     """Release a reserved port."""
+    protocol, number = port
     for address in _WILDCARD_ADDRESSES:
-        env.reservations.release(port[0], address, port[1])
+        env.reservations.release(protocol, address, number)

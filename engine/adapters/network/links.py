@@ -191,7 +191,7 @@ class KernelLinks:
                 # Opened after the thread has switched namespaces, so it belongs to the new one.
                 inside = NetlinkSocket()
                 try:
-                    inside.send(netlink.set_up(1))
+                    inside.send(netlink.set_up(netlink.LOOPBACK_INDEX))
                     for link in links:
                         created.append(link.host_name)
                         self._create_link(path, inside, link)

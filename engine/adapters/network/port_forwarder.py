@@ -101,9 +101,8 @@ class PortForwarder:
     def _send_listener(self, key: int, listener: _Listener) -> None:
         # The caller may close its socket before the thread gets to this.
         sock = listener.socket.dup()
-        command = (
-            f"{FORWARD_COMMAND} {key} {listener.protocol} {listener.target[0]} {listener.target[1]}"
-        )
+        address, port = listener.target
+        command = f"{FORWARD_COMMAND} {key} {listener.protocol} {address} {port}"
         self._submit(self._send_command, command, sock).add_done_callback(lambda _: sock.close())
 
     def _watch(self, descriptor: int) -> None:

@@ -47,7 +47,7 @@ class TableContent:
         publications: Sequence[Publication],
         tunnel_ports: Iterable[int],
     ) -> str:
-        """Return the transaction that replaces the table by one with exactly this content."""
+        """Return the script that replaces the table by one with exactly this content."""
         table = table_script(self._table, networks, publications, tunnel_ports, self._families)
         return f"{table}\n{clients_script(self._table, frozenset(), self.clients)}"
 

@@ -225,7 +225,7 @@ def _ensure_bridge(inside: NetlinkSocket, spec: OverlayNamespaceSpec) -> int:
         if error.errno != errno.EEXIST:
             raise
     index = inside.index_of(OVERLAY_BRIDGE)
-    inside.send(netlink.set_up(1), netlink.set_up(index))
+    inside.send(netlink.set_up(netlink.LOOPBACK_INDEX), netlink.set_up(index))
     # A kernel without snooping forwards all multicast anyway.
     inside.send(netlink_overlay.disable_snooping(OVERLAY_BRIDGE), ignore={errno.EOPNOTSUPP})
     return index

@@ -145,7 +145,7 @@ def answer_query(
         return None
     limit = MAX_TCP_BYTES if over_tcp else query.limit
     if not query.is_standard:
-        rcode = REFUSED if not query.flags & 0x7800 else NOT_IMPLEMENTED
+        rcode = REFUSED if query.has_query_opcode else NOT_IMPLEMENTED
         return pack_answer(query, rcode=rcode, limit=limit)
     if query.qtype == PTR:
         records = _ptr_records(query, directory, view)

@@ -47,9 +47,14 @@ class Query(Struct, frozen=True):
     has_edns: bool
 
     @property
+    def has_query_opcode(self) -> bool:
+        """Whether the opcode is QUERY, as opposed to STATUS, UPDATE and so on."""
+        return not self.flags & _OPCODE
+
+    @property
     def is_standard(self) -> bool:
         """Return whether this is a standard query of class IN."""
-        return not self.flags & _OPCODE and self.qclass == CLASS_IN
+        return self.has_query_opcode and self.qclass == CLASS_IN
 
 
 def pack_status_query(message_id: int) -> bytes:

@@ -184,7 +184,7 @@ class MasqueradedClients(Struct, frozen=True):
 def clients_script(
     table: str, before: Set[MasqueradedClients], after: Set[MasqueradedClients]
 ) -> str:
-    """Return the transaction that changes the masqueraded clients, "" for none."""
+    """Return the script that changes the masqueraded clients, "" for none."""
     batch = NftBatch(table)
     for change, changed in ((batch.delete, before - after), (batch.add, after - before)):
         for clients in changed:
@@ -200,7 +200,7 @@ def table_script(
     tunnel_ports: Iterable[int] = (),
     families: Collection[int] = FAMILIES,
 ) -> str:
-    """Return the transaction that replaces the table by one with exactly this content.
+    """Return the script that replaces the table by one with exactly this content.
 
     Packets of IP versions that are not in `families` pass it untouched.
     """
@@ -226,12 +226,12 @@ def tunnel_ports_script(table: str, ports: Iterable[int]) -> str:
 
 
 def add_network_script(table: str, rules: NetworkRules) -> str:
-    """Return the transaction that adds a network."""
+    """Return the script that adds a network."""
     return _network_elements("add", table, rules)
 
 
 def remove_network_script(table: str, rules: NetworkRules) -> str:
-    """Return the transaction that removes a network, whether it exists or not.
+    """Return the script that removes a network, whether it exists or not.
 
     It adds the elements first, since the deletion of a missing element would fail.
     """
@@ -250,7 +250,7 @@ def publish_script(table: str, publications: Iterable[Publication]) -> str:
 
 
 def unpublish_script(table: str, publications: Iterable[Publication]) -> str:
-    """Return the transaction that removes publications from the table, "" for none."""
+    """Return the script that removes publications from the table, "" for none."""
     return "\n".join(
         f"delete element inet {table} {_map_name(publication)} {{ {_key(publication)} }}"
         for publication in publications
@@ -287,8 +287,7 @@ def _map_name(publication: Publication) -> str:
 
 def _key(publication: Publication) -> str:
     if not publication.host_port:
-        target = publication.container_ip, publication.container_port
-        return f"{publication.protocol} . {target[0]} . {target[1]}"
+        return f"{publication.protocol} . {publication.container_ip} . {publication.container_port}"
     host_part = "" if publication.host_ip in WILDCARDS else f"{publication.host_ip} . "
     return f"{publication.protocol} . {host_part}{publication.host_port}"
 

@@ -44,7 +44,7 @@ _Rules = Mapping[_ChainRef, Sequence[_Rule]]
 def add_accept_rules_script(
     ruleset: Mapping[str, Any], bridges: Collection[str], families: Collection[int] = (4, 6)
 ) -> str:
-    """Return the transaction that accepts bridges, "" if nothing blocks them.
+    """Return the script that accepts bridges, "" if nothing blocks them.
 
     Chains that see packets of other IP versions than `families` are left alone.
     Our rules are moved if other rules were added after them.
@@ -65,7 +65,7 @@ def add_accept_rules_script(
 
 
 def remove_accept_rules_script(ruleset: Mapping[str, Any], bridge: str) -> str:
-    """Return the transaction that removes these rules of a bridge, "" if there are none."""
+    """Return the script that removes these rules of a bridge, "" if there are none."""
     rules = _rules_by_chain(ruleset)
     return "\n".join(
         _delete_command(chain_ref, rule)

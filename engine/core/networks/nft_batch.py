@@ -44,7 +44,7 @@ class NftBatch:
         self._added.setdefault(set_name, []).append(element)
 
     def script(self) -> str:
-        """Return the transaction, "" if nothing changes."""
+        """Return the script, "" if nothing changes."""
         return "\n".join(
             [
                 *self._chains,

@@ -26,10 +26,10 @@ def isolation_table(table: str) -> str:
 
 
 def isolation_script(table: str) -> str:
-    """Return the transaction that creates or replaces the table."""
+    """Return the script that creates or replaces the table."""
     return replace_table_script(isolation_table(table), _TABLE, family=BRIDGE)
 
 
 def isolation_removal_script(table: str) -> str:
-    """Return the transaction that removes the table, whether it exists or not."""
+    """Return the script that removes the table, whether it exists or not."""
     return delete_table_script(isolation_table(table), BRIDGE)

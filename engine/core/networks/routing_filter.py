@@ -34,7 +34,7 @@ def router_table(table: str) -> str:
 
 
 def block_routing_script(table: str, version: int, interfaces: Collection[str]) -> str:
-    """Return the transaction that drops traffic between the host's networks.
+    """Return the script that drops traffic between the host's networks.
 
     version:     the IP version, 4 or 6.
     interfaces:  the bridges and veths that are uplinks, and therefore not exempt.
@@ -66,7 +66,7 @@ def _is_closed_interfaces_set(nft_set: Mapping[str, Any], table: str) -> bool:
 
 
 def allow_routing_script(table: str) -> str:
-    """Return the transaction that removes both tables, whether they exist or not."""
+    """Return the script that removes both tables, whether they exist or not."""
     return "\n".join(
         delete_table_script(router_table(table), family) for family in FAMILIES.values()
     )

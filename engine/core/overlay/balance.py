@@ -62,7 +62,7 @@ class BalancerTable:
         self._sizes: set[tuple[int, int]] = set()
 
     def rebuild(self, services: Services) -> str:
-        """Return the transaction that replaces the whole table."""
+        """Return the script that replaces the whole table."""
         self._slots, self._sizes = {}, set()
         parts = "".join(
             _PER_FAMILY_TEMPLATE.format(n=n, proto=proto, kind=kind)

@@ -121,10 +121,14 @@ class ConnectionTable:
     def sets(self) -> tuple[str, ...]:
         """The names of the counter sets for the families in use."""
         versions = sorted({version_of(address) for address in self._all_targets})
-        return tuple(f"{outcome}{n}" for n in versions for outcome in (_BEGUN, _ANSWERED, _REFUSED))
+        return tuple(
+            f"{outcome}{version}"
+            for version in versions
+            for outcome in (_BEGUN, _ANSWERED, _REFUSED)
+        )
 
     def rebuild(self, targets: Mapping[str, str]) -> str:
-        """Return the transaction that replaces the table, with all counters at zero.
+        """Return the script that replaces the table, with all counters at zero.
 
         `targets` maps addresses to members' ids.
         """
@@ -136,7 +140,7 @@ class ConnectionTable:
         return replace_table_script(self.name, content, self.change(targets), family=BRIDGE)
 
     def change(self, targets: Mapping[str, str]) -> str:
-        """Return the transaction that limits counting to these targets, "" for no change.
+        """Return the script that limits counting to these targets, "" for no change.
 
         If an address was reassigned to another member, the whole table is rebuilt to reset the
         previous member's counters.
@@ -155,7 +159,7 @@ class ConnectionTable:
         return batch.script()
 
     def delete_table(self) -> str:
-        """Return the transaction that deletes the table, whether it exists or not."""
+        """Return the script that deletes the table, whether it exists or not."""
         return delete_table_script(self.name, BRIDGE)
 
     def read(self, counters: Counters) -> dict[Key, ConnectionCount]:
@@ -166,10 +170,10 @@ class ConnectionTable:
         """
         pending: dict[Key, int] = {}
         counts: dict[Key, ConnectionCount] = {}
-        for n in _FAMILY:
-            for key, begun in counters.get(f"{_BEGUN}{n}", {}).items():
-                answered = counters.get(f"{_ANSWERED}{n}", {}).get(key, 0)
-                refused = counters.get(f"{_REFUSED}{n}", {}).get(key, 0)
+        for version in _FAMILY:
+            for key, begun in counters.get(f"{_BEGUN}{version}", {}).items():
+                answered = counters.get(f"{_ANSWERED}{version}", {}).get(key, 0)
+                refused = counters.get(f"{_REFUSED}{version}", {}).get(key, 0)
                 pending[key] = max(begun - answered - refused, 0)
                 counts[key] = ConnectionCount(begun, refused)
         self._pending = [*self._pending[1 - _UNANSWERED_READS :], pending]

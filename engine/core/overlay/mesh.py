@@ -99,7 +99,7 @@ class MeshTable:
         self._max_slots = _MIN_CHAINS
 
     def rebuild(self, published: Published) -> str:
-        """Return the transaction that replaces the whole table."""
+        """Return the script that replaces the whole table."""
         self._slots, self._max_slots = {}, _MIN_CHAINS
         self.change(published)
         return self._replace_table()
@@ -130,7 +130,7 @@ class MeshTable:
         return batch.script() if max_slots_before == self._max_slots else self._replace_table()
 
     def delete_table(self) -> str:
-        """Return the transaction that deletes the table, whether it exists or not."""
+        """Return the script that deletes the table, whether it exists or not."""
         self._slots = {}
         return delete_table_script(self._table)
 
@@ -144,24 +144,25 @@ class MeshTable:
         return self._table
 
     def _replace_table(self) -> str:
-        """Return the transaction that replaces the table, with the current slots."""
-        maps = "".join(_MAPS.format(n=n, proto=proto) for n, proto in _FAMILIES.items())
+        """Return the script that replaces the table, with the current slots."""
+        maps = "".join(_MAPS.format(n=version, proto=proto) for version, proto in _FAMILIES.items())
         sizes = range(1, self._max_slots + 1)
         chains = "".join(
-            _SIZE_CHAIN.format(n=n, size=size, proto=proto, chain=chain_name(n, size))
-            for n, proto in _FAMILIES.items()
+            _SIZE_CHAIN.format(n=version, size=size, proto=proto, chain=chain_name(version, size))
+            for version, proto in _FAMILIES.items()
             for size in sizes
         )
         batch = NftBatch(self._table)
         for port, by_family in self._slots.items():
             batch.add("known", _key(port))
-            for n, slots in by_family.items():
+            for version, slots in by_family.items():
                 written = dict(enumerate(slots.targets))
                 change = SlotChange(size_before=0, size=len(written), written=written)
-                write_slots(batch, _key(port), n, change, verdict_map=f"ports{n}")
+                write_slots(batch, _key(port), version, change, verdict_map=f"ports{version}")
         content = f"{maps}{chains}{_PUBLISHED}{self._chains}"
         return replace_table_script(self._table, content, batch.script())
 
 
 def _key(port: Port) -> str:
-    return f"{port[0]} . {port[1]}"
+    protocol, number = port
+    return f"{protocol} . {number}"

@@ -29,7 +29,8 @@ def interim_targets(
         remote_before = sandbox.targets(port)
         if not remote_before:
             continue  # The host sends no client to the sandbox yet.
-        through_sandbox = {f"{address} . {port[1]}" for address in sandbox_addresses}
+        _, number = port
+        through_sandbox = {f"{address} . {number}" for address in sandbox_addresses}
         local, remote = (
             _with_traffic(desired) - through_sandbox,
             _with_traffic(sandbox_targets[port]),

@@ -77,7 +77,7 @@ class SourceFilter:
         self._sources: dict[str, PermittedSource] = {}
 
     def rebuild(self, sources: Mapping[str, PermittedSource]) -> str:
-        """Return the transaction that replaces the whole table."""
+        """Return the script that replaces the whole table."""
         self._elements, self._sources = {}, {}
         content = _CONTENT.format(others="\n    ".join(self._foreign_source_rules()))
         return replace_table_script(TABLE, content, self.change(sources), family=BRIDGE)

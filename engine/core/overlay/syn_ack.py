@@ -21,12 +21,14 @@ _IPV4_BYTES: Final = 4
 
 def build_syn_ack(source: tuple[bytes, int], destination: tuple[bytes, int]) -> bytes:
     """Return an IP packet for a raw socket. Each argument is a (packed address, port) pair."""
-    addresses = source[0] + destination[0]
-    tcp_fields = struct.pack("!HHIIHH", source[1], destination[1], 0, 0, _SYN_ACK, _UINT16_MAX)
+    source_ip, source_port = source
+    destination_ip, destination_port = destination
+    addresses = source_ip + destination_ip
+    tcp_fields = struct.pack("!HHIIHH", source_port, destination_port, 0, 0, _SYN_ACK, _UINT16_MAX)
     word_sum = sum(word for (word,) in struct.iter_unpack("!H", addresses + tcp_fields))
     checksum = -(word_sum + _IPPROTO_TCP + _HEADER_BYTES) % _UINT16_MAX
     segment = tcp_fields + struct.pack("!HH", checksum, 0)
-    if len(source[0]) == _IPV4_BYTES:
+    if len(source_ip) == _IPV4_BYTES:
         # The kernel fills in the header's checksum.
         header = struct.pack("!BBHIBBH", 0x45, 0, 2 * _HEADER_BYTES, 0, _TTL, _IPPROTO_TCP, 0)
     else:

@@ -59,7 +59,7 @@ class TunnelFilter:
         self._refcounts: Counter[_Element] = Counter()
 
     def rebuild(self) -> str:
-        """Return the transaction that replaces the whole table."""
+        """Return the script that replaces the whole table."""
         batch = NftBatch(self.table)
         for set_name, element in sorted(self._refcounts):
             batch.add(set_name, element)
@@ -82,7 +82,7 @@ class TunnelFilter:
         return self._replace(network_id, frozenset())
 
     def delete_table(self) -> str:
-        """Return the transaction that deletes the table, whether it exists or not."""
+        """Return the script that deletes the table, whether it exists or not."""
         return delete_table_script(self.table)
 
     @property

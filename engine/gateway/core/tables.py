@@ -37,7 +37,7 @@ class GatewayTable(Struct, frozen=True):
     content: str
 
     def rebuild(self, elements: Elements) -> str:
-        """Return the transaction that replaces the whole table."""
+        """Return the script that replaces the whole table."""
         return replace_table_script(self.name, self.content, self.change({}, elements))
 
     def change(self, before: Elements, after: Elements) -> str:

@@ -30,13 +30,15 @@ _ROW = re.compile(r" key=(\S+) (.*)")
 def parse_counts(requests: str, answers: str, services: Container[str]) -> tuple[SideCount, ...]:
     """Return the counts of these services, from the responses to `SHOW_TABLES`."""
     counts: defaultdict[tuple[str, ...], RequestCount] = defaultdict(RequestCount)
-    for key, data in _rows(requests, services):
-        dropped = max(data["conn_cnt"] - data["conn_cur"] - data["gpc0"], 0)
-        unanswered = dropped + data["gpc1"]
-        counts[key] += RequestCount(unanswered, unanswered, (), data["gpc0"] - data["gpc1"])
-    for key, data in _rows(answers, services):
-        latencies = (0,) * int(key[0]) + (data["conn_cnt"],)
-        counts[key[1:]] += RequestCount(data["conn_cnt"], data["gpc0"], latencies, -data["gpc1"])
+    for key, counters in _rows(requests, services):
+        dropped = max(counters["conn_cnt"] - counters["conn_cur"] - counters["gpc0"], 0)
+        unanswered = dropped + counters["gpc1"]
+        counts[key] += RequestCount(unanswered, unanswered, (), counters["gpc0"] - counters["gpc1"])
+    for key, counters in _rows(answers, services):
+        latencies = (0,) * int(key[0]) + (counters["conn_cnt"],)
+        counts[key[1:]] += RequestCount(
+            counters["conn_cnt"], counters["gpc0"], latencies, -counters["gpc1"]
+        )
     return tuple(
         SideCount(
             service_id=service_id,
